@@ -13,6 +13,8 @@ OUTCOMES = "done not-found denied refused abandoned".split()
 HEAD = set("conclave_audit_bundle checkpoint secret since_ms until_ms leaves place_proof pruned continues scope".split())
 SCOPE = set("store actions outcome partial receipts".split())
 RECORD = set("leaf time_ms action outcome preimage proof opening".split())
+AGGREGATED = """a burst of denied requests for different secrets shares one aggregated entry, which is in no secret's bundle; \
+an export of the period has such entries"""
 
 
 def sha256(*parts):
@@ -138,6 +140,21 @@ def open_receipt(line, head, store, size, root):
     return receipt if all(receipt["selection"][end] == head.get(end) for end in ("since_ms", "until_ms")) else None
 
 
+def find_gaps(head, logs, origin, entries):
+    """Describes what a bundle cannot show, however complete it is. `entries` are its proven leaf indexes and times."""
+    since, until, gaps = head.get("since_ms", 0), head.get("until_ms", float("inf")), []
+    restores = [int(records) for log, records in logs.items() if log != origin]
+    for position, records in enumerate(restores):
+        # A checkpoint lists 16 restores at most, so the oldest of 16 stands for all earlier ones.
+        has_earlier = position == 0 and len(restores) >= 16
+        is_after = not has_earlier and any(number < records and time >= until for number, time in entries)
+        is_before = any(number >= records and time < since for number, time in entries)
+        is_in_part = "leaves" not in head or head["leaves"]["start"] <= records < head["leaves"]["end"]
+        if is_in_part and not is_after and not is_before:
+            gaps.append(f"the cluster was restored or recovered with the log's first {records} records, so any that had followed them are lost")
+    return gaps
+
+
 def verify_selection(key, members, allow_pruned):
     """Verifies that the file has every secret that the cluster found for a selection, according to the receipts."""
     selection, found = json.loads(key)[0], len({(store, secret) for store, secret, _, _ in members})
@@ -152,12 +169,12 @@ def verify_selection(key, members, allow_pruned):
     return found == selection["secrets"] and (allow_pruned or not is_pruned)
 
 
-def verify(bundle, keys, previous, options, selections):
-    """Verifies one bundle, given as lines. Returns whether it is complete and unaltered, and adds it to `selections`."""
+def verify(bundle, keys, previous, options, selections, all_gaps):
+    """Verifies one bundle, given as lines. Returns whether it has no fault, and adds to `selections` and `all_gaps`."""
     decoded = lambda hashes: [base64.b64decode(hash) for hash in hashes]
     head, *lines, end = bundle
     head, lines, end = read(head, HEAD), [read(line, RECORD) for line in lines], read(end, {"records"})
-    _, size, root, places, first_left, gone_until_ms, logs = open_checkpoint(head["checkpoint"], keys)
+    origin, size, root, places, first_left, gone_until_ms, logs = open_checkpoint(head["checkpoint"], keys)
     secret, since, until = head.get("secret"), head.get("since_ms", 0), head.get("until_ms", float("inf"))
     part = head.get("leaves", {"start": first_left, "end": size})  # of an archive
     if "leaves" in head and {"secret", "since_ms", "until_ms", "scope"} & head.keys():
@@ -169,7 +186,7 @@ def verify(bundle, keys, previous, options, selections):
         sys.exit("the bundle has an unknown action or outcome")
     if is_partial if secret else {"store", "receipts"} & scope.keys():
         sys.exit("the bundle's scope does not fit its secret")
-    selected, is_named = 0, False
+    selected, is_named, proven = 0, False, []
     faults, seen, outside, gone, commitments = [], [], [0, 0], None, set()
     if end.get("records") != len(lines):
         faults.append("the bundle is truncated")
@@ -205,8 +222,15 @@ def verify(bundle, keys, previous, options, selections):
         if plain and (is_forged(plain, preimage) or commitment in commitments):
             faults.append(f"record {number} is forged: its caller was copied from another record")
         commitments.add(commitment)
+        proven.append((number, time))
         seen.append((count if secret else number, time, place, leaf, before))
     about = f"{since} to {until}" + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
+    gaps = find_gaps(head, logs, origin, proven)
+    all_gaps += gaps
+    if secret and "denied" in outcomes:
+        all_gaps.append(AGGREGATED)
+        # Such entries are about no single secret, so they are missing only from a claim about denials.
+        gaps += [AGGREGATED] if "outcome" in scope else []
     if is_partial:
         faults += [] if options.allow_partial else ["the bundle was filtered, so it cannot be proven complete"]
         if any(before[0] >= after[0] for before, after in zip(seen, seen[1:])):
@@ -247,6 +271,8 @@ def verify(bundle, keys, previous, options, selections):
     name = "all" if not secret else path if store == "secret" else f"{path} (mount {store})"
     about += f", numbers {first[0]} to {last[0]}" if "leaves" in head else ""
     verdict = f"complete except for those pruned up to {gone}" if is_pruned else "all there"
+    if gaps:
+        verdict = "unaltered, but INCOMPLETE" + (f" and pruned up to {gone}" if is_pruned else "")
     print("\n".join(faults) or f"{selected} records about {name}, {about}: {verdict}")
     return not faults
 
@@ -259,14 +285,17 @@ def main():
     parser.add_argument("--allow-pruned", action="store_true", help="accept that older entries were pruned")
     parser.add_argument("--allow-partial", action="store_true", help="accept an export that cannot be proven complete")
     options = parser.parse_args()
-    bundles, selections = [], {}
+    bundles, selections, gaps = [], {}, []
     for line in open(options.bundle, encoding="utf-8"):
         if not bundles or "conclave_audit_bundle" in json.loads(line):
             bundles.append([])
         bundles[-1].append(line)
     previous = options.previous and options.previous.read()
-    whole = [verify(bundle, " ".join(options.keys).split(), previous, options, selections) for bundle in bundles]
+    whole = [verify(bundle, " ".join(options.keys).split(), previous, options, selections, gaps) for bundle in bundles]
     whole += [verify_selection(key, members, options.allow_pruned) for key, members in selections.items()]
+    # A fault says more than a gap does, so gaps are listed only for a file that has none.
+    for gap in dict.fromkeys(gaps if all(whole) else []):
+        print(f"GAP: {gap}")
     return 0 if whole and all(whole) else 1
 
 

@@ -23,6 +23,7 @@ use conclave_types::name::{FullName, Pattern, SecretName, StorePath, matches_glo
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
+    slice,
 };
 use tokio::time::Instant;
 
@@ -63,17 +64,24 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
         for named in &named {
             history.extend(snapshot.history_notices(named)?);
         }
-        match_all(&snapshot, &selections, &selector, search_deadline).map(|matched| (matched, history))
+        let is_each_resolved = named.len() == selections.len();
+        let gaps = snapshot.export_gaps(if is_each_resolved {
+            &named
+        } else {
+            slice::from_ref(&selector)
+        })?;
+        match_all(&snapshot, &selections, &selector, search_deadline).map(|matched| (matched, history, gaps))
     });
     let interrupted = |_| OperationError::Damaged("the query was interrupted".to_owned());
-    let ((secrets, matches), history) = matching.await.map_err(interrupted)??;
+    let ((secrets, matches), history, gaps) = matching.await.map_err(interrupted)??;
     notices.extend(history);
+    notices.extend(gaps.iter().map(|gap| gap.text.clone()));
     let operations = &call.app.operations;
     let (checkpoint, proofs) = operations
         .audit_checkpoint_of_secrets(&call.caller, secrets, request.previous_size, deadline)
         .await?;
     let mut plan = ExportPlan::new(checkpoint_message(checkpoint));
-    (plan.matches, plan.notices) = (matches, notices);
+    (plan.matches, plan.notices, plan.gaps) = (matches, notices, Some(gaps));
     for proven in proofs {
         let mut secret = PlannedSecret::default();
         proven.name.name.as_str().clone_into(&mut secret.secret);

@@ -1,11 +1,20 @@
 //! The filters on identity and principal.
 
-use crate::{invalid, mounts::MountDirectory};
+use crate::{
+    invalid,
+    location::MOUNT_NOTICES_MAX,
+    mounts::{KnownMount, MountDirectory},
+    scan::LogSnapshot,
+};
 use conclave_audit::PlainRecord;
-use conclave_proto::identity::AuditIdentity;
+use conclave_cluster::{model::Action, state::AuditFilter};
+use conclave_proto::{audit_gap::AuditGap, identity::AuditIdentity};
 use conclave_service::operations::OperationError;
 use conclave_types::{grants::Principal, name::matches_glob};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+};
 
 /// The principals that an entry's caller must be one of.
 #[derive(Clone)]
@@ -106,6 +115,19 @@ impl IdentityFilter {
         }
     }
 
+    /// Whether a failed login with this name may be one of the identity's. Only a user's or role's name can rule it out.
+    pub(crate) fn may_log_in_as(&self, name: &str) -> bool {
+        let keys = match self {
+            Self::Indexed { keys, .. } => keys.as_slice(),
+            Self::Pattern(pattern) => std::slice::from_ref(pattern),
+            Self::Accessor(_) => &[],
+        };
+        keys.iter().any(|key| match key.split_once(':') {
+            Some(("user" | "role", pattern)) => matches_glob(&pattern.to_lowercase(), &name.to_lowercase()),
+            kind => kind.is_some_and(|(kind, _)| kind == "entity"),
+        })
+    }
+
     pub(crate) fn matches(&self, details: &PlainRecord) -> bool {
         let identity = details.identity.as_deref();
         let index_keys = || identity.into_iter().flat_map(AuditIdentity::index_keys);
@@ -131,6 +153,47 @@ impl IdentityFilter {
     }
 }
 
+/// The index query for the entry that creates the token with this accessor.
+pub(crate) fn creation_filter(log: &LogSnapshot, accessor: &str) -> AuditFilter {
+    AuditFilter {
+        identities: vec![log.keyring.identity(&format!("{ACCESSOR}{accessor}"))],
+        actions: vec![Action::Grant, Action::Login],
+        ..AuditFilter::default()
+    }
+}
+
+/// The principal of the token with this accessor, if the live log's index has its creation.
+pub(crate) fn principal_of_accessor(log: &LogSnapshot, accessor: &str) -> io::Result<Option<Principal>> {
+    if log.view.identities_indexed_since_ms()?.is_none() {
+        return Ok(None);
+    }
+    // The index also lists entries whose identities are unknown. Those are from an upgrade, so they are old.
+    let page = log.view.audit(&creation_filter(log, accessor), None, 64, true)?;
+    Ok(log.decrypt(&page.records)?.iter().find_map(|entry| {
+        let identity = entry.plain.as_ref().ok()?.as_ref()?.identity.as_ref()?;
+        let issued = identity.issued.as_ref()?;
+        (identity.issued_accessor() == Some(accessor)).then(|| issued.parse().ok())?
+    }))
+}
+
+/// The gaps of the auth mounts that are not among `names` but may have had the path `text`.
+pub(crate) fn moved_auth_mounts(
+    text: &str,
+    names: &BTreeSet<String>,
+    directory: &MountDirectory,
+) -> Vec<AuditGap> {
+    if directory.iter().any(|mount| mount.accessor == text) {
+        return Vec::new();
+    }
+    let unselected = directory.iter().filter(|mount| {
+        !mount.has_all_paths && mount.path.starts_with("auth/") && !names.contains(&mount.accessor)
+    });
+    unselected
+        .map(KnownMount::unknown_paths_gap)
+        .take(MOUNT_NOTICES_MAX)
+        .collect()
+}
+
 /// The accessors and paths of the current and deleted auth mounts that `text` names. A path without a namespace matches in
 /// all.
 pub(crate) fn find_auth_mounts(
@@ -140,7 +203,7 @@ pub(crate) fn find_auth_mounts(
     let name = text.trim_matches('/');
     let (path, prefixed) = (format!("{name}/"), format!("auth/{name}/"));
     let mounts = directory.iter().filter(|mount| {
-        let mut paths = mount.former_path.iter().chain([&mount.path]);
+        let mut paths = mount.paths();
         mount.path.starts_with("auth/")
             && (paths.any(|known| matches_glob(&path, known) || matches_glob(&prefixed, known))
                 || mount.full_path() == path

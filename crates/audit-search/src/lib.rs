@@ -9,6 +9,7 @@
 //! | `caller` | the filters on identity and principal |
 //! | `selector` | a resolved selection, and the test whether an entry matches it |
 //! | `scan` | the scan over one snapshot, and its coverage |
+//! | `gaps` | what a result cannot know |
 //! | `live` | candidates from the indexes of the live log |
 //! | `prefilter` | skips candidates without decrypting them |
 //! | `archive` | which bundles hold the pruned entries |
@@ -22,6 +23,7 @@
 mod archive;
 mod bundle;
 mod caller;
+mod gaps;
 mod histogram;
 mod live;
 mod location;

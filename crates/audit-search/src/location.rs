@@ -4,8 +4,9 @@ use crate::{
     invalid,
     mounts::{KnownMount, MountDirectory, join, namespace_path},
 };
-use conclave_audit::PlainRecord;
-use conclave_proto::audit_search::AuditSelection;
+use conclave_audit::{AuditEntry, NamedSubject, PlainRecord};
+use conclave_cluster::model::{Action, OutcomeKind};
+use conclave_proto::{audit_gap::AuditGap, audit_search::AuditSelection};
 use conclave_service::operations::OperationError;
 use conclave_types::name::{FullName, SecretName, StorePath, matches_glob};
 use std::collections::BTreeSet;
@@ -20,6 +21,8 @@ pub(crate) struct LocationFilter {
     /// The full paths of the selected mounts. They match Vault requests that are about no store, such as logins.
     paths: Vec<String>,
     pub(crate) secret: Option<SecretFilter>,
+    /// The gaps of the mounts that are not selected but may have had the selected path.
+    pub(crate) moved_mounts: Vec<AuditGap>,
 }
 
 /// A secret's name in its mount.
@@ -33,7 +36,18 @@ pub(crate) enum SecretFilter {
 pub(crate) type StoreProbe<'a> = &'a dyn Fn(&StorePath) -> bool;
 
 /// The maximum number of notices about deleted and moved mounts.
-const MOUNT_NOTICES_MAX: usize = 10;
+pub(crate) const MOUNT_NOTICES_MAX: usize = 10;
+/// The actions that are never about a secret.
+const ACTIONS_WITHOUT_SECRET: [Action; 8] = [
+    Action::AuditRead,
+    Action::Operate,
+    Action::Login,
+    Action::Grant,
+    Action::Redeem,
+    Action::Renew,
+    Action::Refill,
+    Action::Revoke,
+];
 
 impl SecretFilter {
     pub(crate) fn parse(text: &str) -> Result<Self, OperationError> {
@@ -82,12 +96,21 @@ impl LocationFilter {
                 }
                 notices.extend(mounts.iter().filter_map(history_notice).take(MOUNT_NOTICES_MAX));
                 for mount in &mounts {
-                    let former = mount.former_path.iter();
                     filter
                         .paths
-                        .extend(former.map(|path| join(&mount.namespace, path)));
-                    filter.paths.push(mount.full_path());
+                        .extend(mount.paths().map(|path| join(&mount.namespace, path)));
                 }
+                let unselected = directory.iter().filter(|mount| {
+                    may_have_had_path(mount, text, &namespaces)
+                        && (mount.has_secrets || filter.secret.is_none())
+                        && mounts
+                            .iter()
+                            .all(|selected| selected.store != mount.store && !selected.is_named_by_id(text))
+                });
+                let gaps = unselected
+                    .map(KnownMount::unknown_paths_gap)
+                    .take(MOUNT_NOTICES_MAX);
+                filter.moved_mounts = gaps.collect();
                 filter.stores = Some(mounts.into_iter().map(|mount| mount.store).collect());
             }
             (None, Some(namespaces)) => {
@@ -128,7 +151,41 @@ impl LocationFilter {
         secret.is_none_or(|secret| secret.matches(name.name.as_str())) && self.has_store(&name.store_path())
     }
 
+    /// Whether entries with this action can match.
+    pub(crate) fn can_match(&self, action: Action) -> bool {
+        self.secret.is_none() || !ACTIONS_WITHOUT_SECRET.contains(&action)
+    }
+
+    /// Whether an entry stands for denied requests that may have matched, although it does not say so.
+    pub(crate) fn may_be_hidden_in(&self, entry: &AuditEntry) -> bool {
+        let (OutcomeKind::Denied, Ok(Some(details))) = (entry.outcome, &entry.plain) else {
+            return false;
+        };
+        // A request about no secret matches a mount by its path, which an aggregated entry does not have.
+        let lacks_paths = match &details.subjects {
+            Some(subjects) => subjects.other > 0,
+            None => entry.attempts > 1 && details.store.is_none(),
+        };
+        !self.matches_all()
+            && self.can_match(entry.action)
+            && (details.has_unnamed_subjects() || lacks_paths && self.secret.is_none())
+    }
+
+    fn matches_subject(&self, subject: &NamedSubject) -> bool {
+        let has_name =
+            |secret: &SecretFilter| subject.name.as_deref().is_some_and(|name| secret.matches(name));
+        self.secret.as_ref().is_none_or(has_name)
+            && subject.store_path().is_some_and(|store| self.has_store(&store))
+    }
+
     pub(crate) fn matches(&self, details: &PlainRecord) -> bool {
+        if details
+            .named_subjects()
+            .iter()
+            .any(|subject| self.matches_subject(subject))
+        {
+            return true;
+        }
         if let Some(secret) = &self.secret
             && !details.name.as_deref().is_some_and(|name| secret.matches(name))
         {
@@ -194,10 +251,13 @@ fn find_mounts(
         if name.contains('*') {
             return mount.has_secrets
                 && namespaces.contains(&mount.namespace)
-                && matches_glob(name, mount.path.trim_end_matches('/'));
+                && mount
+                    .paths()
+                    .any(|path| matches_glob(name, path.trim_end_matches('/')));
         }
-        let mut paths = mount.former_path.iter().chain([&mount.path]);
-        paths.any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
+        mount
+            .paths()
+            .any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
             || mount.accessor == name && (namespaces.contains("") || namespaces.contains(&mount.namespace))
     };
     let found: Vec<KnownMount> = directory.iter().filter(is_named).cloned().collect();
@@ -213,13 +273,34 @@ fn find_mounts(
     mount.into_iter().collect()
 }
 
+/// Whether `text` may name a former path of the mount that is not recorded. A mount moves only within its namespace, and
+/// an auth mount only below `auth/`.
+fn may_have_had_path(mount: &KnownMount, text: &str, namespaces: &BTreeSet<String>) -> bool {
+    if mount.has_all_paths {
+        return false;
+    }
+    let (name, prefix) = (text.trim_matches('/'), join(&mount.namespace, ""));
+    if name.contains('*') {
+        return mount.has_secrets && namespaces.contains(&mount.namespace);
+    }
+    namespaces.iter().any(|namespace| {
+        let full_path = join(namespace, name);
+        let path = full_path.strip_prefix(&prefix);
+        path.is_some_and(|path| path.starts_with("auth/") == mount.path.starts_with("auth/"))
+    })
+}
+
 /// Says that a selected mount was deleted or moved.
 fn history_notice(mount: &KnownMount) -> Option<String> {
     let (path, accessor) = (mount.full_path(), &mount.accessor);
     if mount.is_deleted {
         return Some(format!("the deleted mount {path} ({accessor}) is included"));
     }
-    let former = join(&mount.namespace, mount.former_path.as_ref()?);
+    let former: Vec<String> = mount
+        .former_paths()
+        .map(|path| join(&mount.namespace, path))
+        .collect();
+    let former = Some(former.join(", ")).filter(|former| !former.is_empty())?;
     Some(format!(
         "the mount {former} ({accessor}) was moved to {path}; entries from before and after the move are included, under \
          the new path"
@@ -281,6 +362,34 @@ mod tests {
         ] {
             let (found, said) = resolve(selection.clone()).unwrap();
             assert_eq!((found.join(" ").as_str(), said), (stores, notices), "{selection}");
+        }
+    }
+
+    #[test]
+    fn a_mount_with_unrecorded_paths_is_a_gap_where_it_may_have_been() {
+        let mut directory = MountDirectory::default();
+        for (store, path, has_all_paths) in [
+            ("kv_1", "team/", true),
+            ("kv_2", "moved/", false),
+            ("eu~1/kv_3", "team/", true),
+        ] {
+            directory.insert(KnownMount {
+                path: path.to_owned(),
+                has_all_paths,
+                ..KnownMount::of_store(StorePath::from_store_field(store).unwrap())
+            });
+        }
+        for (selection, gaps) in [
+            (json!({"mount": "team"}), 1),
+            (json!({"mount": "t*"}), 1),
+            (json!({"mount": "moved"}), 0),
+            (json!({"mount": "kv_1"}), 0),
+            (json!({"mount": "t*", "namespace": "eu"}), 0),
+            (json!({"namespace": "root"}), 0),
+        ] {
+            let parsed = serde_json::from_value(selection.clone()).unwrap();
+            let filter = LocationFilter::resolve(&parsed, &directory, &|_| false, &mut Vec::new());
+            assert_eq!(filter.unwrap().moved_mounts.len(), gaps, "{selection}");
         }
     }
 

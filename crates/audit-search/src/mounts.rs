@@ -1,5 +1,6 @@
 //! The paths of all current and deleted mounts. Audit entries record only a mount's store.
 
+use conclave_proto::audit_gap::{AuditGap, GapKind};
 use conclave_service::{
     mounts::{Engine, LocatedMount, Mounts, Namespace},
     operations::OperationError,
@@ -22,6 +23,10 @@ pub struct KnownMount {
     pub path: String,
     /// Its path before its last move.
     pub former_path: Option<String>,
+    /// Its paths before that one, oldest first.
+    pub earlier_paths: Vec<String>,
+    /// Whether it is known to have had no other paths.
+    pub has_all_paths: bool,
     /// Its accessor.
     pub accessor: String,
     /// Whether it can contain secrets.
@@ -45,12 +50,41 @@ impl KnownMount {
         join(&self.namespace, &self.path)
     }
 
+    /// The paths in its namespace that it is known to have had before, oldest first.
+    pub(crate) fn former_paths(&self) -> impl Iterator<Item = &String> {
+        self.earlier_paths.iter().chain(&self.former_path)
+    }
+
+    /// Its former paths and its current or last one.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &String> {
+        self.former_paths().chain([&self.path])
+    }
+
+    /// Whether `text` is its accessor or the `store` field of its entries.
+    pub(crate) fn is_named_by_id(&self, text: &str) -> bool {
+        self.store
+            .store_field()
+            .is_some_and(|field| field == text || self.accessor == text)
+    }
+
+    /// The gap of a search by path that does not select this mount, although it may have had that path.
+    pub(crate) fn unknown_paths_gap(&self) -> AuditGap {
+        let (path, accessor) = (self.full_path(), &self.accessor);
+        let text = format!(
+            "the mount {path} ({accessor}) was moved and not all its former paths are recorded, so it may have had \
+             the selected one; select it by its accessor to see its entries"
+        );
+        AuditGap::new(GapKind::MovedMount, text)
+    }
+
     /// Describes a store that has no mount record by its own name.
     pub(crate) fn of_store(store: StorePath) -> Self {
         Self {
             namespace: namespace_path(&store.namespace).to_owned(),
             path: format!("{}/", store.store.as_str()),
             former_path: None,
+            earlier_paths: Vec::new(),
+            has_all_paths: true,
             accessor: store.store.as_str().to_owned(),
             has_secrets: true,
             is_deleted: false,
@@ -77,11 +111,14 @@ impl MountDirectory {
         namespaces.push(root);
         for namespace in &namespaces {
             for mounted in mounts.all(namespace, deadline).await? {
+                let moved = mounted.mount.moved.clone();
                 directory.insert(KnownMount {
                     store: mounted.store(),
                     namespace: namespace.path.as_str().to_owned(),
                     path: mounted.path.clone(),
-                    former_path: mounted.mount.moved.as_ref().map(|moved| moved.from.clone()),
+                    former_path: moved.as_ref().map(|moved| moved.from.clone()),
+                    has_all_paths: moved.as_ref().is_none_or(|moved| moved.has_all_paths),
+                    earlier_paths: moved.map(|moved| moved.earlier_paths).unwrap_or_default(),
                     accessor: mounted.mount.accessor.clone(),
                     has_secrets: matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2),
                     is_deleted: false,
@@ -96,7 +133,9 @@ impl MountDirectory {
                 namespace: namespace_path(&store.namespace).to_owned(),
                 store,
                 path: deleted.path,
+                has_all_paths: deleted.has_all_paths || deleted.former_path.is_none(),
                 former_path: deleted.former_path,
+                earlier_paths: deleted.earlier_paths,
                 accessor: deleted.accessor,
                 has_secrets: deleted.has_secrets,
                 is_deleted: true,

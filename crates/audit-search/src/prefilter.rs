@@ -2,6 +2,7 @@
 
 use crate::{
     caller::{IdentityFilter, PrincipalFilter},
+    gaps::may_be_aggregated,
     selector::{KeyMatch, Selector},
 };
 use conclave_audit::AuditEntry;
@@ -70,7 +71,7 @@ impl<'a> Prefilter<'a> {
         let known = self.key_match(record);
         self.selector
             .matches_plaintext(record.time_ms, record.action, record.outcome)
-            && (self.names.is_none() || known.location)
+            && (self.names.is_none() || known.location || may_be_aggregated(record))
             && (self.principals.is_none() || known.principal)
             && !record.place.is_some_and(is_elsewhere)
             && (may_create_token || !self.other_principals.contains(&record.principal))
@@ -104,6 +105,17 @@ impl<'a> Prefilter<'a> {
             self.other_principals.insert(self.keyring.principal(&principal));
         }
         false
+    }
+
+    /// Whether an entry matches all other filters, and stands for requests that may have been about the selected location.
+    pub(crate) fn may_hide_match(&self, record: &AuditRecord, entry: &AuditEntry) -> bool {
+        self.selector.location.may_be_hidden_in(entry) && {
+            let known = KeyMatch {
+                location: true,
+                ..self.key_match(record)
+            };
+            self.selector.matches_given(entry, known)
+        }
     }
 
     fn key_match(&self, record: &AuditRecord) -> KeyMatch {

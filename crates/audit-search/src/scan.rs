@@ -1,18 +1,19 @@
 //! Scans one snapshot of the audit log, and the archive for what was pruned from it.
 //!
-//! Invariant: each matching entry of the period is visited once and in order, or its time is in a pruned period of the
+//! Invariant: each matching entry of the period is visited once and in order, or its time is in a gap of the
 //! coverage. Pruning does not affect a snapshot. Memory use does not depend on the number of entries.
 
 use crate::{
     archive::{ArchivePart, ArchivePlan, ArchiveReader, LiveStart, report_unreadable},
-    caller::{ACCESSOR, IdentityFilter},
+    caller::{IdentityFilter, creation_filter, principal_of_accessor},
+    gaps,
     live::{FILTERS_MAX, LiveCandidates},
     mounts::MountDirectory,
     prefilter::Prefilter,
     secret_history,
     selector::Selector,
 };
-use conclave_audit::{AuditEntry, CommitmentCache, Log, PlainRecord, VerifierKeys};
+use conclave_audit::{AuditEntry, CommitmentCache, Log, PlainRecord, VerifierKeys, redact_tokens};
 use conclave_cluster::{
     model::{Action, AuditKey, AuditRecord, NameHmac, NameKey, OutcomeKind, SecretId},
     node::Cluster,
@@ -25,6 +26,7 @@ use conclave_proto::{
 use conclave_seal::Keyring;
 use conclave_service::operations::{FairPermit, OperationError};
 use std::{
+    collections::BTreeSet,
     io,
     ops::ControlFlow,
     sync::Arc,
@@ -38,6 +40,8 @@ pub struct LogSnapshot {
     pub(crate) keyring: Arc<Keyring>,
     pub(crate) commitments: CommitmentCache,
     pub(crate) archive: Option<Arc<ArchiveReader>>,
+    /// The actions of the denials that this node has counted but not yet logged.
+    pub(crate) pending_denials: BTreeSet<Action>,
     pub(crate) _slot: FairPermit,
 }
 
@@ -122,8 +126,11 @@ impl FoundEntry {
         let mut wire = AuditSearchEntry::from(self.entry.with_access(|store| mounts.uri_mount(store)));
         wire.is_internal = self.entry.is_internal();
         if let Some(details) = self.details() {
-            let name = details.name.as_deref().unwrap_or_default();
-            wire.path = details.store_path().map(|store| mounts.mount_path(&store) + name);
+            let name = redact_tokens(details.name.as_deref().unwrap_or_default());
+            wire.path = details
+                .store_path()
+                .map(|store| mounts.mount_path(&store) + &*name);
+            wire.paths = details.subject_paths(|store| mounts.mount_path(store));
             wire.identity = details.identity.as_deref().cloned();
         }
         wire
@@ -196,6 +203,9 @@ impl LogSnapshot {
         scan.coverage.notices.clone_from(&selector.notices);
         if options.cursor.is_none() {
             scan.coverage.notices.extend(self.history_notices(selector)?);
+        }
+        for gap in gaps::of_selector(self, selector)? {
+            scan.coverage.add_gap(gap);
         }
         let next = scan.run()?.break_value();
         let coverage = scan.coverage;
@@ -273,7 +283,7 @@ impl Scan<'_> {
         self.coverage.since_ms = since_ms.max(available_ms).min(self.coverage.until_ms);
         self.coverage.notices.extend(plan.notices);
         for gap in plan.gaps {
-            self.add_gap(gap);
+            self.add_pruned(gap);
         }
         if selector.needs_identities() {
             let indexed_ms = log.view.identities_indexed_since_ms()?;
@@ -284,6 +294,9 @@ impl Scan<'_> {
             let indexed_ms = Some(indexed_ms.unwrap_or(now_ms));
             self.coverage.identities_since_ms =
                 indexed_ms.filter(|time_ms| *time_ms > self.coverage.since_ms);
+            // Not `add_gap`, because clients that do not know gaps print `identities_since_ms`.
+            let gap = self.coverage.identities_since_ms.map(gaps::before_identities);
+            self.coverage.gaps.extend(gap);
         }
 
         let mut parts = plan.parts;
@@ -307,13 +320,13 @@ impl Scan<'_> {
             && self.selector.until_ms.is_none_or(|until_ms| first_ms < until_ms)
     }
 
-    /// Adds the part of a gap that is in the selected period to the coverage.
-    fn add_gap(&mut self, gap: PrunedPeriod) {
+    /// Adds the part of a pruned period that is in the selected period to the coverage.
+    fn add_pruned(&mut self, gap: PrunedPeriod) {
         if self.overlaps(gap.since_ms.unwrap_or(0), gap.until_ms) {
-            self.coverage.add_pruned(PrunedPeriod {
+            self.coverage.add_gap(gaps::pruned(PrunedPeriod {
                 since_ms: gap.since_ms.max(self.selector.since_ms),
                 until_ms: gap.until_ms.min(self.selector.until_ms.unwrap_or(u64::MAX)),
-            });
+            }));
         }
     }
 
@@ -323,7 +336,7 @@ impl Scan<'_> {
         }
         self.coverage
             .add_notice(report_unreadable(&part.bundle.path, error));
-        self.add_gap(PrunedPeriod {
+        self.add_pruned(PrunedPeriod {
             since_ms: Some(part.bundle.first.time_ms),
             until_ms: part.until_ms,
         });
@@ -413,7 +426,13 @@ impl Scan<'_> {
                 ..filter.clone()
             })
         });
-        Ok(by_name.collect())
+        // An aggregated denial for several secrets has no name key.
+        let has_denials = outcome.is_none_or(|outcome| outcome == OutcomeKind::Denied);
+        let denials = filters.iter().filter(|_| has_denials).map(|filter| AuditFilter {
+            outcome: Some(OutcomeKind::Denied),
+            ..filter.clone()
+        });
+        Ok(by_name.chain(denials).collect())
     }
 
     /// The principals and identities under which all matching entries are indexed, if those are known.
@@ -437,18 +456,8 @@ impl Scan<'_> {
                 )))
             }
             Some(IdentityFilter::Accessor(accessor)) if has_index => {
-                let creation = AuditFilter {
-                    identities: vec![log.keyring.identity(&format!("{ACCESSOR}{accessor}"))],
-                    actions: vec![Action::Grant, Action::Login],
-                    ..AuditFilter::default()
-                };
-                // The index also lists entries whose identities are unknown. Those are from an upgrade, so they are old.
-                let entries = log.decrypt(&log.view.audit(&creation, None, 64, true)?.records)?;
-                let principal = entries.iter().find_map(|entry| {
-                    let identity = entry.plain.as_ref().ok()?.as_ref()?.identity.as_ref()?;
-                    let issued = identity.issued.as_ref()?;
-                    (identity.issued_accessor() == Some(accessor.as_str())).then(|| issued.parse().ok())?
-                });
+                let creation = creation_filter(log, accessor);
+                let principal = principal_of_accessor(log, accessor)?;
                 if principal.is_none() {
                     let notice = "the live log does not record the creation of a token with this accessor; check that \
                                   it is correct";
@@ -485,6 +494,9 @@ impl Scan<'_> {
 
     /// Visits an entry if it matches.
     fn offer(&mut self, record: &AuditRecord, entry: AuditEntry) -> ControlFlow<()> {
+        if self.prefilter.may_hide_match(record, &entry) {
+            self.coverage.add_gap(gaps::unnamed_subjects(&entry));
+        }
         if !self.prefilter.matches(record, &entry) {
             return ControlFlow::Continue(());
         }

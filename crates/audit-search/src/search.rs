@@ -2,8 +2,8 @@
 
 use crate::{
     archive::ArchiveReader,
-    caller::{ENTITY, IdentityFilter, find_auth_mounts},
-    invalid,
+    caller::{ENTITY, IdentityFilter, find_auth_mounts, moved_auth_mounts},
+    gaps, invalid,
     location::LocationFilter,
     mounts::MountDirectory,
     scan::{FoundEntry, LogSnapshot, ScanOptions},
@@ -113,8 +113,11 @@ impl AuditSearch {
             names.is_ok_and(|names| !names.is_empty())
         };
         selector.location = LocationFilter::resolve(selection, &mounts, &was_used, &mut selector.notices)?;
+        selector.gaps = std::mem::take(&mut selector.location.moved_mounts);
         if let Some(text) = &selection.auth_mount {
-            selector.auth_mounts = Some(find_auth_mounts(text, &mounts)?);
+            let names = find_auth_mounts(text, &mounts)?;
+            selector.gaps.extend(moved_auth_mounts(text, &names, &mounts));
+            selector.auth_mounts = Some(names);
         }
         let entity = selection
             .identity
@@ -174,6 +177,8 @@ impl AuditSearch {
     /// Waits for a scan slot, and takes a snapshot of this node's applied state.
     pub async fn snapshot(&self, caller: &Caller, deadline: Instant) -> Result<LogSnapshot, OperationError> {
         let slot = self.slots.acquire(caller.account(), deadline).await?;
+        // Read before the state, so that a denial is in at least one of the two.
+        let pending_denials = self.operations.pending_denials();
         let view = self.cluster.view();
         let keyring = self
             .sealer
@@ -185,6 +190,7 @@ impl AuditSearch {
             keyring,
             commitments: self.commitments.clone(),
             archive: self.archive.clone(),
+            pending_denials,
             _slot: slot,
         })
     }
@@ -267,5 +273,10 @@ fn read_page(
     let result = log.scan(selector, options, &mut add, &mut |_| ControlFlow::Continue(()))?;
     page.next = result.next.as_ref().map(format_entry_id);
     page.coverage = result.coverage;
+    if options.cursor.is_none() {
+        for gap in gaps::of_identity(log, selector, page.coverage.is_archive_used)? {
+            page.coverage.add_gap(gap);
+        }
+    }
     Ok(page)
 }

@@ -9,7 +9,7 @@ use crate::{
 use conclave_audit::{AccessFilter, AuditEntry, PlainRecord, format_time_ms, parse_action, parse_outcome};
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_identity::{ApiKind, Effect};
-use conclave_proto::audit_search::AuditSelection;
+use conclave_proto::{audit_gap::AuditGap, audit_search::AuditSelection};
 use conclave_service::operations::OperationError;
 use conclave_types::{
     grants::Principal,
@@ -33,6 +33,8 @@ pub struct Selector {
     pub(crate) until_ms: Option<u64>,
     pub(crate) mounts: Arc<MountDirectory>,
     pub(crate) notices: Vec<String>,
+    /// What could not be resolved with certainty.
+    pub(crate) gaps: Vec<AuditGap>,
 }
 
 /// The maximum length of a filter's text.
@@ -97,6 +99,7 @@ impl Selector {
             until_ms: selection.until_ms,
             mounts: Arc::default(),
             notices: Vec::new(),
+            gaps: Vec::new(),
         })
     }
 
@@ -132,8 +135,13 @@ impl Selector {
     pub(crate) fn matches_plaintext(&self, time_ms: u64, action: Action, outcome: OutcomeKind) -> bool {
         self.since_ms.is_none_or(|since_ms| time_ms >= since_ms)
             && self.until_ms.is_none_or(|until_ms| time_ms < until_ms)
-            && (self.actions.is_empty() || self.actions.contains(&action))
-            && self.outcome.is_none_or(|wanted| outcome == wanted)
+            && self.selects_kind(action, outcome)
+    }
+
+    /// Whether the filters on action and outcome match.
+    pub(crate) fn selects_kind(&self, action: Action, outcome: OutcomeKind) -> bool {
+        (self.actions.is_empty() || self.actions.contains(&action))
+            && self.outcome.is_none_or(|selected| outcome == selected)
     }
 
     fn matches_auth_mount(&self, details: Option<&PlainRecord>) -> bool {

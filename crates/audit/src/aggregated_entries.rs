@@ -6,12 +6,12 @@
 //! writes few entries with an exact count, and even a flood that lasts for days cannot push other entries out
 //! of the log. Once the budget is spent, one aggregated entry covers five minutes.
 
-use super::{OwnedSubject, Subject};
+use super::{AggregatedSubjects, OwnedSubject, Subject};
 use conclave_cluster::model::Action;
 use conclave_identity::{AuthzPreconditions, Caller};
 use conclave_types::grants::{Principal, PrincipalKind};
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -39,6 +39,8 @@ pub struct AggregatedEntry {
     pub action: Action,
     /// The subject of the requests.
     pub subject: OwnedSubject,
+    /// The subjects of the requests, for an entry whose `subject` is [`OwnedSubject::Several`].
+    pub subjects: AggregatedSubjects,
     /// The number of requests.
     pub attempts: u32,
 }
@@ -138,7 +140,7 @@ impl EntryAggregator {
             .or_insert_with(|| RequestCounter::new(own_records, now));
         counted.shared.refund();
         match &mut counted.pending {
-            Some((_, shared)) => shared.add(unwritten.attempts, unwritten.subject.subject()),
+            Some((_, shared)) => shared.merge(unwritten),
             none => *none = Some((now, unwritten)),
         }
     }
@@ -150,6 +152,15 @@ impl EntryAggregator {
             .values()
             .filter_map(|counted| counted.pending.as_ref());
         pending.map(|(_, shared)| u64::from(shared.attempts)).sum()
+    }
+
+    /// Returns the actions of the requests that are counted but not yet logged.
+    pub fn pending_actions(&self) -> BTreeSet<Action> {
+        let pending = self
+            .callers
+            .iter()
+            .filter(|(_, counted)| counted.pending.is_some());
+        pending.map(|((_, action), _)| *action).collect()
     }
 
     fn counter(&mut self, caller: &Caller, action: Action, now: Instant) -> Option<&mut RequestCounter> {
@@ -236,6 +247,8 @@ impl Budget {
 impl AggregatedEntry {
     /// Starts an aggregated entry with one request.
     pub(super) fn of(caller: &Caller, action: Action, subject: Subject<'_>) -> Self {
+        let mut subjects = AggregatedSubjects::default();
+        subjects.add(1, subject);
         Self {
             // Authorization preconditions apply only to the original request.
             caller: Caller {
@@ -244,11 +257,22 @@ impl AggregatedEntry {
             },
             action,
             subject: subject.into(),
+            subjects,
             attempts: 1,
         }
     }
 
     pub(super) fn add(&mut self, attempts: u32, subject: Subject<'_>) {
+        self.subjects.add(attempts, subject);
+        self.add_attempts(attempts, subject);
+    }
+
+    fn merge(&mut self, other: Self) {
+        self.add_attempts(other.attempts, other.subject.subject());
+        self.subjects.merge(other.subjects);
+    }
+
+    fn add_attempts(&mut self, attempts: u32, subject: Subject<'_>) {
         self.attempts = self.attempts.saturating_add(attempts);
         self.caller.asked = None;
         if self.action == Action::Login && self.caller.principal.kind() == PrincipalKind::Token {
@@ -364,11 +388,9 @@ mod tests {
 
         refusals.count(&caller("cn:x"), Action::Get, Subject::Several, now);
         refusals.put_back(shared.remove(0), now);
-        assert_eq!(
-            refusals.take_all()[0].attempts,
-            3,
-            "what could not be written is not lost"
-        );
+        let merged = refusals.take_all().remove(0);
+        assert_eq!(merged.attempts, 3, "what could not be written is not lost");
+        assert_eq!((merged.subjects.named.len(), merged.subjects.unnamed), (2, 1));
         assert!(refusals.take_all().is_empty());
     }
 

@@ -12,10 +12,12 @@
 //! | `command_binding` | the digest that binds the details to their command |
 //! | `forged_records` | detection of entries that are attributed to the wrong caller |
 //! | `aggregated_entries` | aggregation of repeated denials |
+//! | `aggregated_subjects` | the secrets that an aggregated denial names |
 //! | `aggregated_reads` | aggregation of repeated metadata reads |
 //! | `anonymous_budget` | one budget for the entries of all unauthenticated callers |
 //! | `entry`, `entry_id` | a decrypted entry, and its ID as text |
 //! | `wire_entry` | conversion of an entry to its JSON form |
+//! | `redaction` | replacement of tokens in text that callers choose |
 //! | `internal_entries` | which entries are only bookkeeping |
 //! | `access` | an entry's subject, purpose and effect |
 //! | `query` | filtered listing of entries |
@@ -29,6 +31,7 @@
 //! | `exported_selection` | the check that a file has every secret that its export selected |
 //! | `bundle_file` | streaming writer and reader of bundle files |
 //! | `verify` | offline verification of a bundle |
+//! | `bundle_gaps` | what a complete bundle still cannot show |
 //! | `incremental_tree` | a Merkle root from a stream of leaf hashes |
 //! | `archive` | a directory of consecutive bundles |
 //! | `mirror` | a copy of the Merkle tree as static files |
@@ -41,10 +44,12 @@ mod access;
 mod action_names;
 mod aggregated_entries;
 mod aggregated_reads;
+mod aggregated_subjects;
 mod anonymous_budget;
 mod archive;
 mod audited_names;
 mod bundle_file;
+mod bundle_gaps;
 mod capacity;
 mod checkpoint;
 mod command_binding;
@@ -63,6 +68,7 @@ mod mirror;
 mod node_key;
 mod plain_record;
 mod query;
+mod redaction;
 mod signatures;
 mod tile_path;
 mod verify;
@@ -72,6 +78,7 @@ pub use access::{Access, AccessFilter, SOFT_DELETE_DETAIL};
 pub use action_names::{action_name, outcome_name, parse_action, parse_outcome};
 pub use aggregated_entries::{AggregatedEntry, AggregationDecision, EntryAggregator};
 pub use aggregated_reads::{AggregatedRead, ReadAggregator};
+pub use aggregated_subjects::{AggregatedSubjects, NamedSubject};
 pub use anonymous_budget::AnonymousBudget;
 pub use archive::{
     ARCHIVED_DETAIL_PREFIX, Archive, ArchiveError, ArchiveProgress, ArchiveSource, SignedCheckpoint,
@@ -81,6 +88,7 @@ pub use bundle_file::{
     BundleLine, BundleReader, BundleWriter, root_from_bundles, root_from_stored_bundles, verify_bundles,
     verify_bundles_in,
 };
+pub use bundle_gaps::BundleGaps;
 pub use capacity::AuditCapacity;
 pub use checkpoint::{Checkpoint, CheckpointError, CheckpointKey};
 pub use command_binding::ForgeryEvidence;
@@ -93,6 +101,7 @@ pub use mirror::{Mirror, MirrorError, MirrorUpdate};
 pub use node_key::{NodeKey, SignError};
 pub use plain_record::{NewRecord, OwnedSubject, PlainRecord, Subject};
 pub use query::{AuditPage, AuditQuery};
+pub use redaction::{REDACTED, redact_tokens};
 pub use signatures::{CheckpointSignatures, NodeSignatures, VerifierKeys};
 pub use tile_path::parse_tile_path;
 pub use verify::{Fault, Report, Verifier, VerifyError, continuation_fault, format_time_ms};

@@ -29,7 +29,7 @@ pub struct ContinuedLog {
 
 impl Log {
     /// The maximum number of earlier logs to list. The newest are retained.
-    const CONTINUED_MAX: usize = 16;
+    pub(super) const CONTINUED_MAX: usize = 16;
 
     /// Returns the log of a cluster that was never restored or recovered.
     pub fn first(keyring: &Keyring) -> Self {

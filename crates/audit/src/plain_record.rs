@@ -1,7 +1,10 @@
 //! The details of an audit entry that only the API layer can read, with their commitment, encryption and
 //! decryption.
 
-use super::{ForgeryEvidence, action_names::action_name, command_binding::CommandBinding, compact_details};
+use super::{
+    AggregatedSubjects, ForgeryEvidence, action_names::action_name, aggregated_subjects::SEVERAL_DETAIL,
+    command_binding::CommandBinding, compact_details, redaction::redact_tokens,
+};
 use conclave_cluster::{
     apply::AUDIT_SEGMENTS,
     command::{Activation, Operation, Put, Step},
@@ -71,6 +74,9 @@ pub struct PlainRecord<Text = String> {
     /// The subject's store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub store: Option<Text>,
+    /// What the requests of an aggregated denial were about, if that differed. Absent before state machine version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub subjects: Option<Box<AggregatedSubjects>>,
 }
 
 /// The details of a new entry, before encryption.
@@ -147,8 +153,8 @@ impl<'a> NewRecord<'a> {
             attempts: None,
             decision: caller.decision.as_deref().cloned(),
             detail: match subject {
-                Subject::Other(detail) => Some(detail.into()),
-                Subject::Several => Some("several".into()),
+                Subject::Other(detail) => Some(redact_tokens(detail)),
+                Subject::Several => Some(SEVERAL_DETAIL.into()),
                 Subject::Secret(_) | Subject::Store(_) => None,
             },
             device: caller.device.as_deref().map(Cow::from),
@@ -165,6 +171,7 @@ impl<'a> NewRecord<'a> {
             remote: remote.into(),
             request_id: (&*caller.request_id).into(),
             store: store.map(|store| store.as_str().into()),
+            subjects: None,
         }
     }
 
@@ -452,6 +459,16 @@ mod tests {
             }
             identity.tags = other.iter().cloned().collect();
             identity.created_by = Some(Box::new(identity.clone()));
+            let subjects = AggregatedSubjects {
+                named: vec![crate::NamedSubject {
+                    attempts: 1,
+                    name: other.clone(),
+                    namespace: text.clone(),
+                    store: text.clone(),
+                }],
+                other: 2,
+                unnamed: 3,
+            };
             let record = PlainRecord {
                 action: other.clone(),
                 api: text.clone(),
@@ -470,6 +487,7 @@ mod tests {
                 remote: text.clone(),
                 request_id: text,
                 store: other,
+                subjects: attempts.map(|_| Box::new(subjects)),
             };
             let canonical = serde_json_canonicalizer::to_vec(&record).unwrap();
             prop_assert_eq!(serde_json::to_vec(&record).unwrap(), canonical);

@@ -7,6 +7,7 @@
 use super::{
     PlainRecord,
     action_names::{action_name, outcome_name, parse_action, parse_outcome},
+    bundle_gaps::BundleGaps,
     checkpoint::{Checkpoint, CheckpointError},
     log::ContinuedLog,
     plain_record::commitment,
@@ -15,7 +16,10 @@ use conclave_cluster::{
     audit::{HASH_BYTES, NameKeyLeaf, NameKeyPath, NameKeyProof, leaf_hash, parse_preimage},
     model::{Action, AuditRecord, NameKey},
 };
-use conclave_proto::bundle::{BundleHeader, BundleTrailer, ExportReceipt, FORMAT, Preimage, ProvenRecord};
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    bundle::{BundleHeader, BundleTrailer, ExportReceipt, FORMAT, Preimage, ProvenRecord},
+};
 use conclave_types::{
     name::{FullName, SecretName, StorePath},
     time::timestamp,
@@ -48,6 +52,7 @@ pub struct Verifier {
     is_named: bool,
     /// The leaf index and claimed position of each entry whose proof failed.
     altered: Vec<(u64, Option<u64>)>,
+    gaps: BundleGaps,
     faults: Vec<Fault>,
     has_ended: bool,
 }
@@ -79,6 +84,8 @@ pub struct Report {
     pub records: u64,
     /// The gap left by pruning, if pruning was allowed.
     pub allowed: Option<Fault>,
+    /// What the bundle cannot show, even if it has no faults.
+    pub gaps: Vec<AuditGap>,
     /// The faults found. Empty if the whole bundle is proven.
     pub faults: Vec<Fault>,
 }
@@ -220,6 +227,7 @@ impl Verifier {
         }
         let broken = previous.and_then(|previous| broken_continuation(&beginning, &checkpoint, previous));
         Ok(Self {
+            gaps: BundleGaps::new(&checkpoint),
             beginning,
             checkpoint,
             secret,
@@ -296,6 +304,10 @@ impl Verifier {
                 None => self.add_fault(Fault::InvalidReceipt { leaf: line.leaf }),
             }
         }
+        let mut gaps = self.gaps.finish(&self.beginning);
+        if let Some(gone @ Fault::Gone { until_ms }) = &allowed {
+            gaps.push(AuditGap::new(GapKind::Pruned, gone.to_string()).during(None, Some(*until_ms)));
+        }
         let skipped = self.unselected + self.neighbours.iter().sum::<u64>();
         Report {
             checkpoint: self.checkpoint,
@@ -310,6 +322,7 @@ impl Verifier {
             leaves: self.beginning.leaves,
             records: (self.positions.len() as u64).saturating_sub(skipped),
             allowed,
+            gaps,
             faults: self.faults,
         }
     }
@@ -400,6 +413,7 @@ impl Verifier {
         }
         self.check_readable_fields(line, &record);
         self.check_time(leaf, record.time_ms);
+        self.gaps.add_entry(leaf, record.time_ms);
         if self.secret.is_some() && !self.is_about_the_secret(line, &record) {
             return self.add_fault(Fault::OtherSecret { leaf });
         }
@@ -599,6 +613,18 @@ impl Verifier {
 }
 
 impl Report {
+    /// Whether the bundle is proven to have every entry that was ever logged in its scope.
+    ///
+    /// Aggregated denials are about no single secret, so they count against a secret's bundle only if it selects
+    /// nothing but denials.
+    pub fn is_complete(&self) -> bool {
+        let is_in_scope = |gap: &AuditGap| gap.kind != GapKind::Aggregated || self.outcome.is_some();
+        self.faults.is_empty()
+            && self.allowed.is_none()
+            && self.partial.is_none()
+            && !self.gaps.iter().any(is_in_scope)
+    }
+
     /// The secret as users know it: its full path, and for any but the default mount also the accessor, because
     /// several mounts can have had the same path.
     pub fn secret_label(&self) -> Option<String> {
@@ -630,10 +656,12 @@ impl Report {
             }
         }));
         self.faults.extend(next.faults);
+        next.gaps.into_iter().for_each(|gap| gap.add_to(&mut self.gaps));
         Self {
             records: self.records + next.records,
             allowed: self.allowed.or(next.allowed),
             leaves: parts.map(|(leaves, following)| leaves.start..following.end),
+            gaps: self.gaps,
             faults: self.faults,
             ..next
         }

@@ -1,6 +1,6 @@
 //! Conversion of a decrypted audit entry to the form that listings and streams return.
 
-use crate::{action_name, entry_id::format_entry_id, outcome_name};
+use crate::{action_name, entry_id::format_entry_id, outcome_name, redaction::redact_tokens};
 use conclave_cluster::model::Version;
 use conclave_proto::audit_entry::{AccessDecision, AuditEntry, DecryptedEntry};
 use conclave_types::name::StorePath;
@@ -14,7 +14,7 @@ impl From<&crate::AuditEntry> for AuditEntry {
             time_ms: entry.time_ms,
             action: action_name(entry.action).to_owned(),
             outcome: outcome_name(entry.outcome).to_owned(),
-            secret: plain.and_then(|plain| plain.name.clone()),
+            secret: plain.and_then(|plain| plain.name.as_deref()).map(redacted),
             store: plain.and_then(|plain| plain.store_path()?.store_field()),
             version: entry.version.map(Version::get),
             principal: plain.map(|plain| plain.principal.clone()),
@@ -30,9 +30,10 @@ impl From<&crate::AuditEntry> for AuditEntry {
             request_id: plain.map(|plain| plain.request_id.clone()),
             node: plain.map(|plain| plain.node.clone()),
             node_id: entry.node_id,
-            detail: plain.and_then(|plain| plain.detail.clone()),
+            detail: plain.and_then(|plain| plain.detail.as_deref()).map(redacted),
             access: decision.map_or_else(AccessDecision::default, |decision| AccessDecision {
                 effect: Some(entry.effect_of(decision).to_string()),
+                resource_ref: Some(redacted(&decision.resource_ref)),
                 ..AccessDecision::from(decision)
             }),
             attempts: entry.attempts,
@@ -52,8 +53,13 @@ impl DecryptedEntry for crate::AuditEntry {
             entry.access.subject = Some(access.subject);
             entry.access.purpose = Some(access.purpose);
             entry.access.effect = Some(access.effect.to_string());
-            entry.access.resource_ref = self.resource_ref(mount_of);
+            entry.access.resource_ref = self.resource_ref(mount_of).as_deref().map(redacted);
         }
         entry
     }
+}
+
+/// Text without tokens. An entry stores a secret's name unchanged, because the proofs about that secret need it.
+fn redacted(text: &str) -> String {
+    redact_tokens(text).into_owned()
 }

@@ -1,6 +1,7 @@
 //! The messages that export the audit entries of many secrets, in any mount, under one checkpoint.
 
 use crate::{
+    audit_gap::AuditGap,
     audit_search::AuditSelection,
     bundle::Hash,
     messages::{AuditCheckpoint, AuditExportRequest},
@@ -32,6 +33,10 @@ pub struct ExportPlan {
     pub matches: Vec<u64>,
     /// Sentences to show to the user, for example that a mount was moved.
     pub notices: Vec<String>,
+    /// What the export cannot know, other than pruning. `notices` has their texts too. `None` from a node that does not
+    /// look for gaps.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gaps: Option<Vec<AuditGap>>,
 }
 
 /// A secret in an [`ExportPlan`].
@@ -83,6 +88,7 @@ impl ExportPlan {
             secrets: Vec::new(),
             matches: Vec::new(),
             notices: Vec::new(),
+            gaps: None,
         }
     }
 }

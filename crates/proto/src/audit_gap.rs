@@ -85,13 +85,21 @@ impl AuditGap {
             && until_ms.is_none_or(|until_ms| self.since_ms.unwrap_or(0) < until_ms)
     }
 
-    /// Adds the gap to a list. If one there has the same kind and text, its ranges are extended instead.
+    /// Adds the gap to a list. If one there has the same kind and text, its ranges are extended instead. So is a pruned
+    /// period with the same start, because pruning continues between the pages of a search.
     pub fn add_to(self, gaps: &mut Vec<Self>) {
-        let is_same = |listed: &&mut Self| listed.kind == self.kind && listed.text == self.text;
+        let is_same = |listed: &&mut Self| match self.kind {
+            kind if kind != listed.kind => false,
+            GapKind::Pruned => listed.since_ms == self.since_ms,
+            _ => listed.text == self.text,
+        };
         let Some(listed) = gaps.iter_mut().find(is_same) else {
             gaps.push(self);
             return;
         };
+        if self.until_ms > listed.until_ms {
+            listed.text = self.text;
+        }
         listed.since_ms = listed.since_ms.min(self.since_ms);
         listed.until_ms = listed.until_ms.zip(self.until_ms).map(|(a, b)| a.max(b));
         let leaves = listed.leaves.take().zip(self.leaves);

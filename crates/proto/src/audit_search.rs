@@ -103,6 +103,9 @@ pub struct AuditSearchEntry {
     /// entry is about a whole mount. A moved mount has its current path, and a deleted one its last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// The paths that the requests of an aggregated entry were about, if they differed. There may have been more.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub paths: Vec<String>,
     /// Whether the entry is routine bookkeeping, which tables hide by default.
     #[serde(default)]
     pub is_internal: bool,
@@ -244,6 +247,7 @@ impl From<AuditEntry> for AuditSearchEntry {
             entry,
             identity: None,
             path: None,
+            paths: Vec::new(),
             is_internal: false,
         }
     }

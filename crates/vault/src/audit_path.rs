@@ -1,6 +1,6 @@
 //! A request's path as the audit log records it: without credentials, and of bounded length.
 
-use conclave_service::leases::TailnetPrefix;
+use conclave_audit::redact_tokens;
 
 /// Paths whose remainder is dropped. Cubbyhole names are private, and old clients append a token to the others.
 const TRUNCATED_AFTER: [&str; 14] = [
@@ -20,9 +20,6 @@ const TRUNCATED_AFTER: [&str; 14] = [
     "sys/wrapping/unwrap",
 ];
 const PATH_BYTES_MAX: usize = 1_024;
-/// The length of the random part of a token.
-const RANDOM_BYTES: usize = 24;
-const PLACEHOLDER: &str = "[redacted]";
 
 /// The path to record. Anything that is shaped like a token is replaced, wherever it appears.
 pub(super) fn redact(path: &str) -> String {
@@ -30,44 +27,16 @@ pub(super) fn redact(path: &str) -> String {
         path.strip_prefix(*parent)
             .is_some_and(|rest| rest.starts_with('/'))
     };
-    let mut rest = TRUNCATED_AFTER.into_iter().find(is_parent).unwrap_or(path);
-    let mut recorded = String::with_capacity(rest.len().min(PATH_BYTES_MAX));
-    while let Some(character) = rest.chars().next() {
-        let starts_word = !recorded.ends_with(char::is_alphanumeric);
-        let (length_bytes, text) = match token_length(rest, starts_word) {
-            Some(length_bytes) => (length_bytes, PLACEHOLDER),
-            None => (character.len_utf8(), &rest[..character.len_utf8()]),
-        };
-        if recorded.len() + text.len() > PATH_BYTES_MAX {
-            break;
-        }
-        recorded.push_str(text);
-        rest = &rest[length_bytes..];
-    }
-    recorded
-}
-
-/// The length of the token that `text` starts with: one of this server, of HashiCorp Vault, or a Tailscale API key.
-fn token_length(text: &str, starts_word: bool) -> Option<usize> {
-    let starting = |prefix: &&str| text.starts_with(*prefix);
-    if let Some(prefix) = ["hvs.", "hvb.", "hvr.", TailnetPrefix::COMMON]
-        .into_iter()
-        .find(starting)
-    {
-        let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(*byte, b'-' | b'_');
-        let length_bytes = text[prefix.len()..].bytes().take_while(is_in_token).count();
-        return (length_bytes >= RANDOM_BYTES).then_some(prefix.len() + length_bytes);
-    }
-    let prefix = ["s.", "w."].into_iter().find(starting)?;
-    let random = text[prefix.len()..].bytes().take_while(u8::is_ascii_alphanumeric);
-    // Inside a word, as in `users.5f2b…`, lowercase text is more likely an ID than a token.
-    let looks_random = starts_word || random.clone().any(|byte| byte.is_ascii_uppercase());
-    (looks_random && random.count() == RANDOM_BYTES).then_some(prefix.len() + RANDOM_BYTES)
+    let redacted = redact_tokens(TRUNCATED_AFTER.into_iter().find(is_parent).unwrap_or(path));
+    let mut ends = (0..=redacted.len().min(PATH_BYTES_MAX)).rev();
+    let end = ends.find(|end| redacted.is_char_boundary(*end));
+    redacted[..end.unwrap_or_default()].to_owned()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use conclave_audit::REDACTED;
 
     #[test]
     fn private_remainders_are_dropped() {
@@ -87,7 +56,7 @@ mod tests {
         for prefix in ["s.", "w.", "hvs.CAES_-", "tskey-api-k1-"] {
             for (before, after) in [("", ""), ("auth/token/renew-self", ""), ("sys/é/", ".ns1/more")] {
                 let path = format!("{before}{prefix}{random}{after}");
-                assert_eq!(redact(&path), format!("{before}{PLACEHOLDER}{after}"));
+                assert_eq!(redact(&path), format!("{before}{REDACTED}{after}"));
             }
         }
     }

@@ -1,7 +1,7 @@
 //! A search reaches into the archive, and says what is in neither the archive nor the live log.
 
 use super::reads;
-use conclave_proto::messages::AuditCheckpointRequest;
+use conclave_proto::{audit_gap::GapKind, messages::AuditCheckpointRequest};
 use conclave_testkit::{TIMEOUT, TestCluster, eventually};
 use serde_json::json;
 use std::fs;
@@ -103,6 +103,7 @@ async fn pruned_entries_come_from_the_archive_or_are_reported() {
         panic!("{:?}", missing.coverage)
     };
     assert_eq!((gap.since_ms, gap.until_ms), (None, missing.coverage.since_ms));
+    assert!(missing.has_gap(GapKind::Pruned), "{:?}", missing.coverage);
     let recent = reads(&cluster, json!({"since_ms": gap.until_ms + 1})).await;
     assert!(recent.coverage.pruned.is_empty());
 }

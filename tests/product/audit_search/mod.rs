@@ -3,9 +3,14 @@
 mod archive;
 mod benchmark;
 mod filters;
+mod gaps;
+mod random_gaps;
 
 use conclave_client::ClientError;
-use conclave_proto::audit_search::{AuditCoverage, AuditSearchEntry, AuditSearchRequest};
+use conclave_proto::{
+    audit_gap::GapKind,
+    audit_search::{AuditCoverage, AuditSearchEntry, AuditSearchRequest},
+};
 use conclave_testkit::TestCluster;
 use serde_json::Value;
 
@@ -22,6 +27,19 @@ impl SearchResult {
             .iter()
             .filter_map(|found| found.path.as_deref())
             .collect()
+    }
+
+    /// The paths of the entries, and those that aggregated ones name.
+    fn all_paths(&self) -> Vec<String> {
+        let entries = self.entries.iter();
+        entries
+            .flat_map(|found| found.path.iter().chain(&found.paths))
+            .cloned()
+            .collect()
+    }
+
+    fn has_gap(&self, kind: GapKind) -> bool {
+        self.coverage.gaps.iter().any(|gap| gap.kind == kind)
     }
 
     fn ids(&self) -> Vec<&str> {

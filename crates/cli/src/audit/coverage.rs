@@ -2,7 +2,10 @@
 
 use crate::output::Format;
 use conclave_audit::{Checkpoint, format_time_ms};
-use conclave_proto::audit_search::{AuditCoverage, AuditSelection};
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    audit_search::{AuditCoverage, AuditSelection},
+};
 use serde_json::json;
 
 pub(super) const DEFAULT_MOUNT_NOTE: &str =
@@ -41,6 +44,39 @@ pub(super) fn unknown_identities_warning(since_ms: u64) -> String {
     format!("WARNING: entries before {time} may name no identity; search for those by --principal.")
 }
 
+/// The notices that do not repeat a gap, and then a warning for each gap.
+pub(super) fn notice_and_gap_lines(notices: &[String], gaps: &[AuditGap]) -> Vec<String> {
+    let notices = notices
+        .iter()
+        .filter(|notice| gaps.iter().all(|gap| gap.text != **notice));
+    let warnings = gaps
+        .iter()
+        .map(|gap| format!("WARNING: INCOMPLETE. {}", gap_sentence(gap)));
+    notices.cloned().chain(warnings).collect()
+}
+
+/// A gap's text with a capital letter and a full stop.
+pub(super) fn gap_sentence(gap: &AuditGap) -> String {
+    let mut characters = gap.text.trim_end_matches('.').chars();
+    let first = characters.next().map(|first| first.to_uppercase().to_string());
+    format!("{}{}.", first.unwrap_or_default(), characters.as_str())
+}
+
+/// The gaps that `pruned` and `identities_since_ms` do not state. Nodes of every version send those two.
+pub(super) fn other_gaps(coverage: &AuditCoverage) -> Vec<AuditGap> {
+    let is_stated = |gap: &AuditGap| match gap.kind {
+        GapKind::Pruned => gap.until_ms.is_some(),
+        GapKind::Unattributed => !coverage.notices.contains(&gap.text),
+        _ => false,
+    };
+    coverage
+        .gaps
+        .iter()
+        .filter(|gap| !is_stated(gap))
+        .cloned()
+        .collect()
+}
+
 /// The time up to which the log was pruned at a checkpoint, if that is within a period that starts at `since_ms`.
 pub(super) fn pruned_until_ms(checkpoint: &Checkpoint, since_ms: Option<u64>) -> Option<u64> {
     let gone_ms = checkpoint.roots.gone_until_ms;
@@ -67,11 +103,16 @@ fn describe(coverage: &AuditCoverage) -> String {
         ""
     };
     let mut lines = vec![if coverage.since_ms < coverage.until_ms {
-        format!("Covers {since} to {until}{source}.")
+        let exception = if other_gaps(coverage).is_empty() {
+            ""
+        } else {
+            ", with gaps"
+        };
+        format!("Covers {since} to {until}{source}{exception}.")
     } else {
         "The audit log has no entries from the requested period.".to_owned()
     }];
-    lines.extend(coverage.notices.iter().cloned());
+    lines.extend(notice_and_gap_lines(&coverage.notices, &other_gaps(coverage)));
     lines.extend(coverage.identities_since_ms.map(unknown_identities_warning));
     lines.extend(coverage.pruned.iter().map(|period| {
         let from = period.since_ms.map(format_time_ms);

@@ -86,7 +86,7 @@ pub(super) fn table_cells(found: &AuditSearchEntry) -> [String; 9] {
         version(entry),
         entry.outcome.clone(),
         entry.attempts.to_string(),
-        detail(entry),
+        detail_with_paths(found),
     ]
 }
 
@@ -112,7 +112,7 @@ fn csv_cells(found: &AuditSearchEntry) -> [String; 19] {
         version(entry),
         entry.outcome.clone(),
         entry.attempts.to_string(),
-        detail(entry),
+        detail_with_paths(found),
         text(&entry.node),
         text(&entry.request_id),
         entry.id.clone(),
@@ -147,6 +147,14 @@ fn identity(found: &AuditSearchEntry) -> String {
 fn version(entry: &AuditEntry) -> String {
     let version = entry.version;
     version.map(|version| version.to_string()).unwrap_or_default()
+}
+
+/// The detail, and the paths that an aggregated entry names.
+fn detail_with_paths(found: &AuditSearchEntry) -> String {
+    match found.paths.as_slice() {
+        [] => detail(&found.entry),
+        paths => format!("{}: {}", detail(&found.entry), paths.join(", ")),
+    }
 }
 
 fn detail(entry: &AuditEntry) -> String {

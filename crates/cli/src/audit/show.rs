@@ -1,7 +1,7 @@
 //! `conclave audit show`: prints the entries of an export or an archive, offline.
 
 use super::{
-    coverage::{print_notice, pruned_export_warning, pruned_until_ms},
+    coverage::{gap_sentence, print_notice, pruned_export_warning, pruned_until_ms},
     entry_row::{self, cells, headings, hidden_notice, is_hidden},
     rows::{RowFormat, RowFormatArgs, RowWriter},
 };
@@ -12,13 +12,16 @@ use crate::{
 };
 use clap::Args;
 use conclave_audit::{
-    Archive, AuditEntry, BundleLine, BundleReader, Checkpoint, PlainRecord, format_time_ms,
+    Archive, AuditEntry, BundleGaps, BundleLine, BundleReader, Checkpoint, PlainRecord, format_time_ms,
+    redact_tokens,
 };
 use conclave_object_storage::Storage;
 use conclave_proto::{
+    audit_gap::AuditGap,
     audit_search::AuditSearchEntry,
     bundle::{BundleHeader, ExportReceipt, ProvenRecord},
 };
+use conclave_types::name::StorePath;
 use std::{fmt::Display, path::PathBuf};
 
 /// Print the entries of an audit export or archive
@@ -50,6 +53,7 @@ struct BundlePrinter {
     /// Whether a bundle selects only some actions or one outcome.
     is_narrowed: bool,
     pruned_until_ms: Option<u64>,
+    gaps: Vec<AuditGap>,
 }
 
 impl Show {
@@ -76,6 +80,7 @@ impl Show {
             is_partial: false,
             is_narrowed: false,
             pruned_until_ms: None,
+            gaps: Vec::new(),
         };
         for file in &files {
             if !printer.print_file(file)? {
@@ -91,6 +96,7 @@ impl Show {
         if printer.is_narrowed {
             notices.push("The export selects only some actions or outcomes.".to_owned());
         }
+        notices.extend(printer.gaps.iter().map(gap_sentence));
         notices.extend(printer.pruned_until_ms.map(pruned_export_warning));
         if printer.is_partial {
             notices.push("WARNING: this export was filtered, and cannot be proven complete.".to_owned());
@@ -110,21 +116,27 @@ impl BundlePrinter {
         let (mut current, mut is_empty) = (None, true);
         while let Some(line) = reader.read().map_err(|error| invalid(&error))? {
             is_empty = false;
-            match (line, &current) {
+            match (line, &mut current) {
                 (BundleLine::Header(header), None) => {
                     self.is_partial |= header.scope.partial.is_some();
                     self.is_narrowed |= !header.scope.actions.is_empty() || header.scope.outcome.is_some();
+                    let checkpoint = Checkpoint::read_unverified(&header.checkpoint);
+                    let checkpoint = checkpoint.map_err(|error| invalid(&error))?;
                     // Pruning does not affect an archive.
                     if header.leaves.is_none() {
-                        let checkpoint = Checkpoint::read_unverified(&header.checkpoint);
-                        let checkpoint = checkpoint.map_err(|error| invalid(&error))?;
                         let pruned_ms = pruned_until_ms(&checkpoint, header.since_ms);
                         self.pruned_until_ms = self.pruned_until_ms.max(pruned_ms);
                     }
-                    current = Some((receipt_path(&header), header));
+                    current = Some((receipt_path(&header), header, BundleGaps::new(&checkpoint)));
                 }
-                (BundleLine::Trailer, Some(_)) => current = None,
-                (BundleLine::Entry(record), Some((secret_path, header))) => {
+                (BundleLine::Trailer, Some(_)) => {
+                    let gaps = current.take().map(|(_, header, gaps)| gaps.finish(&header));
+                    gaps.into_iter()
+                        .flatten()
+                        .for_each(|gap| gap.add_to(&mut self.gaps));
+                }
+                (BundleLine::Entry(record), Some((secret_path, header, gaps))) => {
+                    gaps.add_entry(record.leaf, record.time_ms);
                     if !is_selected(header, &record) {
                         continue;
                     }
@@ -174,7 +186,12 @@ fn receipt_path(header: &BundleHeader) -> Option<String> {
 fn to_search_entry(entry: &AuditEntry, secret_path: Option<&String>) -> AuditSearchEntry {
     let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
     let mut found = AuditSearchEntry::from(conclave_proto::messages::AuditEntry::from(entry));
-    found.path = secret_path.cloned().or_else(|| entry_row::path(&found));
+    let path = secret_path.map(|path| redact_tokens(path).into_owned());
+    found.path = path.or_else(|| entry_row::path(&found));
+    let mount_path = |store: &StorePath| store.store_field().unwrap_or_else(|| "secret".to_owned()) + "/";
+    found.paths = plain
+        .map(|plain| plain.subject_paths(mount_path))
+        .unwrap_or_default();
     found.identity = plain.and_then(|plain| plain.identity.as_deref().cloned());
     found.is_internal = entry.is_internal();
     found

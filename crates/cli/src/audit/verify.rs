@@ -1,6 +1,6 @@
 //! `conclave audit verify`: checks offline that an export or archive is authentic and complete.
 
-use super::{NOTE_BYTES_MAX, fault_text::explain};
+use super::{NOTE_BYTES_MAX, coverage::gap_sentence, fault_text::explain};
 use crate::{
     CliError,
     backup::{StorageOptions, is_directory, storage_error},
@@ -14,7 +14,10 @@ use conclave_audit::{
 };
 use conclave_files::text;
 use conclave_object_storage::Storage;
-use conclave_proto::bundle::SelectionMatch;
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    bundle::SelectionMatch,
+};
 use serde::Serialize;
 use std::{fmt::Display, ops::Range, path::PathBuf};
 
@@ -77,6 +80,8 @@ struct VerificationSummary {
     gone_until_ms: u64,
     /// The gap that `--allow-pruned` accepted.
     allowed: Option<String>,
+    /// What the bundle cannot show, even if it is verified.
+    gaps: Vec<AuditGap>,
     faults: Vec<String>,
     /// The checkpoint's origin, which identifies the log.
     log: String,
@@ -191,6 +196,9 @@ impl Verify {
         if let Some(last) = start.checked_sub(1) {
             let gone = Fault::BeforeArchive(0..=last);
             if self.allow_pruned {
+                report
+                    .gaps
+                    .push(AuditGap::new(GapKind::Pruned, gone.to_string()).with_leaves(0..start));
                 report.allowed = Some(gone);
             } else {
                 report.faults.push(gone);
@@ -222,15 +230,11 @@ fn find_continuity_problem(
     })
 }
 
-fn is_complete(report: &Report) -> bool {
-    report.faults.is_empty() && report.allowed.is_none() && report.partial.is_none()
-}
-
 fn summarize(report: &Report) -> VerificationSummary {
     let (roots, receipts) = (&report.checkpoint.roots, report.receipts.iter());
     VerificationSummary {
         verified: report.faults.is_empty(),
-        complete: is_complete(report),
+        complete: report.is_complete(),
         secret: report.secret.as_ref().map(|name| match &report.store {
             Some(store) => format!("{name} (in {store})"),
             None => name.clone(),
@@ -249,6 +253,7 @@ fn summarize(report: &Report) -> VerificationSummary {
         time_ms: roots.time_ms,
         gone_until_ms: roots.gone_until_ms,
         allowed: report.allowed.as_ref().map(ToString::to_string),
+        gaps: report.gaps.clone(),
         faults: report.faults.iter().map(ToString::to_string).collect(),
         log: report.checkpoint.origin.clone(),
     }
@@ -276,7 +281,29 @@ fn describe_all(reports: &[Report]) -> String {
             "only what is named above is proven: check that nothing you asked for is absent".to_owned(),
         );
     }
+    lines.extend(describe_gaps(reports));
     lines.join("\n")
+}
+
+/// Describes each gap once. Pruning is described with its bundle.
+fn describe_gaps(reports: &[Report]) -> Vec<String> {
+    let mut gaps = Vec::new();
+    for gap in reports.iter().flat_map(|report| &report.gaps) {
+        if gap.kind != GapKind::Pruned {
+            gap.clone().add_to(&mut gaps);
+        }
+    }
+    let describe = |gap: &AuditGap| {
+        let since = gap
+            .since_ms
+            .map(|time_ms| format!(" from {}", format_time_ms(time_ms)));
+        let until = gap
+            .until_ms
+            .map(|time_ms| format!(" up to {}", format_time_ms(time_ms)));
+        let period: String = since.into_iter().chain(until).collect();
+        format!("GAP{period}: {}", gap_sentence(gap))
+    };
+    gaps.iter().map(describe).collect()
 }
 
 /// Describes one bundle. `names_faults` adds the secret to its faults.
@@ -289,7 +316,7 @@ fn describe(report: &Report, names_faults: bool) -> Vec<String> {
         .collect();
     if report.faults.is_empty() {
         let (records, scope) = (report.records, describe_scope(report));
-        let all = if is_complete(report) { "all " } else { "" };
+        let all = if report.is_complete() { "all " } else { "" };
         lines.push(format!("{all}records{scope}: {records}, each as it was recorded"));
         lines.extend(report.partial.iter().map(|filter| {
             let filter = filter.replace(char::is_control, "\u{fffd}");

@@ -13,6 +13,7 @@ use crate::{
 };
 use conclave_catalog::registry::{Draft, DraftStep, Record};
 use conclave_cluster::{
+    apply::RECORDED_GAPS,
     command::Operation,
     model::{Action, LeaseId},
 };
@@ -150,10 +151,15 @@ impl Mounts {
             }
             check_path_for_engine(to, engine, "remount to destination")?;
             table.check_free(to)?;
-            let moved = MountMove {
+            let mut moved = MountMove {
                 id: uuid::random(),
                 from: from.to_owned(),
+                earlier_paths: Vec::new(),
+                has_all_paths: false,
             };
+            if self.cluster.state_machine_version() >= RECORDED_GAPS {
+                moved.add_history(found.mount.moved.as_ref());
+            }
             let id = moved.id.clone();
             let mount = Mount {
                 moved: Some(moved),

@@ -27,6 +27,12 @@ pub struct DeletedMount {
     pub path: String,
     /// Its path before its last move.
     pub former_path: Option<String>,
+    /// Its paths before that one, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_paths: Vec<String>,
+    /// If it was moved: whether it is known to have had no other paths.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_paths: bool,
     /// Whether it was a KV mount.
     pub has_secrets: bool,
 }
@@ -56,6 +62,12 @@ impl DeletedMount {
             accessor: mount.accessor.clone(),
             path: path.to_owned(),
             former_path: mount.moved.as_ref().map(|moved| moved.from.clone()),
+            earlier_paths: mount
+                .moved
+                .iter()
+                .flat_map(|moved| moved.earlier_paths.clone())
+                .collect(),
+            has_all_paths: mount.moved.as_ref().is_some_and(|moved| moved.has_all_paths),
             has_secrets: matches!(mount.engine, Engine::KvV1 | Engine::KvV2),
         }
     }

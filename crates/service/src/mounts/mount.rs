@@ -110,6 +110,29 @@ pub struct MountMove {
     pub id: String,
     /// The previous path.
     pub from: String,
+    /// The paths before that one, oldest first. Empty before state machine version 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier_paths: Vec<String>,
+    /// Whether the mount is known to have had no other paths. False before state machine version 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_all_paths: bool,
+}
+
+impl MountMove {
+    /// The maximum number of earlier paths. The newest are retained.
+    const EARLIER_PATHS_MAX: usize = 32;
+
+    /// Adds the paths that the mount had up to its previous move, if it had one.
+    pub(super) fn add_history(&mut self, previous: Option<&Self>) {
+        self.has_all_paths = previous.is_none_or(|previous| previous.has_all_paths);
+        let paths = previous
+            .iter()
+            .flat_map(|previous| previous.earlier_paths.iter().chain([&previous.from]));
+        self.earlier_paths = paths.filter(|path| **path != self.from).cloned().collect();
+        let excess = self.earlier_paths.len().saturating_sub(Self::EARLIER_PATHS_MAX);
+        self.earlier_paths.drain(..excess);
+        self.has_all_paths &= excess == 0;
+    }
 }
 
 /// The type of a mount.

@@ -14,11 +14,13 @@ use conclave_audit::{
     PlainRecord, ReadAggregator, Subject,
 };
 use conclave_cluster::{
+    apply::RECORDED_GAPS,
     command::{AuditedDenial, Command, MetadataRead, Operation},
     model::Action,
 };
 use conclave_types::name::FullName;
 use std::{
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
     time::Duration,
 };
@@ -37,6 +39,8 @@ pub(super) struct AggregatedEntries {
     over_rate: Arc<Mutex<EntryAggregator>>,
     looks: Arc<Mutex<EntryAggregator>>,
     equal_looks: Arc<Mutex<ReadAggregator>>,
+    /// The actions of the denials that were taken from the counts and are being written. Locked after those.
+    writing_denials: Arc<Mutex<BTreeSet<Action>>>,
     /// Locked after the counts above.
     anonymous_budget: Arc<Mutex<AnonymousBudget>>,
 }
@@ -59,6 +63,7 @@ impl AggregatedEntries {
             over_rate: Arc::new(Mutex::new(EntryAggregator::new(0))),
             looks: Arc::new(Mutex::new(EntryAggregator::new(0))),
             equal_looks: Arc::default(),
+            writing_denials: Arc::default(),
             anonymous_budget: Arc::new(Mutex::new(AnonymousBudget::new(
                 own_refusal_records,
                 Instant::now(),
@@ -140,6 +145,27 @@ impl AggregatedEntries {
         }
     }
 
+    fn writing_denials(&self) -> MutexGuard<'_, BTreeSet<Action>> {
+        self.writing_denials
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Takes entries to write them. Denials stay pending until `writing_denials` is cleared.
+    fn take_for_writing(
+        &self,
+        kind: AggregateKind,
+        take: &dyn Fn(&mut EntryAggregator) -> Vec<AggregatedEntry>,
+    ) -> Vec<AggregatedEntry> {
+        let mut counts = self.entries_of_kind(kind);
+        let taken = take(&mut counts);
+        if kind != AggregateKind::Looks {
+            self.writing_denials()
+                .extend(taken.iter().map(|entry| entry.action));
+        }
+        taken
+    }
+
     fn anonymous_budget(&self) -> MutexGuard<'_, AnonymousBudget> {
         self.anonymous_budget
             .lock()
@@ -189,6 +215,15 @@ impl Operations {
             .aggregate(AggregateKind::Looks, caller, action, Subject::Other(detail));
     }
 
+    /// The actions of the denied requests that this node has counted but not yet logged.
+    pub fn pending_denials(&self) -> BTreeSet<Action> {
+        let counts =
+            [AggregateKind::Refusals, AggregateKind::OverRate].map(|kind| self.shared.entries_of_kind(kind));
+        let mut actions = self.shared.writing_denials().clone();
+        actions.extend(counts.iter().flat_map(|counts| counts.pending_actions()));
+        actions
+    }
+
     /// Writes the entries that `take` returns. Those that fail are kept for the next time.
     pub(super) async fn write_aggregated(
         &self,
@@ -200,13 +235,14 @@ impl Operations {
             AggregateKind::OverRate,
             AggregateKind::Looks,
         ] {
-            let taken = take(&mut self.shared.entries_of_kind(kind));
+            let taken = self.shared.take_for_writing(kind, &take);
             for shared in taken {
                 if let Err(error) = self.write_aggregated_entry(kind, &shared, deadline).await {
                     tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = shared.attempts, "failed to write an aggregated audit entry; will retry");
                     self.shared.entries_of_kind(kind).put_back(shared, Instant::now());
                 }
             }
+            self.shared.writing_denials().clear();
         }
     }
 
@@ -247,7 +283,13 @@ impl Operations {
                 looks: shared.attempts,
             }),
         };
-        let record = PlainRecord::new(&shared.caller, &self.node_name, subject);
+        let mut record = PlainRecord::new(&shared.caller, &self.node_name, subject);
+        if subject == Subject::Several
+            && kind != AggregateKind::Looks
+            && self.cluster.state_machine_version() >= RECORDED_GAPS
+        {
+            record.subjects = Some(Box::new(shared.subjects.clone()));
+        }
         self.propose_aggregated(shared, record, operation, deadline).await
     }
 

@@ -1,7 +1,7 @@
 //! Renders an audit entry as the request and response lines of Vault's audit devices. The fields are those of
 //! OpenBao's `AuditRequestEntry` and `AuditResponseEntry`. Fields that Conclave does not log are omitted.
 
-use conclave_audit::{AuditEntry, PlainRecord};
+use conclave_audit::{AuditEntry, PlainRecord, redact_tokens};
 use conclave_cluster::model::{Action, LeaseId, OutcomeKind};
 use conclave_proto::identity::AuditIdentity;
 use conclave_seal::Keyring;
@@ -325,7 +325,7 @@ fn path(action: Action, plain: &PlainRecord) -> Option<String> {
         | Action::Restore => "data",
         _ => "metadata",
     };
-    Some(format!("{DEFAULT_MOUNT_PATH}{part}/{name}"))
+    Some(format!("{DEFAULT_MOUNT_PATH}{part}/{}", redact_tokens(name)))
 }
 
 const DEFAULT_MOUNT_PATH: &str = "secret/";

@@ -77,6 +77,12 @@ impl Exporter<'_> {
             }
         }
         self.summary.records += report.records;
+        if !self.has_node_gaps {
+            report
+                .gaps
+                .into_iter()
+                .for_each(|gap| gap.add_to(&mut self.summary.gaps));
+        }
         Ok(Some(file))
     }
 

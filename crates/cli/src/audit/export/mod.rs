@@ -20,7 +20,9 @@ mod secrets;
 use super::{
     NOTE_BYTES_MAX,
     checkpoint::warn_about_missing_signatures,
-    coverage::{DEFAULT_MOUNT_NOTE, print_notice, pruned_export_warning, pruned_until_ms},
+    coverage::{
+        DEFAULT_MOUNT_NOTE, notice_and_gap_lines, print_notice, pruned_export_warning, pruned_until_ms,
+    },
     selection::SelectionArgs,
 };
 use crate::{CliError, connection::Connection, new_file::NewFile, output::Format};
@@ -29,6 +31,7 @@ use conclave_audit::{Checkpoint, format_time_ms, parse_action, parse_outcome};
 use conclave_client::{Client, ClientError};
 use conclave_files::text;
 use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
     audit_search::AuditSelection,
     bundle::{BundleHeader, BundleScope, ConsistencyProof, FORMAT},
     messages::{AuditCheckpoint, AuditCheckpointRequest},
@@ -73,6 +76,8 @@ struct ExportSummary {
     /// Whether a filter prevents a proof of completeness.
     partial: bool,
     notices: Vec<String>,
+    /// What the export cannot know.
+    gaps: Vec<AuditGap>,
 }
 
 /// One attempt at an export.
@@ -82,6 +87,8 @@ struct Exporter<'a> {
     /// The filters. With several secrets, those of the first.
     selection: &'a AuditSelection,
     previous_size: Option<u64>,
+    /// Whether the node has named the gaps. It knows them more exactly than a bundle shows them.
+    has_node_gaps: bool,
     summary: ExportSummary,
 }
 
@@ -112,6 +119,7 @@ impl Export {
                 format,
                 selection,
                 previous_size,
+                has_node_gaps: false,
                 summary: ExportSummary::default(),
             };
             let written = if is_partial {
@@ -135,6 +143,11 @@ impl Export {
             let mut summary = exporter.summary;
             if selection.implies_default_mount() {
                 summary.notices.push(DEFAULT_MOUNT_NOTE.to_owned());
+            }
+            if let Some(until_ms) = summary.pruned_until_ms {
+                let text = format!("the log was pruned up to {}", format_time_ms(until_ms));
+                let gap = AuditGap::new(GapKind::Pruned, text).during(None, Some(until_ms));
+                gap.add_to(&mut summary.gaps);
             }
             format.print_to(stream, &summary, || {
                 let ExportSummary { records, size, .. } = summary;
@@ -211,7 +224,9 @@ impl ExportSummary {
         {
             lines.push(format!("Covers {since} to {}.", format_time_ms(self.until_ms)));
         }
-        lines.extend(self.notices.iter().cloned());
+        let mut gaps = self.gaps.clone();
+        gaps.retain(|gap| gap.kind != GapKind::Pruned);
+        lines.extend(notice_and_gap_lines(&self.notices, &gaps));
         lines.extend(self.pruned_until_ms.map(pruned_export_warning));
         if self.partial {
             lines.push(

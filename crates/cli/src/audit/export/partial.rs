@@ -5,7 +5,7 @@ use super::{Exporter, unverifiable};
 use crate::{
     CliError,
     audit::{
-        coverage::unknown_identities_warning,
+        coverage::{other_gaps, unknown_identities_warning},
         fault_text::explain,
         pages::{is_unknown_route, older_node_error},
     },
@@ -84,6 +84,7 @@ impl Exporter<'_> {
             }
         }
         (self.summary.records, self.summary.partial) = (report.records, true);
+        self.summary.gaps = other_gaps(&coverage);
         self.summary.notices = notices(coverage, omitted);
         Ok(file)
     }

@@ -10,6 +10,7 @@ use crate::{
 use conclave_client::ClientError;
 use conclave_proto::{
     audit_export::{EntriesExportRequest, ExportPlan, ExportPlanRequest, PlannedSecret},
+    audit_gap::GapKind,
     audit_search::AuditSelection,
     bundle::ProvenRecord,
     messages::AuditListRequest,
@@ -72,6 +73,7 @@ impl Exporter<'_> {
     fn note_plan(&mut self, selections: &[AuditSelection], plan: &ExportPlan) -> Result<(), CliError> {
         self.summary.secrets = Some(plan.secrets.len());
         self.summary.notices.clone_from(&plan.notices);
+        self.note_gaps(plan);
         if self.selection.secret.is_none() {
             let notice =
                 "Only entries about secrets are exported, not those about a whole mount, such as listings.";
@@ -85,19 +87,38 @@ impl Exporter<'_> {
             } else {
                 "the selected mounts"
             };
+            let gaps = self.summary.gaps.iter();
+            let gaps: String = gaps.map(|gap| format!("; but {}", gap.text)).collect();
             if !name.contains('*') {
                 return Err(not_found(format!(
-                    "no audit entry names the secret {name:?} in {mounts}"
+                    "no audit entry names the secret {name:?} in {mounts}{gaps}"
                 )));
             }
             let reason =
                 format!("no audit entry of the period names a secret that matches {name:?} in {mounts}");
             if plan.secrets.is_empty() {
-                return Err(not_found(reason));
+                return Err(not_found(reason + &gaps));
             }
             self.summary.notices.push(format!("WARNING: {reason}."));
         }
         Ok(())
+    }
+
+    /// Collects the plan's gaps. The plan does not know whether denials are selected.
+    fn note_gaps(&mut self, plan: &ExportPlan) {
+        self.has_node_gaps = plan.gaps.is_some();
+        let has_denials = self
+            .selection
+            .outcome
+            .as_deref()
+            .is_none_or(|outcome| outcome == "denied");
+        for gap in plan.gaps.iter().flatten() {
+            if has_denials || gap.kind != GapKind::Aggregated {
+                self.summary.gaps.push(gap.clone());
+            } else {
+                self.summary.notices.retain(|notice| *notice != gap.text);
+            }
+        }
     }
 
     /// The receipts of the secrets, in their order. `None` if one was pruned.

@@ -1,0 +1,265 @@
+//! Finds what a result cannot know. A scan adds the gaps that depend on what it reads: pruned periods, and the aggregated
+//! entries that it meets.
+
+use crate::{
+    caller::{IdentityFilter, principal_of_accessor},
+    scan::LogSnapshot,
+    selector::Selector,
+};
+use conclave_audit::{AuditEntry, PlainRecord, format_time_ms};
+use conclave_cluster::{
+    model::{Action, AuditRecord, OutcomeKind},
+    state::{AuditFilter, RestorePoint},
+};
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    audit_search::PrunedPeriod,
+};
+use std::io;
+
+/// The maximum number of restores that are listed. The oldest of them stands for all earlier ones too.
+const RESTORES_MAX: usize = 16;
+/// The number of operator entries after a restore among which its own is expected.
+const RESTORE_ENTRY_DISTANCE: usize = 16;
+/// The limits of a lookup that rules a gap out. If they are reached, the gap is reported.
+const LOOKUP_PAGES_MAX: usize = 8;
+const LOOKUP_PAGE_ENTRIES: usize = 250;
+/// How long a denial can wait for its aggregated entry.
+const AGGREGATION_DELAY_MS: u64 = 310_000;
+
+/// The gaps of the log itself, whatever is selected.
+fn of_log(log: &LogSnapshot) -> io::Result<Vec<AuditGap>> {
+    let restores = log.view.restore_points()?;
+    let omitted = restores.len().saturating_sub(RESTORES_MAX);
+    let mut gaps = Vec::new();
+    for (position, restore) in restores.iter().enumerate().skip(omitted) {
+        gaps.push(restore_gap(log, restore, omitted > 0 && position == omitted)?);
+    }
+    Ok(gaps)
+}
+
+/// The gaps that affect a selector and are known before a scan.
+pub(crate) fn of_selector(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<AuditGap>> {
+    let mut gaps = of_log(log)?;
+    gaps.extend(selector.gaps.iter().cloned());
+    let is_pending = |action: &Action| {
+        selector.selects_kind(*action, OutcomeKind::Denied) && selector.location.can_match(*action)
+    };
+    if log.pending_denials.iter().any(is_pending) {
+        let text = "this node has counted denied requests whose aggregated entry is not written yet; search again in a \
+                    few minutes";
+        let since_ms = log.view.time_ms().saturating_sub(AGGREGATION_DELAY_MS);
+        gaps.push(AuditGap::new(GapKind::Aggregated, text).during(Some(since_ms), None));
+    }
+    gaps.retain(|gap| gap.overlaps(selector.since_ms, selector.until_ms));
+    Ok(gaps)
+}
+
+pub(crate) fn pruned(period: PrunedPeriod) -> AuditGap {
+    let from = period.since_ms.map(format_time_ms);
+    let from = from.map(|time| format!(" from {time}")).unwrap_or_default();
+    let until = format_time_ms(period.until_ms);
+    let text = format!("entries{from} up to {until} were pruned and are not in a readable archive");
+    AuditGap::new(GapKind::Pruned, text).during(period.since_ms, Some(period.until_ms))
+}
+
+/// The gap before the time from which all entries name an identity.
+pub(crate) fn before_identities(until_ms: u64) -> AuditGap {
+    let text = "older entries may name no identity; search for those by principal";
+    AuditGap::new(GapKind::Unattributed, text).during(None, Some(until_ms))
+}
+
+/// The gap of an aggregated entry that does not name all its subjects.
+pub(crate) fn unnamed_subjects(entry: &AuditEntry) -> AuditGap {
+    let text = "aggregated entries count denied requests without naming all their secrets and mounts, so they may \
+                include the selected ones; search for denied requests without a secret or mount to see them";
+    let since_ms = entry.time_ms.saturating_sub(AGGREGATION_DELAY_MS);
+    AuditGap::new(GapKind::Aggregated, text).during(Some(since_ms), Some(entry.time_ms))
+}
+
+/// Whether an entry can be an aggregated denial for several secrets, judging by its unencrypted part.
+pub(crate) fn may_be_aggregated(record: &AuditRecord) -> bool {
+    record.outcome == OutcomeKind::Denied && record.place.is_none()
+}
+
+/// The gaps of a listing by identity. It has only that identity's own entries, unlike the exposure report.
+pub(crate) fn of_identity(
+    log: &LogSnapshot,
+    selector: &Selector,
+    is_archive_used: bool,
+) -> io::Result<Vec<AuditGap>> {
+    let mut gaps = Vec::new();
+    if may_have_created_credentials(log, selector)? {
+        let text = "requests with credentials that this identity created are not included; `conclave report exposure` \
+                    follows them";
+        gaps.push(AuditGap::new(GapKind::CredentialNotFollowed, text));
+    }
+    if may_have_failed_logins(log, selector, is_archive_used)? {
+        let text = "failed logins name no identity and are not included; search for the action login with the outcome \
+                    denied";
+        gaps.push(AuditGap::new(GapKind::Unattributed, text));
+    }
+    Ok(gaps)
+}
+
+impl LogSnapshot {
+    /// The gaps of an export of the secrets that any of the selectors match, other than pruning. The selectors must have
+    /// the same period. This blocks.
+    pub fn export_gaps(&self, selectors: &[Selector]) -> io::Result<Vec<AuditGap>> {
+        let Some(first) = selectors.first() else {
+            return Ok(Vec::new());
+        };
+        let mut gaps = of_selector(self, first)?;
+        let may_concern = |entry: &AuditEntry, details: &PlainRecord| {
+            let mut locations = selectors.iter().map(|selector| &selector.location);
+            locations.any(|location| location.matches(details) || location.may_be_hidden_in(entry))
+        };
+        if may_exist(
+            self,
+            &denials(first, Vec::new()),
+            &may_be_aggregated,
+            &may_concern,
+        )? {
+            let text = "aggregated entries may count denied requests for these secrets, and are in no secret's bundle; \
+                        list the denied requests, or export the period";
+            gaps.push(AuditGap::new(GapKind::Aggregated, text));
+        }
+        Ok(gaps)
+    }
+}
+
+/// The period from the last entry that a restore retained to the restore.
+fn restore_gap(log: &LogSnapshot, restore: &RestorePoint, has_earlier: bool) -> io::Result<AuditGap> {
+    let tree = log.view.audit_tree()?;
+    let mut since_ms = None;
+    if let Some(leaf) = restore.records.checked_sub(1).filter(|_| !has_earlier)
+        && let Some(key) = tree.record_of(leaf)?
+    {
+        since_ms = log.view.audit_record(key)?.map(|record| record.time_ms);
+    }
+    let until_ms = (restore.time_us / 1000).max(since_ms.unwrap_or(0));
+    let mut note = None;
+    if let Some(key) = tree.record_of(restore.records)? {
+        let filter = AuditFilter {
+            actions: vec![Action::Operate],
+            ..AuditFilter::default()
+        };
+        let page = log
+            .view
+            .audit(&filter, Some(key), RESTORE_ENTRY_DISTANCE, false)?;
+        let entries = log.decrypt(&page.records)?.into_iter();
+        let mut details = entries.filter_map(|entry| entry.plain.ok()??.detail);
+        note = details.find(|detail| detail.contains(" of cluster "));
+    }
+    let (kind, event) = match note.as_deref().and_then(|note| note.split(' ').next()) {
+        Some("recovery") => (GapKind::Recovery, "recovered from one node"),
+        Some("restore") => (GapKind::Restore, "restored from a backup"),
+        _ => (GapKind::Restore, "restored or recovered"),
+    };
+    let lost = since_ms.map_or_else(
+        || "before that".to_owned(),
+        |since_ms| format!("between {} and then", format_time_ms(since_ms)),
+    );
+    let time = format_time_ms(until_ms);
+    let text = format!("the cluster was {event} at {time}, so entries that were logged {lost} may be lost");
+    Ok(AuditGap::new(kind, text).during(since_ms, Some(until_ms)))
+}
+
+/// Whether the identity filter names one principal that may have created a credential. The credentials that a user, role
+/// or entity creates have its identity, so they are found anyway.
+fn may_have_created_credentials(log: &LogSnapshot, selector: &Selector) -> io::Result<bool> {
+    let principal = match &selector.identity {
+        Some(IdentityFilter::Accessor(accessor)) => principal_of_accessor(log, accessor)?,
+        Some(IdentityFilter::Indexed { keys, principal }) if keys.is_empty() => principal.clone(),
+        _ => return Ok(false),
+    };
+    if log.view.meta().audit.pruned_through.is_some() {
+        return Ok(true);
+    }
+    let Some(principal) = principal else {
+        // The token may be older than the index. Otherwise it never existed.
+        let first = log.view.audit(&AuditFilter::default(), None, 1, false)?.records;
+        let indexed_ms = log.view.identities_indexed_since_ms()?.unwrap_or(u64::MAX);
+        return Ok(first
+            .first()
+            .is_some_and(|(_, record)| record.time_ms < indexed_ms));
+    };
+    let filter = AuditFilter {
+        until_ms: selector.until_ms,
+        principal: Some(log.keyring.principal(&principal)),
+        actions: vec![Action::Grant, Action::Operate, Action::Redeem],
+        outcome: Some(OutcomeKind::Done),
+        ..AuditFilter::default()
+    };
+    may_exist(log, &filter, &|_| true, &|entry, details| {
+        let issued = details
+            .identity
+            .as_ref()
+            .and_then(|identity| identity.issued.as_deref());
+        match issued {
+            Some(issued) => issued != principal.as_str(),
+            // Secret IDs and wrapping tokens have no principal.
+            None => entry.action != Action::Operate && !entry.is_internal(),
+        }
+    })
+}
+
+/// Whether a failed login may belong to the selected user, role, entity or auth mount.
+fn may_have_failed_logins(log: &LogSnapshot, selector: &Selector, is_archive_used: bool) -> io::Result<bool> {
+    let identity = selector.identity.as_ref();
+    let is_selected = identity.map_or(selector.auth_mounts.is_some(), IdentityFilter::needs_identities)
+        && selector.selects_kind(Action::Login, OutcomeKind::Denied)
+        && selector.location.can_match(Action::Login);
+    if !is_selected || is_archive_used {
+        return Ok(is_selected);
+    }
+    may_exist(
+        log,
+        &denials(selector, vec![Action::Login]),
+        &|_| true,
+        &|_, details| match details
+            .detail
+            .as_deref()
+            .unwrap_or_default()
+            .split_once("login as ")
+        {
+            Some((_, name)) => identity.is_none_or(|identity| identity.may_log_in_as(name)),
+            None => true,
+        },
+    )
+}
+
+/// The denials in a selector's period.
+fn denials(selector: &Selector, actions: Vec<Action>) -> AuditFilter {
+    AuditFilter {
+        since_ms: selector.since_ms,
+        until_ms: selector.until_ms,
+        actions,
+        outcome: Some(OutcomeKind::Denied),
+        ..AuditFilter::default()
+    }
+}
+
+/// Whether the live log has an entry that passes both tests, or too many candidates to rule that out.
+fn may_exist(
+    log: &LogSnapshot,
+    filter: &AuditFilter,
+    is_candidate: &dyn Fn(&AuditRecord) -> bool,
+    is_match: &dyn Fn(&AuditEntry, &PlainRecord) -> bool,
+) -> io::Result<bool> {
+    let mut cursor = None;
+    for _ in 0..LOOKUP_PAGES_MAX {
+        let mut page = log.view.audit(filter, cursor, LOOKUP_PAGE_ENTRIES, true)?;
+        page.records.retain(|(_, record)| is_candidate(record));
+        let matches =
+            |entry: &AuditEntry| matches!(&entry.plain, Ok(Some(details)) if is_match(entry, details));
+        if log.decrypt(&page.records)?.iter().any(matches) {
+            return Ok(true);
+        }
+        cursor = page.next;
+        if cursor.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}

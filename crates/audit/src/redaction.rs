@@ -1,0 +1,48 @@
+//! Replaces tokens in text that callers choose. A token that is pasted into the wrong argument must not reach the
+//! readers of the audit log.
+
+use std::borrow::Cow;
+
+/// What stands for a token.
+pub const REDACTED: &str = "[redacted]";
+
+/// The prefixes of HashiCorp Vault's tokens and of Tailscale API keys, whose lengths vary.
+const LONG_PREFIXES: [&str; 4] = ["hvs.", "hvb.", "hvr.", "tskey-"];
+/// The prefixes of this server's tokens and wrapping tokens.
+const SHORT_PREFIXES: [&str; 2] = ["s.", "w."];
+/// The length of the random part of a token.
+const RANDOM_BYTES: usize = 24;
+
+/// Replaces anything that is shaped like a token, wherever it appears.
+pub fn redact_tokens(text: &str) -> Cow<'_, str> {
+    let (mut redacted, mut copied) = (String::new(), 0);
+    for (position, _) in text.match_indices(['h', 's', 't', 'w']) {
+        if position < copied {
+            continue;
+        }
+        let starts_word = position == copied || !text[..position].ends_with(char::is_alphanumeric);
+        if let Some(length_bytes) = token_length(&text[position..], starts_word) {
+            redacted.extend([&text[copied..position], REDACTED]);
+            copied = position + length_bytes;
+        }
+    }
+    match copied {
+        0 => Cow::Borrowed(text),
+        _ => Cow::Owned(redacted + &text[copied..]),
+    }
+}
+
+/// The length of the token that `text` starts with.
+fn token_length(text: &str, starts_word: bool) -> Option<usize> {
+    let starting = |prefix: &&str| text.starts_with(*prefix);
+    if let Some(prefix) = LONG_PREFIXES.into_iter().find(starting) {
+        let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(*byte, b'-' | b'_');
+        let length_bytes = text[prefix.len()..].bytes().take_while(is_in_token).count();
+        return (length_bytes >= RANDOM_BYTES).then_some(prefix.len() + length_bytes);
+    }
+    let prefix = SHORT_PREFIXES.into_iter().find(starting)?;
+    let random = text[prefix.len()..].bytes().take_while(u8::is_ascii_alphanumeric);
+    // Inside a word, as in `users.5f2b…`, lowercase text is more likely an ID than a token.
+    let looks_random = starts_word || random.clone().any(|byte| byte.is_ascii_uppercase());
+    (looks_random && random.count() == RANDOM_BYTES).then_some(prefix.len() + RANDOM_BYTES)
+}

@@ -1,0 +1,355 @@
+//! A result has each matching request, or names the gap that hides it: in searches, reports, exports and both verifiers.
+
+use super::{SearchResult, all_pages, reads, request};
+use conclave_proto::audit_gap::GapKind;
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, repository, vault::Vault};
+use conclave_types::time::saturating_timestamp;
+use serde_json::{Value, json};
+use std::{fs, process::Command};
+
+/// The number of denials that get an entry each, and the number of names in an aggregated entry.
+const INDIVIDUAL_DENIALS: usize = 10;
+const AGGREGATED_NAMES: usize = 32;
+
+async fn start() -> (TestCluster, Vault) {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let root = Vault::root(&cluster);
+    (cluster, root)
+}
+
+async fn search(cluster: &TestCluster, selection: Value) -> SearchResult {
+    all_pages(cluster, request(selection)).await.expect("a search")
+}
+
+fn file(cluster: &TestCluster, name: &str) -> String {
+    cluster.path().join(name).display().to_string()
+}
+
+/// Runs a command that must succeed. Returns its standard output and error.
+#[track_caller]
+fn printed(cluster: &TestCluster, arguments: &[&str]) -> String {
+    let output = cluster.run(arguments);
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8([output.stdout, output.stderr].concat()).expect("text")
+}
+
+pub(super) fn back_up(cluster: &TestCluster) -> String {
+    let backup = file(cluster, "backup");
+    let _ = fs::remove_file(&backup);
+    cluster.succeed(&["backup", &backup]);
+    backup
+}
+
+/// Replaces the only node's data with a backup.
+pub(super) async fn restore(cluster: &mut TestCluster, backup: &str) {
+    cluster.kill(0).await;
+    fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
+    let config = cluster.node(0).config.display().to_string();
+    cluster.succeed(&["restore", backup, "--config", &config, "--keep-credentials"]);
+    cluster.restart(0).await;
+}
+
+/// What the export and both verifiers say about one bundle.
+struct Verdicts {
+    export: String,
+    text: String,
+    json: Value,
+    /// `None` without Python's `cryptography` package.
+    python: Option<String>,
+}
+
+impl Verdicts {
+    fn of(cluster: &TestCluster, filters: &[&str]) -> Self {
+        let bundle = file(cluster, "bundle");
+        let _ = fs::remove_file(&bundle);
+        let export = printed(cluster, &[&["audit", "export", "-o", &bundle], filters].concat());
+        let keys = cluster.succeed(&["audit", "key"]);
+        let verify = ["audit", "verify", &bundle, "--key", &keys];
+        let json = cluster.succeed(&[&["--json"], &verify[..]].concat());
+        let imports = Command::new("python3")
+            .args(["-c", "import cryptography"])
+            .output();
+        let python = imports.is_ok_and(|imports| imports.status.success()).then(|| {
+            let mut python = Command::new("python3");
+            python.arg(repository().join("docs/verify_audit.py"));
+            let output = python.args([&bundle, &keys]).output().expect("python3 runs");
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stdout).expect("text")
+        });
+        Self {
+            export,
+            text: cluster.succeed(&verify),
+            json: serde_json::from_str(&json).expect("JSON"),
+            python,
+        }
+    }
+
+    /// Checks that all of them mention `gap` and that none claims completeness, or the opposite.
+    #[track_caller]
+    fn assert_gap(&self, gap: &str, has_gap: bool) {
+        for text in [&self.export, &self.text].into_iter().chain(&self.python) {
+            assert_eq!(text.to_lowercase().contains(gap), has_gap, "{text}");
+        }
+        assert_eq!(self.text.contains("all records"), !has_gap, "{}", self.text);
+        assert_eq!(self.json["complete"], !has_gap, "{}", self.json);
+        assert_eq!(self.json["gaps"] != json!([]), has_gap, "{}", self.json);
+        if let Some(python) = &self.python {
+            assert_eq!(python.contains("all there"), !has_gap, "{python}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_restore_and_a_recovery_are_gaps_of_the_period_that_they_lost() {
+    let (mut cluster, root) = start().await;
+    root.put("db", json!({"password": "x"})).await;
+    let (token, accessor) = root.create_token(json!({"policies": ["root"]})).await;
+    let backup = back_up(&cluster);
+    token.get("secret/data/db").await.expect(200);
+    let before = reads(&cluster, json!({"secret": "db"})).await;
+    assert!(!before.coverage.has_gaps(), "{before:?}");
+    let read_ms = before.entries[0].entry.time_ms;
+    let reads_of_db = ["--secret", "db", "--action", "get", "--outcome", "done"];
+    Verdicts::of(&cluster, &reads_of_db).assert_gap("restored", false);
+
+    restore(&mut cluster, &backup).await;
+    let after = reads(&cluster, json!({"secret": "db"})).await;
+    let [gap] = &after.coverage.gaps[..] else {
+        panic!("{after:?}")
+    };
+    assert!(
+        after.entries.is_empty() && gap.kind == GapKind::Restore,
+        "{after:?}"
+    );
+    assert!(
+        gap.since_ms.is_some() && gap.overlaps(Some(read_ms), Some(read_ms + 1)),
+        "{gap:?}"
+    );
+    after.assert_notice(&gap.text);
+    for period in [
+        json!({"until_ms": gap.since_ms}),
+        json!({"since_ms": gap.until_ms.map(|until_ms| until_ms + 1)}),
+    ] {
+        assert_eq!(search(&cluster, period).await.coverage.gaps, []);
+    }
+    for command in [&["audit", "list"][..], &["report", "exposure", &accessor]] {
+        let text = printed(&cluster, command);
+        assert!(
+            text.contains("WARNING: INCOMPLETE. The cluster was restored"),
+            "{text}"
+        );
+        assert_eq!(text.matches("cluster was restored").count(), 1, "{text}");
+    }
+    Verdicts::of(&cluster, &reads_of_db).assert_gap("restored", true);
+    Verdicts::of(&cluster, &[]).assert_gap("restored", true);
+    let shown = printed(&cluster, &["audit", "show", &file(&cluster, "bundle")]);
+    assert!(shown.contains("The cluster was restored or recovered"), "{shown}");
+
+    // The entry before this period is from after the restore, which proves that the period is not affected.
+    let mut newest = search(&cluster, json!({})).await.entries;
+    let since_ms = newest.pop().expect("an entry").entry.time_ms;
+    let since = saturating_timestamp(since_ms).to_string();
+    Verdicts::of(&cluster, &["--since", &since]).assert_gap("restored", false);
+
+    cluster.kill(0).await;
+    let config = cluster.node(0).config.display().to_string();
+    cluster.succeed(&["cluster", "recover", "--config", &config, "--yes"]);
+    cluster.restart(0).await;
+    eventually("the recovery is logged", TIMEOUT, async || {
+        let gaps = search(&cluster, json!({})).await.coverage.gaps;
+        let kinds: Vec<GapKind> = gaps.iter().map(|gap| gap.kind).collect();
+        (kinds == [GapKind::Restore, GapKind::Recovery])
+            .then_some(())
+            .ok_or(format!("{gaps:?}"))
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn aggregated_denials_are_found_by_name_or_are_a_gap() {
+    let (cluster, root) = start().await;
+    root.put("p/14", json!({"password": "x"})).await;
+    let (few, few_accessor) = root.create_token(json!({"policies": ["default"]})).await;
+    let (many, many_accessor) = root.create_token(json!({"policies": ["default"]})).await;
+    let unnamed = INDIVIDUAL_DENIALS + AGGREGATED_NAMES;
+    for (token, prefix, count) in [(&few, "p", 16), (&many, "q", unnamed + 1)] {
+        for number in 0..count {
+            token
+                .get(&format!("secret/data/{prefix}/{number}"))
+                .await
+                .expect(403);
+        }
+    }
+    let of_few = json!({"secret": "p/14", "outcome": "denied", "identity": few_accessor});
+    let written = eventually("the aggregated entries are written", TIMEOUT, async || {
+        let result = search(&cluster, of_few.clone()).await;
+        assert!(
+            !result.entries.is_empty() || result.has_gap(GapKind::Aggregated),
+            "{result:?}"
+        );
+        match result.coverage.has_gaps() {
+            true => Err(format!("{result:?}")),
+            false => Ok(result),
+        }
+    })
+    .await;
+    let paths: Vec<String> = (10..16).map(|number| format!("secret/p/{number}")).collect();
+    assert_eq!(
+        (&written.entries[0].paths, written.entries[0].entry.attempts),
+        (&paths, 6)
+    );
+    for (mut selection, entries) in [
+        (json!({"secret": "p/1*"}), 2),
+        (json!({"mount": "secret"}), INDIVIDUAL_DENIALS + 1),
+        (json!({"secret": "p/16"}), 0),
+    ] {
+        selection["identity"] = few_accessor.as_str().into();
+        let result = reads(&cluster, selection).await;
+        assert_eq!(
+            (result.entries.len(), result.coverage.has_gaps()),
+            (entries, false),
+            "{result:?}"
+        );
+    }
+    let table = cluster.succeed(&["audit", "list", "--secret", "p/14", "--outcome", "denied"]);
+    assert!(table.contains("several: secret/p/10, "), "{table}");
+
+    let mut beyond_the_limit = json!({"secret": format!("q/{unnamed}"), "identity": many_accessor});
+    let result = search(&cluster, beyond_the_limit.clone()).await;
+    assert!(
+        result.entries.is_empty() && result.has_gap(GapKind::Aggregated),
+        "{result:?}"
+    );
+    beyond_the_limit["outcome"] = "done".into();
+    assert_eq!(search(&cluster, beyond_the_limit).await.coverage.gaps, []);
+
+    Verdicts::of(&cluster, &["--secret", "p/14", "--outcome", "denied"]).assert_gap("aggregated", true);
+    Verdicts::of(&cluster, &["--secret", "p/14", "--outcome", "done"]).assert_gap("aggregated", false);
+    Verdicts::of(&cluster, &["--outcome", "denied"]).assert_gap("aggregated", false);
+    let shown = cluster.succeed(&["audit", "show", &file(&cluster, "bundle")]);
+    assert!(shown.contains("secret/p/14"), "{shown}");
+}
+
+#[tokio::test]
+async fn a_mount_is_found_by_every_former_path() {
+    let (cluster, root) = start().await;
+    let kv = json!({"type": "kv"});
+    root.post("sys/mounts/team", kv.clone()).await.expect(204);
+    root.post("team/db", json!({"a": "1"})).await.expect(204);
+    root.get("team/db").await.expect(200);
+    let remount = async |from: &str, to: &str| {
+        root.post("sys/remount", json!({"from": from, "to": to}))
+            .await
+            .expect(200);
+    };
+    remount("team", "m0").await;
+    remount("m0", "m1").await;
+    root.post("sys/mounts/team", kv).await.expect(204);
+    for mount in ["team", "te*", "m0", "m1"] {
+        let result = reads(&cluster, json!({"mount": mount, "secret": "db"})).await;
+        assert_eq!(
+            (result.paths(), result.coverage.has_gaps()),
+            (vec!["m1/db"], false),
+            "{mount}"
+        );
+    }
+    let verdicts = Verdicts::of(
+        &cluster,
+        &["--mount", "team", "--secret", "db", "--action", "get"],
+    );
+    assert_eq!(verdicts.json["records"], 1, "{}", verdicts.text);
+    root.delete("sys/mounts/m1").await.expect(204);
+    assert_eq!(reads(&cluster, json!({"mount": "team"})).await.paths(), ["m1/db"]);
+
+    // A mount retains 33 former paths.
+    root.post("sys/mounts/n0", json!({"type": "kv"}))
+        .await
+        .expect(204);
+    for number in 0..34 {
+        remount(&format!("n{number}"), &format!("n{}", number + 1)).await;
+    }
+    assert!(
+        reads(&cluster, json!({"mount": "team"}))
+            .await
+            .has_gap(GapKind::MovedMount)
+    );
+    assert_eq!(reads(&cluster, json!({"mount": "n1"})).await.coverage.gaps, []);
+}
+
+#[tokio::test]
+async fn a_search_by_identity_names_child_tokens_and_failed_logins() {
+    let (cluster, root) = start().await;
+    let (parent, accessor) = root.create_token(json!({"policies": ["root"]})).await;
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let kinds = async |identity: &str| -> Vec<GapKind> {
+        let gaps = search(&cluster, json!({"identity": identity}))
+            .await
+            .coverage
+            .gaps;
+        gaps.iter().map(|gap| gap.kind).collect()
+    };
+    assert_eq!(
+        (kinds(&accessor).await, kinds("user:bob").await),
+        (vec![], vec![])
+    );
+
+    let (_, child) = parent.create_token(json!({})).await;
+    let guess = json!({"password": "guess"});
+    root.with("")
+        .post("auth/userpass/login/Bob", guess)
+        .await
+        .expect(400);
+    assert_eq!(kinds(&accessor).await, [GapKind::CredentialNotFollowed]);
+    assert_eq!(kinds("user:bob").await, [GapKind::Unattributed]);
+    assert_eq!((kinds(&child).await, kinds("user:ada").await), (vec![], vec![]));
+    assert_eq!(
+        reads(&cluster, json!({"identity": "user:bob"}))
+            .await
+            .coverage
+            .gaps,
+        []
+    );
+}
+
+#[tokio::test]
+async fn a_token_that_is_used_as_a_name_is_not_shown() {
+    let (cluster, root) = start().await;
+    let (leaked, _) = root.create_token(json!({"policies": ["default"]})).await;
+    let token = leaked.token();
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let path = format!("secret/data/{token}");
+    root.get(&path).await.expect(404);
+    leaked.get(&path).await.expect(403);
+    assert_eq!(cluster.run(&["get", token]).status.code(), Some(3));
+    let login = format!("auth/userpass/login/{token}");
+    root.with("")
+        .post(&login, json!({"password": "x"}))
+        .await
+        .expect(400);
+
+    let bundle = file(&cluster, "bundle");
+    cluster.succeed(&["audit", "export", "-o", &bundle]);
+    let until = saturating_timestamp(search(&cluster, json!({})).await.coverage.until_ms).to_string();
+    let follow = ["audit", "follow", "--after", "0", "--until", &until];
+    for command in [
+        &["audit", "list", "--json"][..],
+        &["audit", "list", "--format", "csv"],
+        &["audit", "show", &bundle, "--json"],
+        &[&follow[..], &["--json"]].concat(),
+        &[&follow[..], &["--format", "vault"]].concat(),
+    ] {
+        let text = cluster.succeed(command).to_lowercase();
+        assert!(
+            text.contains("[redacted]") && !text.contains(&token.to_lowercase()),
+            "{command:?}: {text}"
+        );
+    }
+    assert_eq!(
+        reads(&cluster, json!({"secret": token})).await.paths(),
+        ["secret/[redacted]"; 3]
+    );
+}
