@@ -213,6 +213,22 @@ test("a result over a pruned period says that it is incomplete", async ({ page, 
   await expect(page.getByText("This result is incomplete")).toBeVisible();
 });
 
+test("a gap is shown once, and an empty result does not claim that nothing happened", async ({
+  page,
+  startCluster,
+}) => {
+  const cluster = await startCluster({ nodes: 1 });
+  const text = "the disks were flooded";
+  await page.route("**/audit/search", async (route) => {
+    const coverage = { since_ms: 1, until_ms: 2, pruned: [], notices: [text], gaps: [{ kind: "flood", text }] };
+    await route.fulfill({ json: { records: [], next: null, coverage } });
+  });
+  await logIn(page, cluster, "root", "/audit");
+  await expect(page.getByText("This result may be incomplete")).toBeVisible();
+  await expect(page.getByText("The disks were flooded")).toHaveCount(1);
+  await expect(page.getByText("Matching requests may have been made")).toBeVisible();
+});
+
 function withResolvers(): { promise: Promise<void>; resolve: () => void } {
   let resolve = () => {};
   const promise = new Promise<void>((settle) => {

@@ -33,7 +33,7 @@ import { CoverageWarnings, describeCoverage } from "./Coverage";
 import { ActionBadge, hostOf, Outcome, Target, Who } from "./cells";
 import { EntryDrawer } from "./EntryDrawer";
 import { ExportDialog } from "./ExportDialog";
-import { type AuditEntry, isRoutine } from "./entry";
+import { type AuditEntry, hasGaps, isRoutine } from "./entry";
 import { applyFilters, clearFilters, FilterBar } from "./FilterBar";
 import { type Feed, LIVE_ENTRIES_MAX, type SearchPage, useAuditFeed } from "./feed";
 import { ALL_TIME, type Filters, readFilters, toCliOptions, toSelection } from "./filters";
@@ -223,7 +223,9 @@ function Entries({ feed, filters, showsInternal }: { feed: Feed; filters: Filter
     >
       {next
         ? "The newest part of the period has no match."
-        : "Nothing in this period matches all filters. In a name, * matches anything."}
+        : hasGaps(coverage)
+          ? "No available entry matches, but this result has gaps. Matching requests may have been made."
+          : "Nothing in this period matches all filters. In a name, * matches anything."}
     </EmptyState>
   );
   const footer = (

@@ -2,7 +2,10 @@
 
 import { Banner, SafeText } from "../../components";
 import { formatTime, sentence } from "../../lib/format";
-import type { Coverage } from "./entry";
+import { type Coverage, type Gap, otherGaps } from "./entry";
+
+/** The node writes times in UTC. The console shows local times throughout. */
+const UTC_TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 
 export function CoverageWarnings({ coverage }: { coverage: Coverage | undefined }) {
   if (!coverage) return null;
@@ -19,7 +22,25 @@ export function CoverageWarnings({ coverage }: { coverage: Coverage | undefined 
           Entries before {formatTime(coverage.identities_since_ms)} may name no identity. Search for those by principal.
         </Banner>
       )}
-      <Notices notices={coverage.notices} />
+      <GapsAndNotices gaps={otherGaps(coverage)} notices={coverage.notices} />
+    </>
+  );
+}
+
+/** A warning with the gaps, and the notices that do not repeat one. */
+export function GapsAndNotices({ gaps, notices }: { gaps: readonly Gap[]; notices: readonly string[] }) {
+  return (
+    <>
+      {gaps.length > 0 && (
+        <Banner tone="warning" title="This result may be incomplete">
+          {gaps.map(({ text }) => (
+            <p>
+              <SafeText text={sentence(text).replace(UTC_TIME, (time) => formatTime(Date.parse(time)))} />
+            </p>
+          ))}
+        </Banner>
+      )}
+      <Notices notices={notices.filter((notice) => gaps.every(({ text }) => text !== notice))} />
     </>
   );
 }
@@ -38,8 +59,10 @@ export function Notices({ notices }: { notices: readonly string[] }) {
 }
 
 /** Such as `Covers 2026-01-30 12:00:00 to 2026-01-31 12:00:00`. */
-export function describeCoverage({ since_ms, until_ms, is_archive_used }: Coverage, isLive = false): string {
+export function describeCoverage(coverage: Coverage, isLive = false): string {
+  const { since_ms, until_ms, is_archive_used } = coverage;
   if (since_ms >= until_ms) return "The audit log has no entries from this period";
   const source = is_archive_used ? ", partly from the archive" : "";
-  return `Covers ${formatTime(since_ms)} to ${isLive ? "now" : formatTime(until_ms)}${source}`;
+  const exception = otherGaps(coverage).length > 0 ? ", with gaps" : "";
+  return `Covers ${formatTime(since_ms)} to ${isLive ? "now" : formatTime(until_ms)}${source}${exception}`;
 }

@@ -5,7 +5,7 @@ import { download } from "../../lib/bytes";
 import { formatTime, plural } from "../../lib/format";
 import { useAction } from "../../lib/hooks";
 import { command } from "../../lib/shell";
-import { CoverageWarnings, Notices } from "./Coverage";
+import { CoverageWarnings, GapsAndNotices } from "./Coverage";
 import { AuditExport, isPartial } from "./export";
 import { type Filters, toCliOptions, toSelection } from "./filters";
 
@@ -86,7 +86,7 @@ conclave audit verify audit.bundle --key "$(cat audit-keys.txt)" ${allowances}`.
         </Banner>
       )}
       <CoverageWarnings coverage={finished?.coverage} />
-      <Notices notices={finished?.notices ?? []} />
+      <GapsAndNotices gaps={finished?.gaps ?? []} notices={finished?.notices ?? []} />
     </Dialog>
   );
 }

@@ -25,6 +25,8 @@ export interface AuditEntry {
   secret: string | null;
   store?: string;
   path?: string;
+  /** The paths that the requests of an aggregated entry were about, if they differed. */
+  paths?: string[];
   version: number | null;
   principal: string | null;
   identity?: Identity;
@@ -43,6 +45,14 @@ export interface AuditEntry {
   is_internal?: boolean;
 }
 
+/** A reason why a result may lack facts that are true. */
+export interface Gap {
+  kind: string;
+  since_ms?: number;
+  until_ms?: number;
+  text: string;
+}
+
 /** The period that a result covers, and what is missing from it. */
 export interface Coverage {
   since_ms: number;
@@ -51,6 +61,17 @@ export interface Coverage {
   is_archive_used: boolean;
   identities_since_ms?: number;
   notices: string[];
+  gaps?: Gap[];
+}
+
+/** Whether a result may lack facts, so that an empty one does not mean that nothing happened. */
+export function hasGaps(coverage: Coverage | undefined): boolean {
+  return !!coverage && (coverage.pruned.length > 0 || !!coverage.identities_since_ms || !!coverage.gaps?.length);
+}
+
+/** The gaps that `pruned` and `identities_since_ms` do not state. The node repeats exactly those in `notices`. */
+export function otherGaps({ gaps = [], notices }: Coverage): Gap[] {
+  return gaps.filter(({ text }) => notices.includes(text));
 }
 
 /** In the order of their numbers in a preimage. */
@@ -100,7 +121,8 @@ export function entryDetail(entry: AuditEntry): string {
       // It is not a receipt, so it is shown as it is.
     }
   }
-  return [entry.detail, decision(entry)].filter(Boolean).join("; ");
+  const detail = entry.paths ? `${entry.detail}: ${entry.paths.join(", ")}` : entry.detail;
+  return [detail, decision(entry)].filter(Boolean).join("; ");
 }
 
 function decision({ decided_by, effect, decision_id }: AuditEntry): string | undefined {
@@ -130,6 +152,8 @@ export function mergeNewestFirst(first: AuditEntry[], second: AuditEntry[]): Aud
 export function mergeCoverage(earlier: Coverage | undefined, later: Coverage): Coverage {
   if (!earlier) return later;
   const periods = [...earlier.pruned, ...later.pruned].sort((a, b) => a.until_ms - b.until_ms);
+  const allGaps = [...(earlier.gaps ?? []), ...(later.gaps ?? [])];
+  const gaps = [...new Map(allGaps.map((gap) => [gap.text, gap])).values()];
   const identitiesSinceMs = Math.max(earlier.identities_since_ms ?? 0, later.identities_since_ms ?? 0);
   return {
     since_ms: Math.min(earlier.since_ms, later.since_ms),
@@ -138,5 +162,6 @@ export function mergeCoverage(earlier: Coverage | undefined, later: Coverage): C
     is_archive_used: earlier.is_archive_used || later.is_archive_used,
     ...(identitiesSinceMs > 0 && { identities_since_ms: identitiesSinceMs }),
     notices: [...new Set([...earlier.notices, ...later.notices])],
+    ...(gaps.length > 0 && { gaps }),
   };
 }

@@ -3,7 +3,7 @@
 import { native } from "../../api/client";
 import { formatNumber } from "../../lib/format";
 import { csvLine, ENTRY_HEADINGS, entryCells } from "./csv";
-import { type Coverage, mergeCoverage } from "./entry";
+import { type Coverage, type Gap, mergeCoverage, otherGaps } from "./entry";
 import type { SearchPage } from "./feed";
 import type { Selection } from "./filters";
 import { type ProvenRecord, readCheckpoint } from "./proof";
@@ -27,6 +27,7 @@ interface ExportPlan {
   checkpoint: SignedCheckpoint;
   secrets: { secret: string; store: string | null; place_proof: string[]; receipts: string[] }[];
   notices: string[];
+  gaps?: Gap[];
 }
 
 /** Whether a filter is on the encrypted part of entries, so that a bundle cannot be proven complete. */
@@ -41,6 +42,8 @@ export class AuditExport {
   coverage: Coverage | undefined;
   /** For a bundle: up to when entries of the period were pruned. */
   prunedUntilMs: number | undefined;
+  /** For a bundle that is not built from a search: what it cannot know, other than pruning. */
+  gaps: Gap[] = [];
   readonly notices: string[] = [];
   readonly #selection: Selection;
   readonly #signal: AbortSignal;
@@ -64,16 +67,25 @@ export class AuditExport {
     const { secret, mount, namespace } = this.#selection;
     if (!isPartial(this.#selection) && (secret || mount || namespace)) return this.#writeSecrets();
     const signed = await this.#post<SignedCheckpoint>("audit/checkpoint", {});
-    return isPartial(this.#selection) ? this.#writePartial(signed) : this.#writeComplete(signed, this.#header(signed));
+    if (isPartial(this.#selection)) return this.#writePartial(signed);
+    const header = this.#header(signed);
+    const { coverage } = await this.#post<SearchPage>("audit/search", { selection: this.#selection, limit: 1 });
+    this.gaps = otherGaps(coverage);
+    return this.#writeComplete(signed, header);
   }
 
   /** One bundle per secret, under one checkpoint. */
   async #writeSecrets(): Promise<void> {
-    const { actions: _actions, outcome: _outcome, secret = "*", ...others } = this.#selection;
+    const { actions: _actions, outcome, secret = "*", ...others } = this.#selection;
     const plan = await this.#post<ExportPlan>("audit/export/plan", { selections: [{ ...others, secret }] });
-    if (plan.secrets.length === 0)
-      throw new Error("no audit entry of the period names a secret that matches the filters");
-    this.notices.push(...plan.notices);
+    const { gaps = [] } = plan;
+    // The plan does not know whether denials are selected.
+    this.gaps = gaps.filter(({ kind }) => kind !== "aggregated" || (outcome ?? "denied") === "denied");
+    if (plan.secrets.length === 0) {
+      const reasons = this.gaps.map(({ text }) => `; but ${text}`).join("");
+      throw new Error(`no audit entry of the period names a secret that matches the filters${reasons}`);
+    }
+    this.notices.push(...plan.notices.filter((notice) => gaps.every(({ text }) => text !== notice)));
     if (!this.#selection.secret) this.notices.push("Entries about a whole mount, such as listings, are not exported.");
     const header = this.#header(plan.checkpoint);
     const ids = plan.secrets.flatMap((planned) => planned.receipts);

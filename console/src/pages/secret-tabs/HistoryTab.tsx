@@ -25,7 +25,7 @@ import { NEEDS_AUDIT } from "../access/permissions";
 import { CoverageWarnings } from "../audit/Coverage";
 import { hostOf, Outcome, Who } from "../audit/cells";
 import { EntryDrawer } from "../audit/EntryDrawer";
-import { type AuditEntry, entryDetail } from "../audit/entry";
+import { type AuditEntry, entryDetail, hasGaps } from "../audit/entry";
 import { CHANGE_ACTIONS } from "../audit/FilterBar";
 import { useAuditFeed } from "../audit/feed";
 import { ALL_TIME, type Filters, toCliOptions, toSelection } from "../audit/filters";
@@ -59,7 +59,10 @@ export function HistoryTab(secret: SecretRef & { info?: { updated_ms: number } |
   const filters = { ...filtersFor(secret), ...view?.filters };
   const feed = useAuditFeed(() => toSelection(filters, Date.now()), [filters, secret.info?.updated_ms]);
   const [opened, setOpened] = useState<AuditEntry>();
-  const entries = feed.entries?.filter((entry) => entry.secret === secret.name);
+  // A search reads a name with `*` as a pattern.
+  const isAboutSecret = ({ secret: name, paths }: AuditEntry) =>
+    !secret.name.includes("*") || name === secret.name || paths?.some((path) => path.endsWith(`/${secret.name}`));
+  const entries = feed.entries?.filter(isAboutSecret);
   return (
     <>
       <CoverageWarnings coverage={feed.coverage} />
@@ -74,7 +77,10 @@ export function HistoryTab(secret: SecretRef & { info?: { updated_ms: number } |
         {!entries && feed.error && <ErrorState error={feed.error} onRetry={feed.reload} denied={NEEDS_AUDIT} />}
         {!entries?.length && feed.isLoading && <Loading />}
         {entries?.length === 0 && !feed.isLoading && !feed.next && (
-          <EmptyState icon={History} title={view?.empty}>
+          <EmptyState
+            icon={History}
+            title={hasGaps(feed.coverage) ? "No entry found, but some may be missing" : view?.empty}
+          >
             This covers the part of the audit log that is retained.
           </EmptyState>
         )}
