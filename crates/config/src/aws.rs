@@ -22,8 +22,8 @@ pub struct AwsSection {
     pub sts_endpoint: Option<String>,
     /// The region, such as `eu-west-1`. Default: `AWS_REGION`, or `AWS_DEFAULT_REGION`.
     pub region: Option<String>,
-    /// PEM file of the CA that signs the TLS certificates of the configured endpoints. Default: the system's trusted
-    /// CAs.
+    /// PEM file of the CA that signs the TLS certificates of KMS and STS, and of S3 unless `s3.authority` is set. It
+    /// replaces the system's CAs. Default: the system's trusted CAs.
     pub authority: Option<PathBuf>,
 }
 
@@ -45,6 +45,11 @@ pub struct S3Section {
     /// The URL of an S3-compatible service. Plain HTTP is accepted only on loopback, unless `allow_http` is set.
     /// Default: `AWS_ENDPOINT_URL_S3` or `AWS_ENDPOINT_URL`, and otherwise AWS in `aws.region`.
     pub endpoint: Option<String>,
+    /// Where requests name the bucket: `path` (`https://HOST/BUCKET/KEY`) or `virtual-hosted`
+    /// (`https://BUCKET.HOST/KEY`). Default `path`.
+    pub addressing: S3Addressing,
+    /// PEM file of the CA that signs the TLS certificate of S3 alone. Default: `aws.authority`.
+    pub authority: Option<PathBuf>,
     /// Accept an `http://` endpoint on another host. Audit bundles then cross the network in plaintext. Default false.
     pub allow_http: bool,
     /// A credentials file for S3 alone (profile `default`), if the bucket belongs to another provider or account than
@@ -59,6 +64,14 @@ pub struct S3Section {
     /// Timeout of one request, which usually transfers at most 8 MiB, in milliseconds. From 100 to 3600000. Default
     /// 60000.
     pub timeout_ms: u64,
+}
+
+/// `s3.addressing`
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum S3Addressing {
+    Path,
+    VirtualHosted,
 }
 
 /// `s3.encryption`, with the values of the header `x-amz-server-side-encryption`.
@@ -141,6 +154,7 @@ impl S3Section {
     pub(super) fn with_every_key() -> Self {
         Self {
             endpoint: Some(String::new()),
+            authority: Some(PathBuf::new()),
             credentials_file: Some(PathBuf::new()),
             encryption: Some(S3Encryption::Kms),
             kms_key_id: Some(String::new()),
@@ -153,6 +167,8 @@ impl Default for S3Section {
     fn default() -> Self {
         Self {
             endpoint: None,
+            addressing: S3Addressing::Path,
+            authority: None,
             allow_http: false,
             credentials_file: None,
             encryption: None,

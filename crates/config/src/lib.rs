@@ -26,7 +26,7 @@ mod sections;
 mod tailnet;
 mod usage;
 
-pub use aws::{AwsCredentialSource, AwsSection, S3Encryption, S3Section};
+pub use aws::{AwsCredentialSource, AwsSection, S3Addressing, S3Encryption, S3Section};
 pub use backup::{BackupInterval, BackupSection, is_url};
 pub use ca_bundles::{ClientCaBundle, check_ca_separation};
 pub use console::ConsoleSection;

@@ -337,6 +337,7 @@ impl Config {
             self.backup.to.as_mut().filter(|address| !is_url(address)),
             self.aws.credentials_file.as_mut(),
             self.aws.authority.as_mut(),
+            self.s3.authority.as_mut(),
             self.s3.credentials_file.as_mut(),
             Some(&mut self.tailscale.socket),
         ];

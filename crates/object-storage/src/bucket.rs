@@ -3,21 +3,22 @@
 //! No request transfers more than one part, so each has a timeout and can be repeated.
 
 use super::{
-    AwsCredentials, AwsError, FileEntry, Listing,
-    address::join_key,
-    configured_region,
-    credentials::process_variable,
-    http_client::{PreparedClient, parse_endpoint},
+    AwsCredentials, AwsError, FileEntry, Listing, address::join_key, credentials::process_variable,
+    endpoint::endpoint_and_region, http_client::PreparedClient, unusable_keys::original_of,
 };
 use bytes::Bytes;
-use conclave_config::{AwsSection, S3Encryption, S3Section};
+use conclave_config::{AwsSection, S3Addressing, S3Encryption, S3Section};
 use object_store::{
-    GetOptions, GetRange, MultipartId, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, RetryConfig,
+    ClientOptions, GetOptions, GetRange, MultipartId, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
+    RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey, Checksum},
     multipart::{MultipartStore, PartId},
     path::Path as Key,
 };
-use reqwest::Url;
+use reqwest::{
+    Url,
+    header::{HeaderMap, HeaderValue},
+};
 use std::{
     io::{self, ErrorKind, SeekFrom},
     mem,
@@ -35,6 +36,8 @@ use tokio::runtime::{Builder, Runtime};
 #[derive(Debug)]
 pub(super) struct Bucket {
     client: AmazonS3,
+    /// The client for requests that carry an object or a part. See [`upload_options`].
+    upload_client: AmazonS3,
     pub(super) credentials: AwsCredentials,
     honors_conditions: AtomicBool,
 }
@@ -82,15 +85,18 @@ impl Bucket {
             Some(path) => AwsCredentials::from_file(path, None),
             None => AwsCredentials::new(aws)?,
         };
-        let (endpoint, region) = endpoint_and_region(aws, s3)?;
+        let (endpoint, region) = endpoint_and_region(name, aws, s3, &process_variable)?;
         let timeout = Duration::from_millis(s3.timeout_ms);
-        let http = PreparedClient::new(&endpoint, aws.authority.as_deref(), |client| {
-            client.timeout(timeout)
-        })?;
+        let authority = match &s3.authority {
+            Some(path) => ("s3.authority", Some(path.as_path())),
+            None => ("aws.authority", aws.authority.as_deref()),
+        };
+        let http = PreparedClient::new(&endpoint, authority, |client| client.timeout(timeout))?;
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(region)
-            .with_endpoint(endpoint.as_str())
+            .with_endpoint(endpoint.as_str().trim_end_matches('/'))
+            .with_virtual_hosted_style_request(s3.addressing == S3Addressing::VirtualHosted)
             .with_credentials(credentials.provider.clone())
             .with_http_connector(http)
             // A bucket with Object Lock rejects uploads without a checksum.
@@ -113,8 +119,10 @@ impl Bucket {
         if let Some(id) = &s3.kms_key_id {
             builder = builder.with_sse_kms_encryption(id);
         }
+        let upload_builder = builder.clone().with_client_options(upload_options());
         Ok(Self {
             client: builder.build().map_err(setting)?,
+            upload_client: upload_builder.build().map_err(setting)?,
             credentials,
             honors_conditions: AtomicBool::new(false),
         })
@@ -125,7 +133,10 @@ impl Bucket {
         let own = prefix.clone();
         let listed = wait(async move { client.list_with_delimiter(Some(&prefix)).await })?;
         // Some tools create an empty object with the name of the prefix.
-        let name = |key: &Key| key.filename().filter(|_| *key != own).map(str::to_owned);
+        let is_child = |key: &Key| *key != own && original_of(key).is_none();
+        let name = |key: &Key| key.filename().filter(|_| is_child(key)).map(str::to_owned);
+        let keys = listed.objects.iter().map(|object| &object.location);
+        let unusable = keys.chain(&listed.common_prefixes).filter_map(original_of);
         let to_file = |object: &ObjectMeta| {
             Some(FileEntry {
                 name: name(&object.location)?,
@@ -135,6 +146,9 @@ impl Bucket {
         Ok(Listing {
             files: listed.objects.iter().filter_map(to_file).collect(),
             directories: listed.common_prefixes.iter().filter_map(name).collect(),
+            skipped: unusable
+                .map(|key| format!("the key {key:?} has //, a part . or .., or a control character"))
+                .collect(),
         })
     }
 
@@ -209,7 +223,7 @@ impl Bucket {
     }
 
     fn put(&self, key: Key, content: Bytes, mode: PutMode) -> io::Result<()> {
-        let client = self.client.clone();
+        let client = self.upload_client.clone();
         wait(async move { client.put_opts(&key, content.into(), mode.into()).await }).map(drop)
     }
 
@@ -310,7 +324,7 @@ impl BucketUpload {
             }
         };
         self.id = Some(id.clone());
-        let (client, key) = (self.bucket.client.clone(), self.key.clone());
+        let (client, key) = (self.bucket.upload_client.clone(), self.key.clone());
         let (number, content) = (self.parts.len(), mem::take(&mut self.buffer));
         let part = wait(async move { client.put_part(&key, &id, number, content.into()).await })?;
         self.parts.push(part);
@@ -328,31 +342,12 @@ impl Drop for BucketUpload {
     }
 }
 
-fn endpoint_and_region(aws: &AwsSection, s3: &S3Section) -> Result<(Url, String), AwsError> {
-    let from_variable = |name: &'static str| Some((name, process_variable(name)?));
-    let configured = s3.endpoint.clone().map(|endpoint| ("s3.endpoint", endpoint));
-    let configured = configured
-        .or_else(|| from_variable("AWS_ENDPOINT_URL_S3"))
-        .or_else(|| from_variable("AWS_ENDPOINT_URL"));
-    let (name, endpoint, region) = match (configured, configured_region(aws)?) {
-        // Most other services accept any region.
-        (Some((name, endpoint)), region) => {
-            (name, endpoint, region.unwrap_or_else(|| "us-east-1".to_owned()))
-        }
-        (None, Some(region)) => ("aws.region", format!("https://s3.{region}.amazonaws.com"), region),
-        (None, None) => {
-            return Err(AwsError::Setting(
-                "aws.region: is required for S3; for a service other than AWS, set s3.endpoint".to_owned(),
-            ));
-        }
-    };
-    let endpoint = parse_endpoint(name, &endpoint)?;
-    if endpoint.scheme() == "http" && !s3.allow_http && !conclave_outbound::is_loopback(&endpoint) {
-        return Err(AwsError::Setting(format!(
-            "{name}: is not encrypted; use https://, or set s3.allow_http"
-        )));
-    }
-    Ok((endpoint, region))
+/// Adds the header that AWS requires of uploads to a bucket with Object Lock. S3 rejects it in a request without a checksum,
+/// and it must be signed, so uploads have a client of their own.
+fn upload_options() -> ClientOptions {
+    let mut headers = HeaderMap::new();
+    headers.insert("x-amz-sdk-checksum-algorithm", HeaderValue::from_static("SHA256"));
+    ClientOptions::new().with_default_headers(headers)
 }
 
 fn parse_key(key: &str) -> io::Result<Key> {
@@ -466,17 +461,5 @@ mod tests {
         ] {
             assert_eq!(summarize(text), summary);
         }
-    }
-
-    #[test]
-    fn plain_http_to_another_host_needs_a_setting() {
-        let mut s3 = S3Section {
-            endpoint: Some("http://s3.example".to_owned()),
-            ..S3Section::default()
-        };
-        let error = endpoint_and_region(&AwsSection::default(), &s3).unwrap_err();
-        assert!(error.to_string().contains("s3.allow_http"), "{error}");
-        s3.allow_http = true;
-        assert!(endpoint_and_region(&AwsSection::default(), &s3).is_ok());
     }
 }

@@ -5,6 +5,7 @@
 
 use super::{
     credentials_file::CredentialsFile,
+    endpoint::service_url,
     http_client::{PreparedClient, parse_endpoint},
 };
 use conclave_config::{AwsCredentialSource, AwsSection};
@@ -181,7 +182,7 @@ impl AwsCredentials {
     /// of a bucket's client, so this builds one that is never used.
     fn temporary(aws: &AwsSection, builder: AmazonS3Builder, endpoint: &Url) -> Result<Self, AwsError> {
         let is_local = aws.credentials != Some(AwsCredentialSource::WebIdentity);
-        let client = PreparedClient::new(endpoint, aws.authority.as_deref(), |client| {
+        let client = PreparedClient::new(endpoint, ("aws.authority", aws.authority.as_deref()), |client| {
             // A proxy would see the credentials, or return those of its own host.
             let client = if is_local { client.no_proxy() } else { client };
             client.timeout(REQUEST_TIMEOUT)
@@ -232,7 +233,7 @@ pub(super) fn process_variable(name: &str) -> Option<String> {
 fn sts_endpoint(aws: &AwsSection, variable: Environment<'_>) -> Result<Url, AwsError> {
     let text = match (&aws.sts_endpoint, region_in(aws, variable)?) {
         (Some(endpoint), _) => endpoint.clone(),
-        (None, Some(region)) => format!("https://sts.{region}.amazonaws.com"),
+        (None, Some(region)) => service_url("sts", &region),
         (None, None) => {
             return Err(AwsError::Setting(
                 "aws.region: is required with aws.credentials = \"web-identity\"".to_owned(),
@@ -264,6 +265,13 @@ mod tests {
         AwsCredentials::in_environment(aws, &variable)
             .unwrap_err()
             .to_string()
+    }
+
+    #[test]
+    fn the_default_sts_host_is_in_the_partition_of_the_region() {
+        let region = |name: &str| (name == "AWS_REGION").then(|| "cn-north-1".to_owned());
+        let url = sts_endpoint(&AwsSection::default(), &region).unwrap();
+        assert_eq!(url.as_str(), "https://sts.cn-north-1.amazonaws.com.cn/");
     }
 
     /// Constructing a source sends nothing, so this test could not reach a metadata service even if it failed.

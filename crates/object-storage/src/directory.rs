@@ -93,8 +93,12 @@ pub(super) fn names(directory: &Path) -> io::Result<Vec<String>> {
 pub(super) fn list(directory: &Path) -> io::Result<Listing> {
     let mut listing = Listing::default();
     for name in names(directory)? {
-        match fs::metadata(directory.join(&name)) {
+        let path = directory.join(&name);
+        match fs::metadata(&path) {
             Ok(found) if found.is_dir() => listing.directories.push(name),
+            // Opening a pipe would block.
+            Ok(found) if !found.is_file() => listing.skipped.push(format!("{name:?} is not a regular file")),
+            Err(error) if path.is_symlink() => listing.skipped.push(format!("the link {name:?}: {error}")),
             Ok(found) => listing.files.push(FileEntry {
                 name,
                 bytes: found.len(),

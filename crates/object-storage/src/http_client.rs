@@ -1,6 +1,6 @@
 //! Makes `object_store` send its requests with Conclave's HTTP client, which follows no redirect.
 
-use super::AwsError;
+use super::{AwsError, unusable_keys::MarkingClient};
 use conclave_outbound::{ServerTrust, server_client_builder};
 use object_store::{
     ClientOptions,
@@ -10,18 +10,18 @@ use reqwest::{Client, ClientBuilder, Url};
 use std::path::Path;
 
 /// Hands one prepared client to `object_store`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct PreparedClient(Client);
 
 impl PreparedClient {
-    /// Builds a client for `endpoint`. `adjust` sets its timeouts.
+    /// Builds a client for `endpoint`. `authority` is the CA file with the name of its setting. `adjust` sets the timeouts.
     pub(super) fn new(
         endpoint: &Url,
-        authority: Option<&Path>,
+        (setting, authority): (&str, Option<&Path>),
         adjust: impl FnOnce(ClientBuilder) -> ClientBuilder,
     ) -> Result<Self, AwsError> {
         let trust = ServerTrust::from_file(authority);
-        let trust = trust.map_err(|error| AwsError::File(format!("aws.authority: {error}")))?;
+        let trust = trust.map_err(|error| AwsError::File(format!("{setting}: {error}")))?;
         let client = adjust(server_client_builder(endpoint, trust)).build();
         client
             .map(Self)
@@ -31,7 +31,7 @@ impl PreparedClient {
 
 impl HttpConnector for PreparedClient {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+        Ok(HttpClient::new(MarkingClient(self.0.clone())))
     }
 }
 

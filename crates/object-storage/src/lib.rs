@@ -9,6 +9,8 @@
 //! | `storage` | listing, reading, writing and deleting files in either |
 //! | `directory` | durable writes to a directory |
 //! | `bucket` | the S3 client, ranged reads, multipart uploads and error messages |
+//! | `endpoint` | the URLs of a bucket and of AWS's services |
+//! | `unusable_keys` | keeps a key that `object_store` rejects from failing a listing |
 //! | `credentials`, `credentials_file` | the configured source of AWS credentials |
 //! | `http_client` | the HTTP client that `object_store` is given |
 //!
@@ -19,8 +21,10 @@ mod bucket;
 mod credentials;
 mod credentials_file;
 mod directory;
+mod endpoint;
 mod http_client;
 mod storage;
+mod unusable_keys;
 
 pub use address::Address;
 pub use credentials::{AwsCredentials, AwsError, configured_region};

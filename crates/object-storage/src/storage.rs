@@ -29,6 +29,8 @@ pub struct Storage {
 pub struct Listing {
     pub files: Vec<FileEntry>,
     pub directories: Vec<String>,
+    /// Describes each child that cannot be used as a file or directory.
+    pub skipped: Vec<String>,
 }
 
 /// A file in a [`Listing`].

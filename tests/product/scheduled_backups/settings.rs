@@ -54,6 +54,16 @@ fn config_check_names_the_wrong_key() {
             "s3.kms_key_id: requires",
         ),
         (
+            format!("{with_keys} s3.addressing=virtual-hosted s3.endpoint=https://s3.example"),
+            0,
+            "can be used",
+        ),
+        (
+            format!("{with_keys} s3.addressing=virtual-hosted"),
+            5,
+            "s3.addressing: \"virtual-hosted\" needs an endpoint with a host name",
+        ),
+        (
             format!("{with_keys} s3.endpoint=http://s3.example"),
             5,
             "s3.endpoint: is not encrypted",
