@@ -20,12 +20,15 @@ pub(super) async fn list(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<Json<SealSlots>, NativeError> {
     let overview = call.app.operator.seal_slots(&call.caller).await?;
-    Ok(Json(to_message(&overview)))
+    Ok(Json(with_key_warnings(&call, to_message(&overview))))
 }
 
 pub(super) async fn test(call: Call) -> Result<Json<SealSlots>, NativeError> {
     let overview = call.app.operator.test_seal_slots(&call.caller).await;
-    Ok(Json(to_message(&overview.map_err(to_error)?)))
+    Ok(Json(with_key_warnings(
+        &call,
+        to_message(&overview.map_err(to_error)?),
+    )))
 }
 
 pub(super) async fn add(call: Call) -> Result<Json<SlotChange>, NativeError> {
@@ -80,6 +83,11 @@ fn parse_unseal_keys(keys: &[String]) -> Result<Vec<Share>, NativeError> {
         })
     };
     (1..).zip(keys).map(parse).collect()
+}
+
+fn with_key_warnings(call: &Call, mut message: SealSlots) -> SealSlots {
+    message.warnings.extend(call.app.sealer.key_warnings());
+    message
 }
 
 fn invalid(reason: impl std::fmt::Display) -> NativeError {

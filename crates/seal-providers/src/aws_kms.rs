@@ -9,14 +9,15 @@ use super::{
     printable,
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
+use conclave_backoff::Backoff;
 use conclave_config::{AwsKmsSeal, AwsSection};
 use conclave_object_storage::AwsCredentials;
-use conclave_outbound::{ServerTrust, describe, server_client_builder};
+use conclave_outbound::{ServerTrust, describe, jittered, server_client_builder};
 use conclave_seal::{Key, ProviderError, SealProvider};
 use futures::future::{BoxFuture, FutureExt};
-use reqwest::{Url, header::CONTENT_TYPE};
+use reqwest::{StatusCode, Url, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, path::PathBuf};
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 /// The one name in the encryption context. Key policies can require it, so it must not change.
 const CONTEXT_NAME: &str = "conclave";
@@ -24,6 +25,10 @@ const CONTEXT_NAME: &str = "conclave";
 /// The variable that overrides the endpoint. `AWS_ENDPOINT_URL` is not used: it often names another vendor's S3, which
 /// would then receive the key.
 const ENDPOINT_VARIABLE: &str = "AWS_ENDPOINT_URL_KMS";
+
+/// How often a throttled or failed request is repeated, and the first pause. All of it fits into a call's timeout.
+const RETRIES_MAX: usize = 3;
+const RETRY_PAUSE_MIN: Duration = Duration::from_millis(200);
 
 /// A KMS key, and the credentials that may use it.
 pub(super) struct AwsKmsKey {
@@ -52,8 +57,10 @@ struct KmsResponse {
     plaintext: Option<String>,
     #[serde(rename = "__type")]
     error_type: Option<String>,
-    #[serde(alias = "message")]
     message: Option<String>,
+    /// Not an alias, because a response can have both spellings.
+    #[serde(rename = "message")]
+    lowercase_message: Option<String>,
 }
 
 impl AwsKmsKey {
@@ -87,12 +94,11 @@ impl AwsKmsKey {
             encryption_context: BTreeMap::from([(CONTEXT_NAME, hex::encode(context))]),
             input: BTreeMap::from([input]),
         };
-        let reply = http::call(&self.server(), self.send(action, &body)).await?;
-        let response: KmsResponse = reply.json().unwrap_or_default();
+        let reply = http::call(&self.server(), self.send_with_retries(action, &body)).await?;
         if reply.status.is_success() {
-            return Ok(response);
+            return Ok(reply.json().unwrap_or_default());
         }
-        let (code, message) = error_details(response, &reply);
+        let (code, message) = error_details(&reply);
         if matches!(
             code.as_str(),
             "InvalidCiphertextException" | "IncorrectKeyException"
@@ -103,6 +109,18 @@ impl AwsKmsKey {
         let message = message.lines().next().unwrap_or_default();
         let details = printable(&format!("{} {code} {message}", reply.status.as_u16()));
         Err(self.unavailable(&format!("{action} returned {details}")))
+    }
+
+    async fn send_with_retries(&self, action: &str, body: &KmsRequest<'_>) -> Result<Reply, String> {
+        let mut backoff = Backoff::new(RETRY_PAUSE_MIN, http::CALL_TIMEOUT);
+        for _ in 0..RETRIES_MAX {
+            let reply = self.send(action, body).await?;
+            if !is_transient(&reply) {
+                return Ok(reply);
+            }
+            tokio::time::sleep(jittered(backoff.pause())).await;
+        }
+        self.send(action, body).await
     }
 
     async fn send(&self, action: &str, body: &KmsRequest<'_>) -> Result<Reply, String> {
@@ -134,6 +152,10 @@ impl AwsKmsKey {
 impl SealProvider for AwsKmsKey {
     fn id(&self) -> &str {
         &self.id
+    }
+
+    fn is_same_key(&self, id: &str) -> bool {
+        id == self.id || multi_region_key(id).is_some_and(|key| Some(key) == multi_region_key(&self.id))
     }
 
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
@@ -168,6 +190,16 @@ impl SealProvider for AwsKmsKey {
     }
 }
 
+/// The partition, account and key ID of a multi-region key, which its replicas share. They also share the key material.
+fn multi_region_key(id: &str) -> Option<[&str; 3]> {
+    match id.split(':').collect::<Vec<_>>()[..] {
+        ["awskms", "arn", partition, "kms", _region, account, key] if key.starts_with("key/mrk-") => {
+            Some([partition, account, key])
+        }
+        _ => None,
+    }
+}
+
 /// The URL of KMS: from the setting, from the environment, or that of the key's region.
 fn endpoint(
     setting: Option<&str>,
@@ -184,6 +216,7 @@ fn endpoint(
     let domain = match partition {
         "aws" | "aws-us-gov" => "amazonaws.com",
         "aws-cn" => "amazonaws.com.cn",
+        "aws-eusc" => "amazonaws.eu",
         _ => {
             return Err(format!(
                 "endpoint: is required for a key in the partition {partition}"
@@ -193,8 +226,18 @@ fn endpoint(
     http::parse_address("key", &format!("https://kms.{region}.{domain}"))
 }
 
+/// Whether KMS is overloaded or has failed internally. It reports throttling with status 400.
+fn is_transient(reply: &Reply) -> bool {
+    match reply.status {
+        StatusCode::BAD_REQUEST => error_details(reply).0 == "ThrottlingException",
+        status => status == StatusCode::TOO_MANY_REQUESTS || status.is_server_error(),
+    }
+}
+
 /// The code and message of an error. KMS sends JSON, but some compatible servers report failed authentication in XML.
-fn error_details(response: KmsResponse, reply: &Reply) -> (String, String) {
+fn error_details(reply: &Reply) -> (String, String) {
+    let response: KmsResponse = reply.json().unwrap_or_default();
+    let header = || Some(reply.headers.get("x-amzn-errortype")?.to_str().ok()?.to_owned());
     let element = |name: &str| {
         let (_, rest) = std::str::from_utf8(&reply.body)
             .ok()?
@@ -203,14 +246,17 @@ fn error_details(response: KmsResponse, reply: &Reply) -> (String, String) {
     };
     let code = response
         .error_type
+        .or_else(header)
         .or_else(|| element("Code"))
         .unwrap_or_default();
-    // The type can have a namespace: `com.amazon.coral.service#UnrecognizedClientException`.
+    // The type can have a namespace and a suffix: `com.amazon.coral.service#UnrecognizedClientException:http://…`.
+    let code = code.split(':').next().unwrap_or_default();
     let code = code.rsplit('#').next().unwrap_or_default().to_owned();
     (
         code,
         response
             .message
+            .or(response.lowercase_message)
             .or_else(|| element("Message"))
             .unwrap_or_default(),
     )
@@ -240,8 +286,28 @@ mod tests {
             url(None, "aws-cn", None).unwrap(),
             "https://kms.r-1.amazonaws.com.cn/"
         );
+        assert_eq!(
+            url(None, "aws-eusc", None).unwrap(),
+            "https://kms.r-1.amazonaws.eu/"
+        );
         assert!(url(None, "aws-iso", None).is_err());
         assert!(url(None, "aws", Some("http://b.example")).is_err());
+    }
+
+    #[test]
+    fn the_error_type_can_be_in_a_header() {
+        let mut reply = Reply {
+            status: StatusCode::BAD_REQUEST,
+            headers: reqwest::header::HeaderMap::new(),
+            body: br#"{"message": "slow down"}"#.to_vec().into(),
+        };
+        let value = "ThrottlingException:http://internal.example/#a".parse().unwrap();
+        reply.headers.insert("x-amzn-errortype", value);
+        assert_eq!(
+            error_details(&reply),
+            ("ThrottlingException".to_owned(), "slow down".to_owned())
+        );
+        assert!(is_transient(&reply));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use conclave_outbound::{describe, is_loopback, read_body};
 use conclave_seal::{Key, ProviderError};
-use reqwest::{Body, Client, Request, StatusCode, Url};
+use reqwest::{Body, Client, Request, StatusCode, Url, header::HeaderMap};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{future::Future, time::Duration};
 use zeroize::Zeroizing;
@@ -18,6 +18,7 @@ const BODY_BYTES_MAX: usize = 64 * 1024;
 /// A complete response.
 pub(super) struct Reply {
     pub status: StatusCode,
+    pub headers: HeaderMap,
     pub body: Zeroizing<Vec<u8>>,
 }
 
@@ -60,10 +61,14 @@ pub(super) fn json_body(value: &impl Serialize) -> Body {
 /// Sends a request and reads its response.
 pub(super) async fn send(client: &Client, request: Request) -> Result<Reply, String> {
     let response = client.execute(request).await.map_err(describe)?;
-    let status = response.status();
+    let (status, headers) = (response.status(), response.headers().clone());
     let body = read_body(response, BODY_BYTES_MAX).await.map_err(describe)?;
     let body = body.ok_or_else(|| format!("the response has more than {BODY_BYTES_MAX} bytes"))?;
-    Ok(Reply { status, body })
+    Ok(Reply {
+        status,
+        headers,
+        body,
+    })
 }
 
 /// Runs a call with [`CALL_TIMEOUT`], and prefixes its error with the name of the server.

@@ -4,6 +4,9 @@
 //! and revokes its token afterwards, so there is no token that could expire between calls. A token from a file is renewed
 //! after each call, so the periodic check of the slots keeps a periodic token valid.
 
+mod rejected_login;
+mod token_expiry;
+
 use super::{
     WRAPPED_BYTES_MAX,
     http::{self, Reply},
@@ -16,12 +19,22 @@ use conclave_outbound::{ReloadingCertificate, ServerTrust, describe, server_clie
 use conclave_seal::{Key, ProviderError, SealProvider};
 use conclave_types::credential;
 use futures::future::{BoxFuture, FutureExt};
+use rejected_login::RejectedLogin;
 use reqwest::{
-    Client, StatusCode, Url,
+    Client, Method, StatusCode, Url,
     header::{CONTENT_TYPE, HeaderValue},
 };
 use serde::Deserialize;
-use std::{collections::BTreeMap, fs, os::unix::fs::MetadataExt, path::Path, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fs,
+    os::unix::fs::MetadataExt,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+use token_expiry::{Renewal, expiry_warning};
+use tokio::time::{Instant, timeout_at};
 use zeroize::Zeroizing;
 
 const LOG_TARGET: &str = "conclave::seal::transit";
@@ -37,6 +50,9 @@ pub(super) struct TransitKey {
     settings: TransitSeal,
     address: Url,
     id: String,
+    rejected_login: tokio::sync::Mutex<Option<RejectedLogin>>,
+    /// From the last call with a token from a file.
+    token_warning: Mutex<Option<String>>,
 }
 
 /// The fields that are used of any of Vault's responses.
@@ -77,6 +93,8 @@ impl TransitKey {
             id: format!("transit:{}", parts.collect::<Vec<_>>().join("/")),
             address,
             settings: settings.clone(),
+            rejected_login: tokio::sync::Mutex::default(),
+            token_warning: Mutex::default(),
         })
     }
 
@@ -115,7 +133,16 @@ impl TransitKey {
             Ok((client, token, reply))
         })
         .await?;
-        self.renew_or_revoke(&client, &token).await;
+        if self.settings.auth == TransitAuth::Token {
+            // If the token is denied, the call's own error says so.
+            let warning = match reply.status {
+                StatusCode::FORBIDDEN => None,
+                _ => self.renew(&client, &token).await,
+            };
+            *self.token_warning.lock().unwrap_or_else(PoisonError::into_inner) = warning;
+        } else {
+            self.revoke(&client, &token).await;
+        }
         Ok(reply)
     }
 
@@ -131,28 +158,72 @@ impl TransitKey {
             TransitAuth::Kubernetes => vec![("role", role), ("jwt", secret.as_str())],
             TransitAuth::Cert => vec![("name", role)],
         };
-        let mount = settings.auth_mount.as_deref().unwrap_or(settings.auth.as_str());
+        self.log_in(client, &secret, &fields).await
+    }
+
+    /// Sends a login. With AppRole, a secret ID that Vault has rejected is not sent again.
+    async fn log_in(
+        &self,
+        client: &Client,
+        secret: &str,
+        fields: &[(&str, &str)],
+    ) -> Result<Zeroizing<String>, String> {
+        let auth = self.settings.auth;
+        let mount = self.settings.auth_mount.as_deref().unwrap_or(auth.as_str());
         let path = format!("auth/{}/login", mount.trim_matches('/'));
-        let reply = self.post(client, &path, None, &fields).await?;
-        let issued = parse(&path, &reply)?.auth;
-        let issued = issued.ok_or_else(|| format!("{path} returned no token"))?;
+        // The lock is held during the request, so that concurrent calls cause one failed login.
+        let mut rejected = self.rejected_login.lock().await;
+        if let Some(rejected) = &*rejected {
+            rejected.check(secret)?;
+        }
+        let reply = self.post(client, &path, None, fields).await?;
+        let response = parse(&path, &reply);
+        // Vault has no lockout for the other methods, whose logins can also fail because of a third server.
+        let error = response.as_ref().err().filter(|_| auth == TransitAuth::AppRole);
+        *rejected = error.and_then(|error| RejectedLogin::new(secret, reply.status, error));
+        let issued = response?
+            .auth
+            .ok_or_else(|| format!("{path} returned no token"))?;
         Ok(Zeroizing::new(issued.client_token))
     }
 
-    /// A failure is only logged: root and batch tokens cannot be renewed, and batch tokens cannot be revoked.
-    async fn renew_or_revoke(&self, client: &Client, token: &str) {
-        let path = match self.settings.auth {
-            TransitAuth::Token => "auth/token/renew-self",
-            _ => "auth/token/revoke-self",
+    /// Renews the token from the file, and returns a warning if it will expire all the same.
+    async fn renew(&self, client: &Client, token: &str) -> Option<String> {
+        const RENEW: &str = "auth/token/renew-self";
+        let deadline = Instant::now() + TOKEN_REQUEST_TIMEOUT;
+        let reply = timeout_at(deadline, self.post(client, RENEW, Some(token), &[])).await;
+        let reply = reply.unwrap_or_else(|_| Err("no response in time".to_owned()));
+        let renewal = match reply.and_then(|reply| parse(RENEW, &reply)) {
+            Ok(response)
+                if response
+                    .warnings
+                    .iter()
+                    .flatten()
+                    .any(|text| text.contains("capped")) =>
+            {
+                Renewal::Capped
+            }
+            Ok(_) => Renewal::Full,
+            Err(error) => Renewal::Failed(error),
         };
-        let request = self.post(client, path, Some(token), &[]);
+        let lookup = self.send(client, Method::GET, "auth/token/lookup-self", Some(token), &[]);
+        let reply = timeout_at(deadline, lookup).await.ok().and_then(Result::ok);
+        let warning = expiry_warning(&renewal, reply.and_then(|reply| reply.json()))?;
+        tracing::warn!(target: LOG_TARGET, key = self.id, warning, "the transit token may expire");
+        Some(warning)
+    }
+
+    /// A failure is only logged, because batch tokens cannot be revoked.
+    async fn revoke(&self, client: &Client, token: &str) {
+        const REVOKE: &str = "auth/token/revoke-self";
+        let request = self.post(client, REVOKE, Some(token), &[]);
         let reason = match tokio::time::timeout(TOKEN_REQUEST_TIMEOUT, request).await {
             Ok(Ok(reply)) if reply.status.is_success() => return,
-            Ok(Ok(reply)) => describe_failure(path, &reply),
+            Ok(Ok(reply)) => describe_failure(REVOKE, &reply),
             Ok(Err(reason)) => reason,
             Err(_) => "no response in time".to_owned(),
         };
-        tracing::debug!(target: LOG_TARGET, path, reason, "the transit token was not renewed or revoked");
+        tracing::debug!(target: LOG_TARGET, reason, "the transit token was not revoked");
     }
 
     async fn post(
@@ -162,14 +233,28 @@ impl TransitKey {
         token: Option<&str>,
         fields: &[(&str, &str)],
     ) -> Result<Reply, String> {
+        self.send(client, Method::POST, path, token, fields).await
+    }
+
+    async fn send(
+        &self,
+        client: &Client,
+        method: Method,
+        path: &str,
+        token: Option<&str>,
+        fields: &[(&str, &str)],
+    ) -> Result<Reply, String> {
         let url = format!("{}/v1/{path}", self.address.as_str().trim_end_matches('/'));
         let fields: BTreeMap<&str, &str> = fields.iter().copied().collect();
+        // Vault Agent and Vault Proxy can require this header.
         let mut request = client
-            .post(url)
-            .header(CONTENT_TYPE, "application/json")
-            // Vault Agent and Vault Proxy can require this header.
-            .header("X-Vault-Request", "true")
-            .body(http::json_body(&fields));
+            .request(method.clone(), url)
+            .header("X-Vault-Request", "true");
+        if method == Method::POST {
+            request = request
+                .header(CONTENT_TYPE, "application/json")
+                .body(http::json_body(&fields));
+        }
         if let Some(namespace) = &self.settings.namespace {
             request = request.header("X-Vault-Namespace", namespace);
         }
@@ -223,6 +308,13 @@ impl TransitKey {
 impl SealProvider for TransitKey {
     fn id(&self) -> &str {
         &self.id
+    }
+
+    fn warning(&self) -> Option<String> {
+        self.token_warning
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {

@@ -71,6 +71,16 @@ pub trait SealProvider: Send + Sync {
     /// that a wrong key can be distinguished from corruption.
     fn id(&self) -> &str;
 
+    /// Whether this key can unwrap what the key with the ID `id` has wrapped, as a replica of it can.
+    fn is_same_key(&self, id: &str) -> bool {
+        self.id() == id
+    }
+
+    /// Why the key will stop working, if its last use showed that.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+
     /// Wraps `key`, bound to `context`.
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>>;
 

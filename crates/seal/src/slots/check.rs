@@ -200,6 +200,19 @@ pub async fn run_checks(sealer: Weak<Sealer>, every: Duration) {
 }
 
 impl Sealer {
+    /// The warnings about this node's keys that still work, such as a token that will expire.
+    pub fn key_warnings(&self) -> Vec<String> {
+        let node = self
+            .slot_state
+            .as_ref()
+            .map_or("this node", |state| &state.node_name);
+        let describe = |key: crate::ConfiguredSlot| {
+            let warning = key.provider.ok()?.warning()?;
+            Some(format!("the seal slot {} on {node}: {warning}", key.name))
+        };
+        self.source.slots().into_iter().filter_map(describe).collect()
+    }
+
     /// This node's latest result for each slot.
     pub fn slot_checks(&self) -> Vec<SlotCheck> {
         let state = self.slot_state.as_ref();

@@ -25,7 +25,7 @@ fn provider_of(source: &dyn SealSource, slot: &Slot) -> Result<Arc<dyn SealProvi
     }
     let configured = configured.ok_or(CheckOutcome::NotConfigured)?;
     let provider = configured.provider.map_err(CheckOutcome::Failed)?;
-    if configured.kind != slot.kind || provider.id() != slot.key_id {
+    if configured.kind != slot.kind || !provider.is_same_key(&slot.key_id) {
         return Err(CheckOutcome::Failed(format!(
             "the slot needs the key {}, but the configuration names {}",
             slot.key_id,
