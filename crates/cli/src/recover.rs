@@ -9,15 +9,18 @@ use super::{
     progress::Progress,
 };
 use clap::Args;
+use conclave_audit::format_time_ms;
 use conclave_cluster::{disaster_recovery::Survivor, state::StateView};
 use conclave_raft::state_machine::LogPosition;
+use conclave_types::time::saturating_timestamp;
+use jiff::{SignedDuration, Timestamp};
 
 /// Bootstrap a new one-node cluster from this node's data, after quorum is permanently lost
 ///
 /// Run it on the node's host while the node is stopped. Writes that only the lost nodes had are lost.
 ///
 /// Tokens and keys are kept, except single-use and counted credentials and pending logins. The command shows
-/// how many before it asks for confirmation.
+/// how many, and the age of the node's data, before it asks for confirmation.
 #[derive(Args, Debug)]
 pub struct Recover {
     #[command(flatten)]
@@ -57,6 +60,7 @@ impl Recover {
             let seal = configured.check(view, shares)?;
             let (selection, counts) = survivors.select(view, &seal)?;
             drop(progress.take());
+            format.print_stderr(&describe_age(view.time_ms()));
             seal.warn(format);
             if format == Format::Text {
                 format.print_stderr(counts.to_text().trim_end());
@@ -71,4 +75,16 @@ impl Recover {
         let (seal, counts) = reviewed.expect("a recovery is reviewed before it takes effect");
         bootstrap::report(&founded, &seal, &counts, format)
     }
+}
+
+/// Says how much a recovery can lose. `time_ms` is the time of the node's last entry.
+fn describe_age(time_ms: u64) -> String {
+    let age_s = Timestamp::now()
+        .duration_since(saturating_timestamp(time_ms))
+        .as_secs();
+    format!(
+        "The node's newest data is of {}, {:#} ago by this host's clock. Any later writes will be lost.",
+        format_time_ms(time_ms),
+        SignedDuration::from_secs(age_s)
+    )
 }
