@@ -200,6 +200,14 @@ groups:
           summary: Backups of {{ $labels.job }} fail
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupfailing
 
+      - alert: ConclaveBackupsDiverged
+        expr: max by (job) (conclave_backup_other_history_files) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The backups of {{ $labels.job }} include those of another history, so none is deleted
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupsdiverged
+
       - alert: ConclaveAuditFills
         expr: min by (job) (conclave_audit_full_in_seconds) < 30 * 86400
         for: 6h

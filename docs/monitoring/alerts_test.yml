@@ -817,6 +817,30 @@ tests:
               summary: 'a cannot open the seal slot kms'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavesealslotunusable
 
+  - name: a clone writes backups, which are removed later
+    interval: 1m
+    input_series:
+      - series: 'conclave_backup_other_history_files{job="conclave",instance="a"}'
+        values: 0x9 2x9 0x9
+      - series: 'conclave_backup_other_history_files{job="conclave",instance="b"}'
+        values: 0x29
+    alert_rule_test:
+      - alertname: ConclaveBackupsDiverged
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: ConclaveBackupsDiverged
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'The backups of conclave include those of another history, so none is deleted'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavebackupsdiverged
+      - alertname: ConclaveBackupsDiverged
+        eval_time: 20m
+        exp_alerts: []
+
   - name: backups every ten minutes stop, and so does the archive
     interval: 1m
     input_series:

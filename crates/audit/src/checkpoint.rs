@@ -190,6 +190,11 @@ impl Checkpoint {
 
     /// The bytes that signatures cover.
     pub(super) fn text(&self) -> Vec<u8> {
+        self.text_with("")
+    }
+
+    /// [`Self::text`], followed by `lines`.
+    fn text_with(&self, lines: &str) -> Vec<u8> {
         let SavedRoots {
             time_ms,
             size,
@@ -209,6 +214,7 @@ impl Checkpoint {
         for ContinuedLog { log, records } in &self.continues {
             extension += &format!("continues {log}:{records}\n");
         }
+        extension += lines;
         TreeHead::new(&self.origin, size, Hash(tree), &extension)
             .expect("the origin and these lines are well-formed")
             .to_bytes()
@@ -250,11 +256,23 @@ impl CheckpointKey {
 
     /// Signs a checkpoint.
     pub fn sign(&self, checkpoint: &Checkpoint) -> Signature {
+        self.sign_text(&checkpoint.text())
+    }
+
+    /// Returns the signed note of a checkpoint with further extension lines, which [`Checkpoint`] ignores when it parses.
+    /// Each line must be printable, not empty, and end with a newline.
+    pub fn note_with(&self, checkpoint: &Checkpoint, lines: &str) -> String {
+        let text = checkpoint.text_with(lines);
+        let note = Note::new(&text, &[self.sign_text(&text)]).expect("the text is short and well-formed");
+        String::from_utf8(note.to_bytes()).expect("a note is text")
+    }
+
+    fn sign_text(&self, text: &[u8]) -> Signature {
         /// The identifier of Ed25519 in signed notes.
         const ALGORITHM: u8 = 1;
         let key = [&[ALGORITHM][..], self.key.verifying_key().as_bytes()].concat();
         let id = signed_note::key_id(&self.name, &key);
-        let signature: ed25519_dalek::Signature = self.key.sign(&checkpoint.text());
+        let signature: ed25519_dalek::Signature = self.key.sign(text);
         Signature::new(self.name.clone(), id, signature.to_vec()).expect("a key's name is valid")
     }
 }

@@ -1,15 +1,25 @@
 //! Names the files of scheduled backups, and finds the backups at an address.
 //!
 //! ```text
-//! ADDRESS/prod-41e4d6940e6f8e4755ee7dff427f806b/20261226T193410Z-62-node-1.backup
-//!         cluster name and ID                   time, Raft index, node
+//! ADDRESS/prod-41e4d6940e6f8e4755ee7dff427f806b/20261226T193410Z-62-id.5c0e91b7a3d4-node-1.backup
+//!         cluster name and ID                   time, Raft index, file ID, node
 //! ```
 
+use crate::{SkippedBackup, history::FileId};
 use conclave_cluster::backup::{self, Header};
-use conclave_object_storage::Storage;
+use conclave_object_storage::{Listing, Storage};
 use conclave_types::time::saturating_timestamp;
 use jiff::{civil::DateTime, tz::Offset};
 use std::io::{self, Read};
+
+/// What is stored at an address.
+#[derive(Default, Debug)]
+pub struct Catalog {
+    /// Ordered by cluster and Raft index.
+    pub backups: Vec<FoundBackup>,
+    /// The objects that could have been backups, but cannot be read or are none.
+    pub skipped: Vec<SkippedBackup>,
+}
 
 /// A file that claims to be a backup. Nothing about it is verified.
 #[derive(Clone, Debug)]
@@ -23,6 +33,20 @@ pub struct FoundBackup {
     pub bytes: u64,
 }
 
+/// What the name of a scheduled backup says.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct ScheduledName {
+    pub(crate) entry: u64,
+    /// Rounded down to whole seconds.
+    pub(crate) time_ms: u64,
+    pub(crate) id: Option<FileId>,
+}
+
+/// A parsed name, and the name itself.
+pub(crate) type ScheduledFile = (ScheduledName, String);
+
+/// No node's name has a dot.
+const ID_START: &str = "id.";
 const TIME_FORMAT: &str = "%Y%m%dT%H%M%SZ";
 const EXTENSION: &str = ".backup";
 const CLUSTER_ID_DIGITS: usize = 32;
@@ -38,76 +62,146 @@ impl FoundBackup {
     }
 }
 
-/// Finds the backups in `storage` and in its clusters' subdirectories, ordered by cluster and Raft index. Files that end in
-/// `.backup` but have another form of name are opened; any other file is ignored.
-pub fn find_backups(storage: &Storage) -> io::Result<Vec<FoundBackup>> {
-    let mut found = Vec::new();
-    for name in add_files(storage, &mut found)? {
-        if parse_directory_name(&name).is_some() {
-            add_files(&storage.child(&name), &mut found)?;
+impl Catalog {
+    /// Finds the backups in `storage` and in its clusters' subdirectories. Files that end in `.backup` but have another form
+    /// of name are opened; any other file is ignored.
+    pub fn read(storage: &Storage) -> io::Result<Self> {
+        let mut catalog = Self::default();
+        for name in catalog.add_files(storage)? {
+            if parse_directory_name(&name).is_some() {
+                let added = catalog.add_files(&storage.child(&name));
+                added.map_err(|error| named_error(&name, &error))?;
+            }
         }
+        catalog.backups.sort_by(|a, b| {
+            (&a.cluster_name, &a.cluster_id, a.entry).cmp(&(&b.cluster_name, &b.cluster_id, b.entry))
+        });
+        Ok(catalog)
     }
-    found.sort_by(|a, b| {
-        (&a.cluster_name, &a.cluster_id, a.entry).cmp(&(&b.cluster_name, &b.cluster_id, b.entry))
-    });
-    Ok(found)
+
+    /// Adds the backups that are directly in `directory`, and returns its subdirectories.
+    fn add_files(&mut self, directory: &Storage) -> io::Result<Vec<String>> {
+        let path = directory.address().to_path();
+        let cluster = path
+            .file_name()
+            .and_then(|name| parse_directory_name(name.to_str()?));
+        let listing = directory.list()?;
+        for reason in listing.skipped {
+            self.skip(directory, reason);
+        }
+        for entry in listing
+            .files
+            .iter()
+            .filter(|entry| entry.name.ends_with(EXTENSION))
+        {
+            let file = directory.child(&entry.name);
+            let (cluster_name, cluster_id, index, time_ms) = match cluster.zip(parse_file_name(&entry.name)) {
+                Some(((name, id), parsed)) => (name.to_owned(), id.to_owned(), parsed.entry, parsed.time_ms),
+                None => {
+                    let header = self.header_of_unscheduled(&file);
+                    let Some(header) = header.map_err(|error| named_error(&entry.name, &error))? else {
+                        continue;
+                    };
+                    let id = header.cluster_id.to_string();
+                    (header.cluster_name, id, header.position.index, header.time_ms)
+                }
+            };
+            self.backups.push(FoundBackup {
+                file,
+                cluster_name,
+                cluster_id,
+                entry: index,
+                time_ms,
+                bytes: entry.bytes,
+            });
+        }
+        Ok(listing.directories)
+    }
+
+    /// `None` if the file is skipped. A network problem is an error, because it must not select an older backup.
+    fn header_of_unscheduled(&mut self, file: &Storage) -> io::Result<Option<Header>> {
+        match read_header(file) {
+            Ok(Some(header)) => return Ok(Some(header)),
+            Ok(None) => self.skip(file, "it does not start like a backup".to_owned()),
+            Err(error) if is_permanent(&error) => self.skip(file, error.to_string()),
+            Err(error) => return Err(error),
+        }
+        Ok(None)
+    }
+
+    fn skip(&mut self, place: &Storage, reason: String) {
+        let location = place.address().to_string();
+        self.skipped.push(SkippedBackup { location, reason });
+    }
 }
 
-/// Adds the backups that are directly in `directory`, and returns its subdirectories.
-fn add_files(directory: &Storage, found: &mut Vec<FoundBackup>) -> io::Result<Vec<String>> {
-    let path = directory.address().to_path();
-    let cluster = path
-        .file_name()
-        .and_then(|name| parse_directory_name(name.to_str()?));
-    let listing = directory.list()?;
-    for entry in listing
-        .files
-        .iter()
-        .filter(|entry| entry.name.ends_with(EXTENSION))
-    {
-        let file = directory.child(&entry.name);
-        let (cluster_name, cluster_id, index, time_ms) = match cluster.zip(parse_file_name(&entry.name)) {
-            Some(((name, id), (index, time_ms))) => (name.to_owned(), id.to_owned(), index, time_ms),
-            None => {
-                let mut start = Vec::new();
-                file.open()?.take(HEADER_BYTES_MAX).read_to_end(&mut start)?;
-                let Some(header) = backup::parse_header(&start) else {
-                    continue;
-                };
-                let id = header.cluster_id.to_string();
-                (header.cluster_name, id, header.position.index, header.time_ms)
-            }
-        };
-        found.push(FoundBackup {
-            file,
-            cluster_name,
-            cluster_id,
-            entry: index,
-            time_ms,
-            bytes: entry.bytes,
-        });
-    }
-    Ok(listing.directories)
+/// The backups of [`Catalog::read`].
+pub fn find_backups(storage: &Storage) -> io::Result<Vec<FoundBackup>> {
+    Ok(Catalog::read(storage)?.backups)
+}
+
+/// `None` if the file does not start like a backup.
+pub(crate) fn read_header(file: &Storage) -> io::Result<Option<Header>> {
+    let mut start = Vec::new();
+    file.open()?.take(HEADER_BYTES_MAX).read_to_end(&mut start)?;
+    Ok(backup::parse_header(&start))
+}
+
+/// Whether reading the file again would fail too. S3 denies access to an object in Glacier.
+pub(crate) fn is_permanent(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, InvalidInput, NotFound, PermissionDenied};
+    matches!(
+        error.kind(),
+        InvalidData | InvalidInput | NotFound | PermissionDenied
+    )
+}
+
+fn named_error(name: &str, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{name}: {error}"))
+}
+
+/// The files with a scheduled backup's form of name, in the order of their times.
+pub(crate) fn scheduled_files(listing: &Listing) -> Vec<ScheduledFile> {
+    let files = listing.files.iter();
+    files
+        .filter_map(|file| Some((parse_file_name(&file.name)?, file.name.clone())))
+        .collect()
 }
 
 pub(crate) fn directory_name(cluster_name: &str, cluster_id: &str) -> String {
     format!("{cluster_name}-{cluster_id}")
 }
 
-/// The node is part of the name, because the backups of two nodes can end at the same Raft entry.
-pub(crate) fn file_name(entry: u64, time_ms: u64, node: &str) -> String {
+/// The node is part of the name, because the backups of two nodes can end at the same Raft entry. There is no ID before
+/// state machine version 13.
+pub(crate) fn file_name(entry: u64, time_ms: u64, id: Option<FileId>, node: &str) -> String {
     let time = saturating_timestamp(time_ms).strftime(TIME_FORMAT);
-    format!("{time}-{entry}-{node}{EXTENSION}")
+    let id = id
+        .map(|FileId(id)| format!("{ID_START}{id:012x}-"))
+        .unwrap_or_default();
+    format!("{time}-{entry}-{id}{node}{EXTENSION}")
 }
 
-/// Returns the Raft index and the time, in whole seconds as milliseconds.
-pub(crate) fn parse_file_name(name: &str) -> Option<(u64, u64)> {
+pub(crate) fn parse_file_name(name: &str) -> Option<ScheduledName> {
     let (time, rest) = name.strip_suffix(EXTENSION)?.split_once('-')?;
-    let (entry, _node) = rest.split_once('-')?;
+    let (entry, rest) = rest.split_once('-')?;
     let time = Offset::UTC
         .to_timestamp(DateTime::strptime(TIME_FORMAT, time).ok()?)
         .ok()?;
-    Some((entry.parse().ok()?, time.as_millisecond().try_into().ok()?))
+    let id = match rest.strip_prefix(ID_START) {
+        Some(rest) => Some(FileId(u64::from_str_radix(rest.split_once('-')?.0, 16).ok()?)),
+        None => None,
+    };
+    Some(ScheduledName {
+        entry: entry.parse().ok()?,
+        time_ms: time.as_millisecond().try_into().ok()?,
+        id,
+    })
+}
+
+/// Parses the last part of a path or `s3://` address.
+pub(crate) fn parse_location(location: &str) -> Option<ScheduledName> {
+    parse_file_name(location.rsplit('/').next()?)
 }
 
 /// Returns the cluster's name and ID.
@@ -124,9 +218,17 @@ mod tests {
     /// Existing buckets have files with these names.
     #[test]
     fn file_names_are_fixed() {
-        let name = file_name(62, 1_798_313_650_999, "node-1");
-        assert_eq!(name, "20261226T193410Z-62-node-1.backup");
-        assert_eq!(parse_file_name(&name), Some((62, 1_798_313_650_000)));
+        for (id, name) in [
+            (None, "20261226T193410Z-62-node-1.backup"),
+            (
+                Some(FileId(0xab)),
+                "20261226T193410Z-62-id.0000000000ab-node-1.backup",
+            ),
+        ] {
+            assert_eq!(file_name(62, 1_798_313_650_999, id, "node-1"), name);
+            let (entry, time_ms) = (62, 1_798_313_650_000);
+            assert_eq!(parse_file_name(name), Some(ScheduledName { entry, time_ms, id }));
+        }
         for other in [
             "prod.backup",
             "2026-62-a.backup",
@@ -145,8 +247,8 @@ mod tests {
         fs::create_dir(&of_cluster).unwrap();
         // The clock went back between the two.
         for name in [
-            file_name(9, 5_000, "a"),
-            file_name(10, 1_000, "b"),
+            file_name(9, 5_000, None, "a"),
+            file_name(10, 1_000, None, "b"),
             "notes.backup".to_owned(),
         ] {
             fs::write(of_cluster.join(name), "text").unwrap();

@@ -10,6 +10,7 @@ const LAST_DURATION: &str = "conclave_backup_last_duration_seconds";
 const INTERVAL: &str = "conclave_backup_interval_seconds";
 const FAILURES: &str = "conclave_backup_failures_total";
 const RETENTION_FAILURES: &str = "conclave_backup_retention_failures_total";
+const OTHER_HISTORY: &str = "conclave_backup_other_history_files";
 
 /// `interval` is `None` on a node without a schedule.
 pub(crate) fn register(interval: Option<Duration>) {
@@ -44,6 +45,13 @@ pub(crate) fn register(interval: Option<Duration>) {
         Unit::Count,
         "Scheduled backups after which this node could not delete old ones"
     );
+    describe_gauge!(
+        OTHER_HISTORY,
+        Unit::Count,
+        "Scheduled backups in this cluster's directory that its own history did not write, as this node last saw it. \
+         While there are any, no backup is deleted"
+    );
+    set_other_history(0);
     set_last_success(&VerifiedBackup::default());
     gauge!(INTERVAL).set(interval.unwrap_or_default().as_secs_f64());
     counter!(FAILURES).increment(0);
@@ -54,6 +62,10 @@ pub(crate) fn set_last_success(backup: &VerifiedBackup) {
     gauge!(LAST_SUCCESS).set(backup.time_ms as f64 / 1000.0);
     gauge!(LAST_SIZE).set(backup.bytes as f64);
     gauge!(LAST_DURATION).set(backup.duration_ms as f64 / 1000.0);
+}
+
+pub(crate) fn set_other_history(files: usize) {
+    gauge!(OTHER_HISTORY).set(files as f64);
 }
 
 pub(crate) fn count_failure() {

@@ -3,6 +3,7 @@
 //! It is stored in an unaudited lease with a fixed ID and no expiry (rule 16), like the usage table. Each write is a
 //! compare-and-swap on the lease's revision. The content is JSON, so that later versions can add fields.
 
+use crate::{data_directory::DirectoryStamp, history::History};
 use conclave_cluster::{
     apply::SEAL_SLOTS,
     command::{Command, Grant, Operation, Outcome, Step},
@@ -14,7 +15,7 @@ use conclave_seal::{DecryptError, Sealer};
 use conclave_service::operations::OperationError;
 use conclave_types::name::NamespacePath;
 use serde::{Deserialize, Serialize};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
 /// What all nodes know about scheduled backups.
@@ -27,6 +28,12 @@ pub(crate) struct BackupRecord {
     /// The Raft indexes of the newest verified backups, ascending.
     verified: Vec<u64>,
     pub(crate) claim: Option<Claim>,
+    /// From state machine version 13.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history: Option<History>,
+    /// The members' data directories, by Raft ID. From state machine version 13.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) data_directories: BTreeMap<u64, DirectoryStamp>,
 }
 
 /// A node's notice that it is taking a backup. It only avoids duplicate work: concurrent backups are safe.

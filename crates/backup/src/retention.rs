@@ -3,16 +3,21 @@
 //! Invariant: a file is deleted only if `keep` newer ones were verified, so the newest verified backup never is. A file
 //! that was never verified does not count, because it may be corrupt.
 
-use crate::catalog::parse_file_name;
+use crate::catalog::ScheduledFile;
 use conclave_object_storage::Storage;
 use std::io;
 
-/// Deletes the files in a cluster's own directory that `keep` verified backups make unnecessary, oldest first. Files with
-/// other names stay.
-pub(crate) fn prune(directory: &Storage, keep: u32, is_verified: &dyn Fn(u64) -> bool) -> io::Result<()> {
-    let files = directory.list()?.files.into_iter();
+/// Deletes those of `files` that `keep` verified backups make unnecessary, oldest first. The caller has checked that one
+/// history wrote all of them, because the indexes of two histories cannot be compared.
+pub(crate) fn prune(
+    directory: &Storage,
+    files: Vec<ScheduledFile>,
+    keep: u32,
+    is_verified: &dyn Fn(u64) -> bool,
+) -> io::Result<()> {
     let mut backups: Vec<(u64, String)> = files
-        .filter_map(|file| Some((parse_file_name(&file.name)?.0, file.name)))
+        .into_iter()
+        .map(|(parsed, name)| (parsed.entry, name))
         .collect();
     backups.sort_unstable();
     let entries: Vec<u64> = backups.iter().map(|(entry, _)| *entry).collect();
@@ -38,14 +43,14 @@ fn oldest_kept(entries: &[u64], keep: u32, is_verified: &dyn Fn(u64) -> bool) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::catalog::file_name;
+    use crate::catalog::{file_name, scheduled_files};
     use proptest::{collection::btree_map, prelude::*};
     use std::fs;
 
     #[test]
     fn unverified_files_neither_count_nor_stay_forever() {
         let directory = tempfile::tempdir().unwrap();
-        let name = |entry| file_name(entry, 0, "a");
+        let name = |entry| file_name(entry, 0, None, "a");
         for file in [1, 2, 3, 4, 5, 6]
             .map(name)
             .into_iter()
@@ -54,7 +59,8 @@ mod tests {
             fs::write(directory.path().join(file), "").unwrap();
         }
         let storage = Storage::directory(directory.path().to_owned());
-        prune(&storage, 2, &|entry| [2, 3, 5].contains(&entry)).unwrap();
+        let files = scheduled_files(&storage.list().unwrap());
+        prune(&storage, files, 2, &|entry| [2, 3, 5].contains(&entry)).unwrap();
         let left: Vec<String> = storage
             .list()
             .unwrap()

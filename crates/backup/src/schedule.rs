@@ -3,13 +3,16 @@
 //! The leader does it. If the leader cannot, because it is sealed, has no schedule or keeps failing, another node takes over
 //! after a delay. The job belongs to no connection and no term, so it survives a reload and a leadership transfer.
 
+mod survey;
+
 use crate::{
     LOG_TARGET,
-    catalog::directory_name,
+    catalog::{ScheduledFile, directory_name, scheduled_files},
+    data_directory::DirectoryStamp,
+    history::PlannedFile,
     metric_definitions as metrics,
     record::{BackupRecord, Claim, RecordStore},
-    retention,
-    transfer::{Transfer, TransferProgress},
+    transfer::{Transfer, TransferProgress, WrittenFile},
 };
 use conclave_backoff::Backoff;
 use conclave_cluster::{
@@ -19,7 +22,9 @@ use conclave_cluster::{
 use conclave_config::Config;
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_object_storage::{AwsError, Storage};
-use conclave_proto::backups::{BackupSchedule, BackupStatus, RunningBackup, StorageFailure, VerifiedBackup};
+use conclave_proto::backups::{
+    BackupSchedule, BackupStatus, OtherHistory, RunningBackup, StorageFailure, VerifiedBackup,
+};
 use conclave_seal::Sealer;
 use conclave_service::{
     operations::{OperationError, Operations},
@@ -28,8 +33,8 @@ use conclave_service::{
 use std::{
     convert::Infallible,
     io,
-    path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::Ordering},
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering},
     time::Duration,
 };
 use tokio::{
@@ -46,9 +51,11 @@ pub struct ScheduledBackups {
     node_name: String,
     settings: Option<Settings>,
     started_ms: u64,
+    data_dir: PathBuf,
+    data_dir_stamp: OnceLock<Option<DirectoryStamp>>,
     local: Mutex<LocalState>,
     /// See [`Transfer::unverified`].
-    unverified: Arc<Mutex<Option<Storage>>>,
+    unverified: Arc<Mutex<Option<WrittenFile>>>,
 }
 
 /// The `[backup]` section.
@@ -68,6 +75,13 @@ struct LocalState {
     running: Option<(u64, Arc<TransferProgress>)>,
     last_failure: Option<StorageFailure>,
     retention_failure: Option<StorageFailure>,
+    /// This node's last file, while the cluster has not recorded it.
+    unrecorded: Option<PlannedFile>,
+    other_history: Option<OtherHistory>,
+    /// The stray objects in the cluster's directory that were logged.
+    skipped: Vec<String>,
+    /// `None` before the first survey.
+    next_survey: Option<Instant>,
 }
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -125,6 +139,8 @@ impl ScheduledBackups {
             node_name: config.node_name.clone(),
             settings,
             started_ms: now_ms(),
+            data_dir: config.data_dir.clone(),
+            data_dir_stamp: OnceLock::new(),
             local: Mutex::default(),
             unverified: Arc::default(),
         }))
@@ -135,6 +151,8 @@ impl ScheduledBackups {
         let record = self.record().ok();
         let mut status = BackupStatus::default();
         status.last_success = record.as_ref().and_then(|record| record.last_success.clone());
+        status.last_success_unknown = record.is_none();
+        status.other_history = self.other_history();
         let last = status.last_success.as_ref();
         let (last_ms, duration_ms) = last.map_or((0, 0), |last| (last.time_ms, last.duration_ms));
         let since_ms = if last.is_some() { last_ms } else { self.started_ms };
@@ -161,7 +179,17 @@ impl ScheduledBackups {
         });
         let failure = local.last_failure.clone();
         status.last_failure = failure.filter(|failure| failure.time_ms > last_ms + duration_ms);
-        status.retention_failure = local.retention_failure.clone();
+        let has_retention = self
+            .settings
+            .as_ref()
+            .is_some_and(|settings| settings.keep.is_some());
+        status.retention_failure = match &status.other_history {
+            Some(other) if has_retention => {
+                let message = "retention is stopped, because the directory has backups of another history";
+                Some(StorageFailure::new(other.checked_ms, message.to_owned()))
+            }
+            _ => local.retention_failure.clone(),
+        };
         status
     }
 
@@ -177,24 +205,31 @@ impl ScheduledBackups {
         let mut backoff = Backoff::new(RETRY_PAUSE_MIN, interval.min(RETRY_PAUSE_MAX));
         let (mut due_since, mut not_before) = (None, Instant::now());
         while let Some(run) = stop.run_until_cancelled(runner.next_run()).await.flatten() {
-            let Ok(record) = self.record() else { continue };
-            if let Some(last) = &record.last_success {
-                metrics::set_last_success(last);
+            if let Some(settings) = settings
+                && stop.run_until_cancelled(self.survey_if_due(settings)).await == Some(true)
+            {
+                not_before = Instant::now();
             }
+            let Ok(record) = self.record() else { continue };
+            metrics::set_last_success(&record.last_success.clone().unwrap_or_default());
             let Some(settings) = settings.filter(|settings| self.is_due(settings, &record)) else {
                 due_since = None;
                 continue;
             };
-            if !run.is_due(*due_since.get_or_insert_with(Instant::now)) || Instant::now() < not_before {
+            let is_own_turn = run.is_due(*due_since.get_or_insert_with(Instant::now));
+            if !is_own_turn || Instant::now() < not_before || stop.is_cancelled() {
                 continue;
             }
             let stopped = async {
                 stop.cancelled().await;
                 sleep(ABORT_TIMEOUT).await;
             };
-            let started = Instant::now();
+            let unverified = self.unverified_file(settings);
+            let started = unverified
+                .as_ref()
+                .map_or_else(Instant::now, |file| file.started.into());
             let result = tokio::select! {
-                result = self.attempt(settings, &stop) => result,
+                result = self.attempt(settings, unverified, &stop) => result,
                 () = stopped => return,
             };
             due_since = None;
@@ -219,6 +254,10 @@ impl ScheduledBackups {
     /// The cluster's record, with this node's last backup.
     fn record(&self) -> Result<BackupRecord, OperationError> {
         let (mut record, _) = self.records.load()?;
+        let unrecorded = self.local().unrecorded;
+        if unrecorded.is_some() {
+            self.extend_history(&mut record, &[], unrecorded);
+        }
         if let Some(own) = &self.local().last_success {
             record.add(own);
         }
@@ -248,29 +287,38 @@ impl ScheduledBackups {
         is_old && !is_claimed
     }
 
-    /// Takes one backup, records it and deletes old ones. Returns false if another node was faster.
-    async fn attempt(&self, settings: &Settings, stop: &CancellationToken) -> Result<bool, String> {
-        let directory = self.prepare_directory(settings).await?;
+    /// Takes one backup or verifies `unverified`, records it and deletes old ones. Returns false if another node was faster.
+    async fn attempt(
+        &self,
+        settings: &Settings,
+        unverified: Option<WrittenFile>,
+        stop: &CancellationToken,
+    ) -> Result<bool, String> {
+        let (directory, files) = self.prepare_directory(settings).await?;
+        let planned = match unverified {
+            Some(_) => self.local().unrecorded,
+            None => self.plan_file(),
+        };
         let claim = |record: &mut BackupRecord| {
             let is_due = self.is_due(settings, record);
             record.claim = Some(self.claim());
+            self.extend_history(record, &files, planned);
             is_due
         };
-        // If the claim cannot be stored, a duplicate backup is better than none.
-        if matches!(
-            self.records.update(&claim, Instant::now() + TIMEOUT).await,
-            Ok(false)
-        ) {
-            return Ok(false);
+        match self.records.update(&claim, Instant::now() + TIMEOUT).await {
+            Ok(false) => return Ok(false),
+            Ok(true) => self.local().unrecorded = None,
+            // If the claim cannot be stored, a duplicate backup is better than none.
+            Err(_) => self.local().unrecorded = planned,
         }
         if self.local().last_failure.is_some() {
             // The storage may be full, and `keep` may have been lowered to make room.
-            self.prune(settings, directory.clone()).await;
+            self.survey_and_prune(settings).await;
         }
         let progress = Arc::new(TransferProgress::default());
         self.local().running = Some((now_ms(), progress.clone()));
         let transfer = Transfer {
-            directory: directory.clone(),
+            directory,
             node_name: self.node_name.clone(),
             bytes_per_s: settings.bytes_per_s,
             progress: progress.clone(),
@@ -278,7 +326,7 @@ impl ScheduledBackups {
             stop: stop.clone(),
         };
         let result = tokio::select! {
-            result = self.take(transfer) => result,
+            result = self.take(transfer, planned, unverified) => result,
             never = self.renew_claim(&progress) => match never {},
         };
         if let Ok(backup) = &result {
@@ -291,41 +339,79 @@ impl ScheduledBackups {
         self.local().running = None;
         let finish = |record: &mut BackupRecord| {
             record.claim.take_if(|claim| claim.node == self.node_name);
+            self.extend_history(record, &files, planned);
             if let Ok(backup) = &result {
                 record.add(backup);
             }
             true
         };
-        if let Err(error) = self.records.update(&finish, Instant::now() + TIMEOUT).await {
-            tracing::warn!(target: LOG_TARGET, %error, "failed to tell the other nodes the result of a backup");
+        match self.records.update(&finish, Instant::now() + TIMEOUT).await {
+            Ok(_) => self.local().unrecorded = None,
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "failed to tell the other nodes the result of a backup");
+            }
         }
         result?;
-        self.prune(settings, directory).await;
+        self.survey_and_prune(settings).await;
         Ok(true)
     }
 
-    /// Returns the cluster's own directory. An unusable destination fails here, before anything is audited.
-    async fn prepare_directory(&self, settings: &Settings) -> Result<Storage, String> {
+    /// The cluster's own directory.
+    fn directory(&self, settings: &Settings) -> Result<Storage, String> {
         let cluster = &self.records.cluster;
         let cluster_id = cluster.cluster_id().ok_or("the node belongs to no cluster")?;
-        let storage = settings.storage.clone();
-        let directory = storage.child(&directory_name(cluster.name(), &cluster_id.to_string()));
-        let prepared = spawn_blocking(move || -> io::Result<Storage> {
+        Ok(settings
+            .storage
+            .child(&directory_name(cluster.name(), &cluster_id.to_string())))
+    }
+
+    /// Returns the cluster's own directory and its files. An unusable destination fails here, before anything is audited.
+    async fn prepare_directory(&self, settings: &Settings) -> Result<(Storage, Vec<ScheduledFile>), String> {
+        let (storage, directory) = (settings.storage.clone(), self.directory(settings)?);
+        let prepared = spawn_blocking(move || -> io::Result<_> {
             storage.create_directory()?;
             directory.create_directory()?;
             directory.remove_abandoned()?;
-            directory.list()?;
-            Ok(directory)
+            let files = scheduled_files(&directory.list()?);
+            Ok((directory, files))
         });
         let prepared = prepared.await.unwrap_or_else(|error| Err(error.into()));
         prepared.map_err(|error| format!("cannot use {}: {error}", settings.storage.address()))
     }
 
-    async fn take(&self, transfer: Transfer) -> Result<VerifiedBackup, String> {
+    /// The file that could not be read back, unless it is so old that the next one is due.
+    fn unverified_file(&self, settings: &Settings) -> Option<WrittenFile> {
+        let unverified = self.unverified.lock().unwrap_or_else(PoisonError::into_inner);
+        unverified
+            .clone()
+            .filter(|file| file.started.elapsed() < settings.interval)
+    }
+
+    async fn take(
+        &self,
+        transfer: Transfer,
+        planned: Option<PlannedFile>,
+        unverified: Option<WrittenFile>,
+    ) -> Result<VerifiedBackup, String> {
         let started_ms = now_ms();
-        let begun = self.operations.scheduled_backup(Instant::now() + TIMEOUT).await;
-        let (parts, key) = begun.map_err(|error| format!("cannot start a backup: {error}"))?;
-        let transferred = spawn_blocking(move || transfer.run(parts, key)).await;
+        let transferred = match unverified {
+            Some(file) => spawn_blocking(move || transfer.read_back(file)).await,
+            None => {
+                let cannot_start = |error: OperationError| format!("cannot start a backup: {error}");
+                let history = self
+                    .record()
+                    .map_err(cannot_start)?
+                    .history
+                    .filter(|_| planned.is_some());
+                let lines = history.map(|history| history.to_line()).unwrap_or_default();
+                let begun = self
+                    .operations
+                    .scheduled_backup_with(lines, Instant::now() + TIMEOUT)
+                    .await;
+                let (parts, key) = begun.map_err(cannot_start)?;
+                spawn_blocking(move || transfer.run(parts, key, planned.map(|file| file.id))).await
+            }
+        };
         let mut backup = transferred.map_err(|error| format!("the backup was interrupted: {error}"))??;
         // State time never goes back, so it stays ahead after a wrong clock was corrected. The alert would then be late.
         if backup.time_ms > started_ms + CLOCK_SKEW_MAX_MS {
@@ -357,21 +443,6 @@ impl ScheduledBackups {
                 tracing::debug!(target: LOG_TARGET, %error, "failed to tell the other nodes that a backup is running");
             }
         }
-    }
-
-    /// A failure does not fail the backup, because a bucket may forbid deletion on purpose.
-    async fn prune(&self, settings: &Settings, directory: Storage) {
-        let (Some(keep), Ok(record)) = (settings.keep, self.record()) else {
-            return;
-        };
-        let pruned =
-            spawn_blocking(move || retention::prune(&directory, keep, &|entry| record.is_verified(entry)));
-        let pruned = pruned.await.unwrap_or_else(|error| Err(error.into()));
-        self.local().retention_failure = pruned.err().map(|error| {
-            tracing::warn!(target: LOG_TARGET, %error, "failed to delete old backups");
-            metrics::count_retention_failure();
-            StorageFailure::new(now_ms(), error.to_string())
-        });
     }
 
     fn claim(&self) -> Claim {

@@ -1,6 +1,6 @@
 //! Checks the signed statement at the end of a backup.
 
-use conclave_audit::Checkpoint;
+use conclave_audit::{Checkpoint, CheckpointError};
 use conclave_cluster::backup::Contents;
 
 /// Checks that the checkpoint at the end of a backup covers this backup and, unless `keys` is empty, that they signed it.
@@ -21,7 +21,15 @@ pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoin
                 checkpoint.origin
             ));
         }
-        Checkpoint::open(&contents.statement, &keys).map_err(wrong)?;
+        Checkpoint::open(&contents.statement, &keys).map_err(|error| match error {
+            CheckpointError::Unsigned { .. } => format!(
+                "it was signed with another key of the log {} than the given ones. Either it is forged, or \
+                 `conclave seal rotate --after-leak` changed the key, and --key needs the output of `conclave audit key` \
+                 from both before and after that",
+                checkpoint.origin
+            ),
+            error => wrong(error),
+        })?;
     }
     if checkpoint.backup != Some(contents.sha256) {
         return Err("the backup's checkpoint belongs to another backup: the file was altered".to_owned());

@@ -1,15 +1,14 @@
 //! Writes one backup at a limited rate, then reads it back and verifies it. Everything here blocks.
 
-use crate::{LOG_TARGET, catalog::file_name, check_signature};
+use crate::{LOG_TARGET, catalog::file_name, check_signature, history::FileId};
 use conclave_cluster::backup::{self, BackupError, Header};
 use conclave_object_storage::{Storage, StoredFile};
 use conclave_proto::backups::VerifiedBackup;
 use conclave_service::operations::Backup;
 use std::{
     io::{self, Read},
-    mem,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     thread,
@@ -25,8 +24,19 @@ pub(crate) struct Transfer {
     pub(crate) bytes_per_s: u64,
     pub(crate) progress: Arc<TransferProgress>,
     pub(crate) stop: CancellationToken,
-    /// This node's last file that could not be read back. The next one replaces it, so that retries do not fill the storage.
-    pub(crate) unverified: Arc<Mutex<Option<Storage>>>,
+    /// This node's last file that could not be read back. Retries read it again until the next one is due and replaces it,
+    /// so that they do not fill the storage.
+    pub(crate) unverified: Arc<Mutex<Option<WrittenFile>>>,
+}
+
+/// A file that was written, and what is needed to verify it.
+#[derive(Clone)]
+pub(crate) struct WrittenFile {
+    file: Storage,
+    header: Header,
+    key: String,
+    pub(crate) started: Instant,
+    write_duration: Duration,
 }
 
 #[derive(Default)]
@@ -55,43 +65,61 @@ const CREDIT_MAX: Duration = Duration::from_secs(1);
 
 impl Transfer {
     /// `key` must have signed the backup. The error names the file.
-    pub(crate) fn run(&self, mut parts: Backup, key: String) -> Result<VerifiedBackup, String> {
+    pub(crate) fn run(
+        &self,
+        mut parts: Backup,
+        key: String,
+        id: Option<FileId>,
+    ) -> Result<VerifiedBackup, String> {
         let started = Instant::now();
         let first = parts.next().transpose();
         let first = first
             .map_err(|error| format!("cannot read the state: {error}"))?
             .unwrap_or_default();
         let header = backup::parse_header(&first).ok_or("the backup has no header")?;
-        let name = file_name(header.position.index, header.time_ms, &self.node_name);
+        let name = file_name(header.position.index, header.time_ms, id, &self.node_name);
         let file = self.directory.child(&name);
-        let location = file.address().to_string();
         let written = self.write(&name, &header, &first, parts);
-        written.map_err(|error| format!("cannot write {location}: {error}"))?;
-        let bytes = match self.verify(&file, &header, key) {
+        written.map_err(|error| format!("cannot write {}: {error}", file.address()))?;
+        let previous = self.unverified().take();
+        if let Some(previous) = previous {
+            discard(&previous.file);
+        }
+        self.read_back(WrittenFile {
+            file,
+            header,
+            key,
+            started,
+            write_duration: started.elapsed(),
+        })
+    }
+
+    /// Verifies a file. If it cannot be read, it becomes [`Self::unverified`].
+    pub(crate) fn read_back(&self, written: WrittenFile) -> Result<VerifiedBackup, String> {
+        let (started, location) = (Instant::now(), written.file.address().to_string());
+        let result = self.verify(&written.file, &written.header, written.key.clone());
+        *self.unverified() = None;
+        let bytes = match result {
             Ok(bytes) => bytes,
             // The file may be fine. It stays, but does not count.
             Err(BackupError::Io(error)) => {
-                self.replace_unverified(Some(file));
+                *self.unverified() = Some(written).filter(|_| error.kind() != io::ErrorKind::NotFound);
                 return Err(format!("cannot read back {location}: {error}"));
             }
             Err(BackupError::Unsound(reason)) => {
-                discard(&file);
+                discard(&written.file);
                 return Err(format!("{location} failed verification: {reason}"));
             }
         };
-        self.replace_unverified(None);
-        let mut verified = VerifiedBackup::default();
+        let (header, mut verified) = (written.header, VerifiedBackup::default());
         (verified.location, verified.node) = (location, self.node_name.clone());
         (verified.entry, verified.time_ms, verified.bytes) = (header.position.index, header.time_ms, bytes);
-        verified.duration_ms = started.elapsed().as_millis() as u64;
+        verified.duration_ms = (written.write_duration + started.elapsed()).as_millis() as u64;
         Ok(verified)
     }
 
-    fn replace_unverified(&self, file: Option<Storage>) {
-        let mut unverified = self.unverified.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(previous) = mem::replace(&mut *unverified, file) {
-            discard(&previous);
-        }
+    fn unverified(&self) -> MutexGuard<'_, Option<WrittenFile>> {
+        self.unverified.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Consumes `rest`, so that the database's snapshot is released before the file is read back.

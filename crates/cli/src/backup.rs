@@ -30,14 +30,14 @@ use super::{
 use bytes::{Buf, Bytes};
 use clap::{Args, Subcommand};
 use conclave_audit::{Checkpoint, format_time_ms};
-use conclave_backup::{FoundBackup, check_signature};
+use conclave_backup::{FoundBackup, SkippedBackup, check_signature};
 use conclave_cluster::backup::{self, BackupError, Contents, Header};
 use conclave_config::is_url;
 use conclave_object_storage::Storage;
 use conclave_seal::{describe_seal_key, seal_key_id_of, seal_slots_of};
 use serde::Serialize;
 use serde_json::json;
-use source::{VerifiedFile, find_of_cluster};
+use source::{VerifiedFile, of_cluster, read_catalog};
 use std::{
     io::{self, Read, Write},
     path::{Path, PathBuf},
@@ -101,6 +101,9 @@ struct BackupSummary<'c> {
     /// The file, if it was found in a directory or prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     location: Option<String>,
+    /// The files that `--latest` passed over.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    skipped: Vec<SkippedBackup>,
     cluster_id: String,
     cluster_name: &'c str,
     /// The index and time of the last Raft entry in the backup.
@@ -237,21 +240,26 @@ impl Verify {
     }
 
     fn verify_all(&self, storage: &Storage, format: Format) -> Result<(), CliError> {
-        let found = find_of_cluster(storage, self.source.cluster.as_deref())?;
+        let all = read_catalog(storage, format)?.backups;
+        let found = of_cluster(all, storage, self.source.cluster.as_deref())?;
         let mut invalid = 0;
         for backup in &found {
             let location = backup.file.address().to_string();
             match self.source.verify_found(backup, format) {
                 Ok(verified) if format == Format::Json => self.print(&verified, true, format)?,
                 Ok(_) => write_line(&format!("ok       {location}"))?,
-                Err(BackupError::Unsound(reason)) => {
+                // Retention has deleted it since the listing.
+                Err(BackupError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(BackupError::Io(error)) if error.kind() != io::ErrorKind::PermissionDenied => {
+                    return Err(backup_error(Path::new(&location), error.into()));
+                }
+                // One file that is corrupt, or in Glacier, must not hide the results of the others.
+                Err(error) => {
                     invalid += 1;
+                    let reason = error.to_string();
                     let line = json!({"location": location, "error": reason});
                     format.print(&line, || format!("invalid  {location}: {reason}"))?;
                 }
-                // Retention has deleted it since the listing.
-                Err(BackupError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(backup_error(Path::new(&location), error)),
             }
         }
         if invalid > 0 {
@@ -270,6 +278,7 @@ impl Verify {
         let origin = Origin::File {
             is_signed: !self.source.signers.key.is_empty(),
             location: shows_location.then(|| verified.file.address().to_string()),
+            skipped: verified.skipped.clone(),
         };
         print(
             &verified.contents,
@@ -281,24 +290,35 @@ impl Verify {
     }
 }
 
-/// Reads a whole backup and checks its signature. If it was `found` by its name, it must be what the name says.
+/// Reads a whole backup and checks its signature.
 fn read_verified(
     file: &Storage,
     found: Option<&FoundBackup>,
     signers: &Signers,
     format: Format,
 ) -> Result<VerifiedFile, BackupError> {
+    let contents = read_contents(file, found, format)?;
+    Ok(VerifiedFile {
+        file: file.clone(),
+        checkpoint: signers.check(&contents).map_err(BackupError::Unsound)?,
+        contents,
+        skipped: Vec::new(),
+    })
+}
+
+/// Reads a whole backup. If it was `found` by its name, it must be what the name says.
+fn read_contents(
+    file: &Storage,
+    found: Option<&FoundBackup>,
+    format: Format,
+) -> Result<Contents, BackupError> {
     let contents = backup::verify(backup_file::open(file)?, progress(format, "verifying"))?;
     if found.is_some_and(|found| !found.matches(&contents.header)) {
         return Err(BackupError::Unsound(
             "its name is that of another backup".to_owned(),
         ));
     }
-    Ok(VerifiedFile {
-        file: file.clone(),
-        checkpoint: signers.check(&contents).map_err(BackupError::Unsound)?,
-        contents,
-    })
+    Ok(contents)
 }
 
 impl Signers {
@@ -344,6 +364,7 @@ enum Origin {
     File {
         is_signed: bool,
         location: Option<String>,
+        skipped: Vec<SkippedBackup>,
     },
 }
 
@@ -357,11 +378,17 @@ fn print(
 ) -> Result<(), CliError> {
     let (is_signed, location, replaced) = match &origin {
         Origin::Download(replaced) => (None, None, replaced.as_ref()),
-        Origin::File { is_signed, location } => (Some(*is_signed), location.clone(), None),
+        Origin::File {
+            is_signed, location, ..
+        } => (Some(*is_signed), location.clone(), None),
     };
     let header = &contents.header;
     let described = BackupSummary {
         location,
+        skipped: match &origin {
+            Origin::File { skipped, .. } => skipped.clone(),
+            Origin::Download(_) => Vec::new(),
+        },
         cluster_id: header.cluster_id.to_string(),
         cluster_name: &header.cluster_name,
         entry: header.position.index,

@@ -253,6 +253,15 @@ fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dy
             "There is no recent verified backup".to_owned(),
         );
     }
+    if scrape
+        .value("conclave_backup_other_history_files")
+        .is_some_and(|files| files > 0.0)
+    {
+        report(
+            ("ConclaveBackupsDiverged", WARNING),
+            "The directory of backups has files of another history".to_owned(),
+        );
+    }
     let key_age = scrape
         .value("conclave_seal_data_key_made_timestamp_seconds")
         .map(|made| now_seconds - made);
@@ -421,6 +430,11 @@ mod tests {
             "ConclaveAuditArchiveFailing",
             "",
             "conclave_audit_archive_failures_total 3",
+        ),
+        (
+            "ConclaveBackupsDiverged",
+            "conclave_backup_other_history_files 0",
+            "conclave_backup_other_history_files 1",
         ),
         (
             "ConclaveBackupOverdue",

@@ -12,6 +12,11 @@ pub struct BackupStatus {
     pub schedule: Option<BackupSchedule>,
     /// The newest backup that any node has read back and verified. `None` if there is none, or this node is sealed.
     pub last_success: Option<VerifiedBackup>,
+    /// Whether this node cannot tell if there is a backup, usually because it is sealed.
+    #[serde(default)]
+    pub last_success_unknown: bool,
+    /// What this node last found in the cluster's directory that another history wrote.
+    pub other_history: Option<OtherHistory>,
     /// Whether this node has a schedule, and no backup has succeeded for two intervals plus the time that they take.
     pub overdue: bool,
     /// The backup that this node is taking.
@@ -51,6 +56,19 @@ pub struct VerifiedBackup {
     pub duration_ms: u64,
     /// The node that took it.
     pub node: String,
+}
+
+/// Scheduled backups with this cluster's ID that its own history did not write. They come from a copy of its data, or from
+/// the cluster itself before its disks were rolled back.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OtherHistory {
+    /// When the directory was listed.
+    pub checked_ms: u64,
+    /// The number of such files.
+    pub count: u64,
+    /// The paths or `s3://` addresses of the newest 100, newest first.
+    pub locations: Vec<String>,
 }
 
 /// A backup in progress.

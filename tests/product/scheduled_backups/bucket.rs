@@ -127,6 +127,125 @@ async fn each_failure_of_a_bucket_is_reported_and_costs_no_verified_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn stray_objects_are_skipped_with_a_warning() {
+    let fixture = Fixture::start().await;
+    let mut cluster = fixture.node_with_backups().start().await;
+    let (keys, config) = (
+        cluster.succeed(&["audit", "key"]),
+        text(&cluster.node(0).config).to_owned(),
+    );
+    let first = next_backup(&cluster).await.location;
+    let key_of = |location: &str| {
+        location
+            .strip_prefix("s3://bucket/")
+            .expect("the bucket")
+            .to_owned()
+    };
+    let own = key_of(first.rsplit_once('/').expect("a prefix").0);
+    for key in [
+        "backups//a.backup",
+        "backups/cold.backup",
+        &format!("{own}//b"),
+        &format!("{own}/Icon&#13;"),
+    ] {
+        fixture.s3.state().objects.insert(key.to_owned(), "stray".into());
+    }
+    fixture
+        .s3
+        .state()
+        .in_glacier
+        .insert("backups/cold.backup".to_owned());
+    for _ in 0..3 {
+        next_backup(&cluster).await;
+    }
+    assert!(
+        !fixture.s3.keys(".backup").contains(&key_of(&first)),
+        "retention continues"
+    );
+    assert_contains(&log(&cluster, 0), "skipped an object");
+    cluster.kill(0).await;
+
+    let latest = [
+        "backup",
+        "verify",
+        "s3://bucket/backups",
+        "--latest",
+        "--key",
+        keys.trim(),
+        "--config",
+        &config,
+    ];
+    for arguments in [&latest[..], &["backup", "list", "--config", &config]] {
+        let printed = expect_exit(&cluster, arguments, 0);
+        for part in [
+            "skipped s3://bucket/backups/cold.backup",
+            "InvalidObjectState",
+            "\"backups//\"",
+            "-node-1.backup",
+        ] {
+            assert_contains(&printed, part);
+        }
+    }
+    // A scheduled backup in Glacier is no stray object.
+    let newest = json_of(&cluster, &latest)[0]["location"].clone();
+    let newest = newest.as_str().expect("a location");
+    fixture.s3.state().in_glacier.insert(key_of(newest));
+    assert_contains(&expect_exit(&cluster, &latest, 5), newest);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_permission_to_read_only_the_read_is_repeated() {
+    let fixture = Fixture::start().await;
+    let s3 = &fixture.s3;
+    s3.fail(Fault::NoReading);
+    let cluster = fixture.node().setting("backup.to", "s3://bucket").start().await;
+    wait_for_failure(&cluster, "cannot read back").await;
+    let uploaded = s3.keys(".backup");
+    crate::standby::wait_for_metric(&cluster, 0, FAILURES, |failures| failures >= 2.0).await;
+    s3.fail(Fault::None);
+    let backup = wait_for(&cluster, 0, "the file is verified", |status| {
+        status.last_success.clone()
+    })
+    .await;
+    assert_eq!(s3.keys(".backup"), uploaded);
+    assert!(backup.location.ends_with(&uploaded[0]), "{backup:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn s3_can_have_another_ca_than_the_other_services() {
+    let empty = |_: ProviderRequest| std::future::ready(Reply::of("<ListBucketResult></ListBucketResult>"));
+    let (s3, kms) = tokio::join!(
+        MockProviderServer::start_with_tls(empty),
+        MockProviderServer::start_with_tls(empty)
+    );
+    let directory = tempfile::tempdir().expect("a directory");
+    let [s3_ca, kms_ca] = [("s3.pem", &s3), ("kms.pem", &kms)].map(|(name, server)| {
+        let path = directory.path().join(name);
+        fs::write(&path, &server.authority).expect("a file");
+        path
+    });
+    for (s3_authority, succeeds) in [(Some(&s3_ca), true), (None, false)] {
+        let mut list = Command::new(*BINARY);
+        list.env_clear()
+            .envs([
+                ("AWS_ACCESS_KEY_ID", ACCESS_KEY),
+                ("AWS_SECRET_ACCESS_KEY", SECRET_KEY),
+            ])
+            .envs([
+                ("CONCLAVE_AWS__CREDENTIALS", "environment"),
+                ("CONCLAVE_S3__ENDPOINT", s3.url.as_str()),
+            ])
+            .env("CONCLAVE_AWS__AUTHORITY", &kms_ca)
+            .envs(s3_authority.map(|path| ("CONCLAVE_S3__AUTHORITY", path)));
+        let listed = list
+            .args(["backup", "list", "s3://bucket"])
+            .output()
+            .expect("it runs");
+        assert_eq!(listed.status.success(), succeeds, "{listed:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_upload_that_is_cut_off_is_aborted_and_repeated() {
     let fixture = Fixture::start().await;
     let s3 = &fixture.s3;

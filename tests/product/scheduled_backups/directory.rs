@@ -107,7 +107,8 @@ async fn backups_are_pruned_and_the_latest_valid_one_is_restored() {
         &restore(&["--latest", "--key", "conclave/other+0+A"], 5),
         &format!("skipped {}: none of the given keys", location(valid)),
     );
-    let printed = restore(&latest, 0);
+    assert_contains(&restore(&latest, 5), "--allow-older");
+    let printed = restore(&[&latest[..], &["--allow-older"]].concat(), 0);
     assert_contains(&printed, &format!("The latest backup is {}", location(valid)));
     assert_contains(&printed, &format!("skipped {}", location(newest)));
 
@@ -124,11 +125,16 @@ async fn backups_are_pruned_and_the_latest_valid_one_is_restored() {
     let both_keys = keys.clone() + &cluster.succeed(&["audit", "key"]);
     cluster.kill(0).await;
     let latest_id = |keys: &str| {
-        json_of(
-            &cluster,
-            &["backup", "verify", to, "--latest", "--key", keys.trim()],
-        )[0]["cluster_id"]
-            .clone()
+        let verify = [
+            "backup",
+            "verify",
+            to,
+            "--latest",
+            "--allow-older",
+            "--key",
+            keys.trim(),
+        ];
+        json_of(&cluster, &verify)[0]["cluster_id"].clone()
     };
     assert_eq!(latest_id(&keys), original_id);
     assert_ne!(latest_id(&both_keys), original_id);

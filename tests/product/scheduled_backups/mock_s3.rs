@@ -48,6 +48,8 @@ pub struct MockState {
     /// The parts of unfinished multipart uploads, by key.
     pub uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     pub aborted_uploads: usize,
+    /// The keys that are listed, but cannot be read.
+    pub in_glacier: BTreeSet<String>,
     pub requests: usize,
     pub metadata_requests: usize,
     /// The encryption headers of each request that created an object.
@@ -137,10 +139,15 @@ impl MockState {
             let kms_key = header("x-amz-server-side-encryption-aws-kms-key-id").unwrap_or("none");
             self.encryption.insert(format!("{encryption} {kms_key}"));
         }
+        let has_algorithm = header("x-amz-sdk-checksum-algorithm") == Some("SHA256")
+            && header("authorization").is_some_and(|text| text.contains("x-amz-sdk-checksum-algorithm"));
         Some(match (method, is_part) {
             ("PUT", _) if self.fault == Fault::Full => error(403, "QuotaExceeded"),
             // S3 requires this in a bucket with Object Lock.
             ("PUT", _) if header("x-amz-checksum-sha256").is_none() => error(400, "InvalidRequest"),
+            // It also requires the algorithm, and rejects that without a checksum.
+            _ if has_algorithm != (method == "PUT") => error(400, "InvalidRequest"),
+            ("GET" | "HEAD", _) if self.in_glacier.contains(key) => error(403, "InvalidObjectState"),
             ("GET", _) if key.is_empty() => self.list(query.get("prefix").map_or("", String::as_str)),
             ("GET" | "HEAD", _) if self.fault == Fault::NoReading => error(403, "AccessDenied"),
             ("GET" | "HEAD", _) => self.get(key, header("range")),

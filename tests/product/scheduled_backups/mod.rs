@@ -3,6 +3,10 @@
 //! | module | purpose |
 //! |---|---|
 //! | `directory` | the schedule, retention, leader changes, and choosing the latest backup |
+//! | `histories` | clones, rollbacks, rehearsals and changed keys: what retention and `--latest` do |
+//! | `random_histories` | random sequences of those |
+//! | `lab` | runs several histories of one cluster in turn |
+//! | `status` | what `status` and `cluster recover` say about the age of the data |
 //! | `bucket` | every way in which a bucket or its credentials fail |
 //! | `settings` | `config check` |
 //! | `recover` | `backup recover` |
@@ -14,10 +18,14 @@ mod benchmark;
 mod bucket;
 mod clients;
 mod directory;
+mod histories;
+mod lab;
 mod mock_s3;
+mod random_histories;
 mod recover;
 mod seaweedfs;
 mod settings;
+mod status;
 
 use conclave_proto::{
     backups::{BackupStatus, VerifiedBackup},
@@ -85,8 +93,11 @@ async fn wait_for<T>(
 
 /// Waits for a verified backup that has everything that was written so far.
 async fn next_backup(cluster: &TestCluster) -> VerifiedBackup {
-    let applied = cluster.status(0).await.and_then(|status| status.applied_index);
-    let applied = applied.expect("the node has applied entries");
+    let applied = eventually("the node has applied entries", TIMEOUT, async || {
+        let applied = cluster.status(0).await.and_then(|status| status.applied_index);
+        applied.ok_or_else(|| "no index".to_owned())
+    })
+    .await;
     wait_for(cluster, 0, "there is a new backup", |status| {
         status
             .last_success

@@ -12,6 +12,7 @@ type Failure = { time_ms: number; message: string } | null;
 export interface BackupStatus {
   schedule: { to: string; every_ms: number; keep: number | null } | null;
   last_success: { location: string; time_ms: number; bytes: number; duration_ms: number; node: string } | null;
+  last_success_unknown?: boolean;
   overdue: boolean;
   running: { started_ms: number; written_bytes: number } | null;
   last_failure: Failure;
@@ -52,7 +53,7 @@ export function Backups({ backup }: { backup: Resource<BackupStatus> }) {
       footer={<Cli command={cli} />}
     >
       <Async resource={backup} rows={2}>
-        {({ last_success: last, running, last_failure, retention_failure }) => (
+        {({ last_success: last, last_success_unknown, running, last_failure, retention_failure }) => (
           <>
             <FailureBanner title="A backup failed" failure={last_failure} />
             <FailureBanner title="Deleting old backups failed" failure={retention_failure} />
@@ -76,6 +77,8 @@ export function Backups({ backup }: { backup: Resource<BackupStatus> }) {
                       <>
                         <Time ms={last.time_ms} /> by <SafeText text={last.node} />
                       </>
+                    ) : last_success_unknown ? (
+                      "Unknown while this node is sealed"
                     ) : (
                       "None yet"
                     ),

@@ -1,15 +1,15 @@
 //! `conclave backup list`: shows the backups in a directory or bucket.
 
 use super::{
-    source::is_of_cluster,
-    storage::{StorageOptions, storage_error},
+    source::{is_of_cluster, read_catalog},
+    storage::StorageOptions,
 };
 use crate::{
     CliError,
     output::{Format, table, write_line},
 };
 use clap::Args;
-use conclave_backup::{FoundBackup, find_backups};
+use conclave_backup::FoundBackup;
 use conclave_types::time::saturating_timestamp;
 use serde_json::json;
 use std::path::PathBuf;
@@ -40,7 +40,7 @@ impl List {
             })?,
         };
         let storage = self.storage.open(&address)?;
-        let mut found = find_backups(&storage).map_err(|error| storage_error(&storage, &error))?;
+        let mut found = read_catalog(&storage, format)?.backups;
         found.retain(|backup| is_of_cluster(backup, self.cluster.as_deref()));
         match format {
             Format::Json => found.iter().try_for_each(|backup| {

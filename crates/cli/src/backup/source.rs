@@ -1,17 +1,20 @@
 //! The backup that a command reads: the named file, or the latest one at an address.
 
 use super::{
-    Signers, backup_error, read_verified,
+    Signers, backup_error, read_contents, read_verified,
     storage::{is_directory, storage_error},
 };
 use crate::{CliError, output::Format};
 use clap::Args;
-use conclave_audit::{Checkpoint, format_time_ms};
-use conclave_backup::{FoundBackup, find_backups};
+use conclave_audit::Checkpoint;
+use conclave_backup::{Catalog, FoundBackup, LatestError, LatestSearch, SkippedBackup};
 use conclave_client::ClientError;
 use conclave_cluster::backup::{BackupError, Contents};
 use conclave_object_storage::Storage;
-use std::path::PathBuf;
+use std::{
+    cell::RefCell,
+    path::{Path, PathBuf},
+};
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
@@ -20,9 +23,13 @@ pub struct BackupSource {
     /// directory or s3://BUCKET/PREFIX of scheduled backups
     #[arg(value_name = "FILE")]
     pub backup: PathBuf,
-    /// Use the backup with the highest Raft index whose signature verifies. Requires --key
+    /// Use the newest backup. Fails if it does not verify, or if the backups belong to histories that have diverged.
+    /// Requires --key
     #[arg(long, requires = "key")]
     pub latest: bool,
+    /// With --latest, pass over newer backups that are corrupt, unreadable or not signed by the keys
+    #[arg(long, requires = "latest")]
+    pub allow_older: bool,
     /// Consider only the backups of the cluster with this name or ID. Default for `restore`: the configured cluster_name
     #[arg(long, value_name = "NAME|ID")]
     pub cluster: Option<String>,
@@ -35,6 +42,8 @@ pub struct VerifiedFile {
     pub file: Storage,
     pub contents: Contents,
     pub checkpoint: Checkpoint,
+    /// What was passed over in the search for it.
+    pub skipped: Vec<SkippedBackup>,
 }
 
 /// The file to read, and the hash that it had if it was chosen as the latest.
@@ -94,66 +103,47 @@ impl BackupSource {
         }
     }
 
-    /// Verifies each cluster's backups from the highest index down, until one passes. A file that cannot be read is an
-    /// error: a network problem must not select an older backup.
+    /// Finds the latest backup that verifies, and warns about each file that it passes over.
+    ///
+    /// # Errors
+    /// Also if histories have diverged, or if a newer backup cannot be used and `--allow-older` is not given.
     pub fn find_latest(
         &self,
         storage: &Storage,
         default_cluster: Option<&str>,
         format: Format,
     ) -> Result<VerifiedFile, CliError> {
-        let found = find_of_cluster(storage, self.cluster.as_deref().or(default_cluster))?;
-        let mut latest = Vec::new();
-        for of_cluster in found.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
-            for candidate in of_cluster.iter().rev() {
-                let address = candidate.file.address();
-                match self.verify_found(candidate, format) {
-                    Ok(verified) => {
-                        latest.push(verified);
-                        break;
-                    }
-                    Err(BackupError::Unsound(reason)) => {
-                        format.print_stderr(&format!("Warning: skipped {address}: {reason}"));
-                    }
-                    Err(error) => return Err(backup_error(&address.to_path(), error)),
-                }
-            }
-        }
-        // After a restore, the keys are those of both clusters. The old one is out unless it has kept running.
-        let successors: Vec<Checkpoint> = latest
-            .iter()
-            .map(|verified| verified.checkpoint.clone())
-            .collect();
-        latest.retain(|VerifiedFile { checkpoint, .. }| {
-            !successors.iter().any(|successor| {
-                let mut earlier = successor.continues.iter();
-                earlier.any(|earlier| earlier.log == checkpoint.origin)
-                    && successor.roots.time_ms > checkpoint.roots.time_ms
-            })
-        });
-        if latest.len() > 1 {
-            let describe = |verified: &VerifiedFile| {
-                let header = &verified.contents.header;
-                let time = format_time_ms(header.time_ms);
-                format!(
-                    "{} ({:?}, latest of {time})",
-                    header.cluster_id, header.cluster_name
-                )
-            };
-            let clusters: Vec<String> = latest.iter().map(describe).collect();
-            return Err(CliError::Usage(format!(
-                "the keys verify backups of several clusters, whose indexes cannot be compared: {}. Choose one with \
-                 --cluster ID",
-                clusters.join(", ")
-            )));
-        }
-        let none = || {
-            CliError::Invalid(format!(
+        let catalog = read_catalog(storage, format)?;
+        let skipped = RefCell::new(catalog.skipped);
+        let found = of_cluster(
+            catalog.backups,
+            storage,
+            self.cluster.as_deref().or(default_cluster),
+        )?;
+        let search = LatestSearch {
+            keys: &self.signers.key,
+            allow_older: self.allow_older,
+            read: &|found| read_contents(&found.file, Some(found), format),
+            on_skip: &|file| {
+                warn_skipped(file, format);
+                skipped.borrow_mut().push(file.clone());
+            },
+        };
+        let latest = search.choose(&found).map_err(|error| match error {
+            LatestError::Read(location, error) => backup_error(Path::new(&location), error.into()),
+            LatestError::NoneVerifies => CliError::Invalid(format!(
                 "no backup in {} verifies with these keys",
                 storage.address()
-            ))
-        };
-        latest.pop().ok_or_else(none)
+            )),
+            LatestError::Diverged(message) => CliError::Usage(message),
+            LatestError::Outdated(message) => CliError::Invalid(message),
+        })?;
+        Ok(VerifiedFile {
+            file: latest.file,
+            contents: latest.contents,
+            checkpoint: latest.checkpoint,
+            skipped: skipped.take(),
+        })
     }
 
     /// Verifies a file that was found by its name.
@@ -162,9 +152,25 @@ impl BackupSource {
     }
 }
 
+/// Lists the backups at an address, and warns about stray objects.
+pub fn read_catalog(storage: &Storage, format: Format) -> Result<Catalog, CliError> {
+    let catalog = Catalog::read(storage).map_err(|error| storage_error(storage, &error))?;
+    for file in &catalog.skipped {
+        warn_skipped(file, format);
+    }
+    Ok(catalog)
+}
+
+fn warn_skipped(file: &SkippedBackup, format: Format) {
+    format.print_stderr(&format!("Warning: skipped {}: {}", file.location, file.reason));
+}
+
 /// The backups of the cluster with this name or ID, or of all. It is an error if there are none.
-pub fn find_of_cluster(storage: &Storage, cluster: Option<&str>) -> Result<Vec<FoundBackup>, CliError> {
-    let all = find_backups(storage).map_err(|error| storage_error(storage, &error))?;
+pub fn of_cluster(
+    all: Vec<FoundBackup>,
+    storage: &Storage,
+    cluster: Option<&str>,
+) -> Result<Vec<FoundBackup>, CliError> {
     let (found, others): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|backup| is_of_cluster(backup, cluster));
     if !found.is_empty() {

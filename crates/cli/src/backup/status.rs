@@ -21,7 +21,12 @@ impl BackupStatuses {
             .map(|(position, response)| async move {
                 let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
                 match response {
-                    Ok(_) => node.backup_status().await.unwrap_or_default(),
+                    Ok(node_status) => {
+                        let mut status = node.backup_status().await.unwrap_or_default();
+                        // Older nodes do not set it.
+                        status.last_success_unknown |= node_status.sealed && status.schedule.is_some();
+                        status
+                    }
                     Err(_) => BackupStatus::default(),
                 }
             });
@@ -39,11 +44,23 @@ impl BackupStatuses {
         self.0.iter().any(|status| status.overdue)
     }
 
+    /// Whether no node can tell if there is a backup.
+    pub fn is_unknown(&self) -> bool {
+        let knows = |status: &BackupStatus| {
+            status.last_success.is_some() || (status.schedule.is_some() && !status.last_success_unknown)
+        };
+        !self.0.iter().any(knows)
+    }
+
     /// A sentence about the last backup. `None` if no node has a schedule.
     pub fn summary(&self) -> Option<String> {
         let schedule = self.0.iter().find_map(|status| status.schedule.as_ref())?;
         let successes = self.0.iter().filter_map(|status| status.last_success.as_ref());
         let mut text = match successes.max_by_key(|backup| backup.entry) {
+            None if self.is_unknown() => format!(
+                "the last verified backup is unknown while the nodes are sealed; `conclave backup list` shows the files in {}",
+                schedule.to
+            ),
             None => format!("no verified backup yet in {}", schedule.to),
             Some(last) => format!(
                 "last verified backup: {}, {}, {}",
@@ -81,6 +98,15 @@ impl BackupStatuses {
                     )
                 }));
             }
+            failures.extend(status.other_history.as_ref().map(|other| {
+                let newest = other.locations.first().map_or("", String::as_str);
+                let text = format!(
+                    "backups of another history: {}, the newest is {newest}. This cluster's disks were copied or rolled \
+                     back; see ConclaveBackupsDiverged in the troubleshooting guide",
+                    other.count
+                );
+                (address.as_str(), text)
+            }));
         }
         failures
     }

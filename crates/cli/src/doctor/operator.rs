@@ -159,6 +159,7 @@ fn check_backups(backups: &BackupStatuses, addresses: &[String], report: &mut Re
     const ADVICE: &str = "Check the directory or bucket, and the nodes' credentials for it.";
     match backups.summary() {
         Some(summary) if backups.is_overdue() => report.add(Finding::warn(Check::Backups, summary, ADVICE)),
+        Some(summary) if backups.is_unknown() => report.add(Finding::skip(Check::Backups, &summary)),
         Some(summary) => report.add(Finding::ok(Check::Backups, summary)),
         None => report.add(Finding::skip(Check::Backups, "no node has a [backup] section")),
     }

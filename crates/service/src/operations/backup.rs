@@ -29,31 +29,38 @@ impl Operations {
         call.require(Right::Operate, None).await?;
         let turn = self.backups.clone().try_acquire_owned();
         let turn = turn.map_err(|_| OperationError::Overloaded)?;
-        let (backup, _) = self.begin_backup(&call, Some(turn)).await?;
+        let (backup, _) = self.begin_backup(&call, Some(turn), String::new()).await?;
         Ok(backup)
     }
 
     /// Starts a backup that is audited as this node's own, and returns it with the key that verifies it. It is slow on
     /// purpose, so it does not count against the limit of concurrent backups.
     pub async fn scheduled_backup(&self, deadline: Instant) -> Result<(Backup, String), OperationError> {
+        self.scheduled_backup_with(String::new(), deadline).await
+    }
+
+    /// Like [`Self::scheduled_backup`], and also signs `lines` at its end. See [`CheckpointKey::note_with`].
+    pub async fn scheduled_backup_with(
+        &self,
+        lines: String,
+        deadline: Instant,
+    ) -> Result<(Backup, String), OperationError> {
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
         let subject = Subject::Other(audit_details::BACKUP);
         let call = Call::begin(self, &caller, Action::Operate, subject, deadline).await?;
-        self.begin_backup(&call, None).await
+        self.begin_backup(&call, None, lines).await
     }
 
     async fn begin_backup(
         &self,
         call: &Call<'_>,
         turn: Option<OwnedSemaphorePermit>,
+        lines: String,
     ) -> Result<(Backup, String), OperationError> {
         let (checkpoint, view) = self.save_roots(call).await?;
         let key = CheckpointKey::of_log(&call.keyring, &checkpoint.origin);
         let verifier_key = key.verifier_key();
-        let statement = move |sha256| {
-            let checkpoint = checkpoint.of_backup(sha256);
-            checkpoint.note(&[key.sign(&checkpoint)])
-        };
+        let statement = move |sha256| key.note_with(&checkpoint.of_backup(sha256), &lines);
         let backup = Backup {
             parts: self.cluster.backup(view, statement)?,
             _turn: turn,

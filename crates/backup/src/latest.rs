@@ -1,0 +1,269 @@
+//! Chooses the latest backup at an address.
+//!
+//! Invariant: it never chooses between histories that have diverged, and passes over a newer backup only if it is allowed to.
+//! Names are not signed, so a name can stop the search, but only a verified file can end it.
+
+use crate::{
+    FoundBackup,
+    catalog::{ScheduledName, is_permanent, parse_location, read_header},
+    check_signature,
+    history::History,
+};
+use conclave_audit::{Checkpoint, format_time_ms};
+use conclave_cluster::backup::{BackupError, Contents};
+use conclave_object_storage::Storage;
+use serde::Serialize;
+use std::io;
+
+/// How to search for the latest backup.
+pub struct LatestSearch<'a> {
+    /// The keys that must have signed it.
+    pub keys: &'a [String],
+    /// Whether newer backups that cannot be used may be passed over.
+    pub allow_older: bool,
+    /// Reads a whole file, and checks all but its signature.
+    pub read: &'a dyn Fn(&FoundBackup) -> Result<Contents, BackupError>,
+    /// Is called for each file that is passed over.
+    pub on_skip: &'a dyn Fn(&SkippedBackup),
+}
+
+/// A backup that was read to its end, and that the keys signed.
+pub struct LatestBackup {
+    pub file: Storage,
+    pub contents: Contents,
+    pub checkpoint: Checkpoint,
+}
+
+/// An object that was passed over.
+#[derive(Clone, Debug, Serialize)]
+pub struct SkippedBackup {
+    /// Its path or `s3://` address, or that of its directory if its own name is unusable.
+    pub location: String,
+    pub reason: String,
+}
+
+/// Why there is no latest backup.
+#[derive(Debug)]
+pub enum LatestError {
+    /// This file could not be read, and may be readable later.
+    Read(String, io::Error),
+    /// No backup verifies with the keys.
+    NoneVerifies,
+    /// The operator must choose between histories. The message says how.
+    Diverged(String),
+    /// The best usable backup may not be the newest. The message says what to do.
+    Outdated(String),
+}
+
+/// A file that is newer than the best usable backup of its cluster.
+struct UnusableFile<'a> {
+    found: &'a FoundBackup,
+    reason: String,
+    /// Not verified. `None` if the file is corrupt or cannot be read.
+    checkpoint: Option<Checkpoint>,
+}
+
+impl LatestSearch<'_> {
+    /// Chooses among backups in the order of [`crate::Catalog::backups`].
+    pub fn choose(&self, backups: &[FoundBackup]) -> Result<LatestBackup, LatestError> {
+        let (mut candidates, mut unusable) = (Vec::new(), Vec::new());
+        for of_cluster in backups.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
+            candidates.extend(self.latest_of_cluster(of_cluster, &mut unusable)?);
+        }
+        let latest = choose_cluster(candidates)?;
+        let mut newer = unusable.iter().filter(|file| self.may_have_more(file, &latest));
+        match newer.next() {
+            Some(newest) if !self.allow_older => Err(LatestError::Outdated(format!(
+                "{} may have data that the latest usable backup, of {}, lacks, but cannot be used: {}. It is one of {} such \
+                 files. Add --allow-older to use {} all the same",
+                newest.found.file.address(),
+                format_time_ms(latest.contents.header.time_ms),
+                newest.reason,
+                1 + newer.count(),
+                latest.file.address(),
+            ))),
+            _ => Ok(latest),
+        }
+    }
+
+    /// Verifies one cluster's backups from the highest index down, until one passes.
+    fn latest_of_cluster<'a>(
+        &self,
+        backups: &'a [FoundBackup],
+        unusable: &mut Vec<UnusableFile<'a>>,
+    ) -> Result<Option<LatestBackup>, LatestError> {
+        for (position, found) in backups.iter().enumerate().rev() {
+            match self.verify(found)? {
+                Ok(latest) => {
+                    self.require_one_history(&latest, &backups[..=position])?;
+                    return Ok(Some(latest));
+                }
+                Err(file) => {
+                    self.skip(found, file.reason.clone());
+                    unusable.push(file);
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    fn verify<'a>(
+        &self,
+        found: &'a FoundBackup,
+    ) -> Result<Result<LatestBackup, UnusableFile<'a>>, LatestError> {
+        let unusable = |reason, checkpoint| UnusableFile {
+            found,
+            reason,
+            checkpoint,
+        };
+        let contents = match (self.read)(found) {
+            Ok(contents) => contents,
+            // A network problem must not select an older backup.
+            Err(BackupError::Io(error)) if !is_permanent(&error) => {
+                return Err(LatestError::Read(found.file.address().to_string(), error));
+            }
+            Err(error) => return Ok(Err(unusable(error.to_string(), None))),
+        };
+        Ok(match check_signature(&contents, self.keys) {
+            Ok(checkpoint) => Ok(LatestBackup {
+                file: found.file.clone(),
+                contents,
+                checkpoint,
+            }),
+            Err(reason) => Err(unusable(reason, check_signature(&contents, &[]).ok())),
+        })
+    }
+
+    /// Checks that all of `backups` precede `latest`, which is the last of them.
+    fn require_one_history(&self, latest: &LatestBackup, backups: &[FoundBackup]) -> Result<(), LatestError> {
+        let history = match History::of_statement(&latest.contents.statement) {
+            Some(history) => Some(history),
+            None => self.history_of_newest_scheduled(backups)?,
+        };
+        let is_foreign = |file: &Storage| {
+            let name = name_of(file).zip(history.as_ref());
+            name.is_some_and(|(name, history)| !history.wrote(&name))
+        };
+        // A copy that was never upgraded writes no history, so the other one's must show the fork.
+        let is_latest_foreign = is_foreign(&latest.file);
+        let mut others: Vec<&FoundBackup> = Vec::new();
+        // Within one history, time does not go back as the index grows. Names have only whole seconds.
+        let mut later_s = latest.contents.header.time_ms / 1_000;
+        for found in backups.iter().rev().skip(1) {
+            if is_foreign(&found.file) == is_latest_foreign && found.time_ms / 1_000 <= later_s {
+                later_s = found.time_ms / 1_000;
+            } else if !others.is_empty() || self.is_backup(found) {
+                others.push(found);
+            }
+        }
+        let Some(other) = others.iter().max_by_key(|found| (found.time_ms, found.entry)) else {
+            return Ok(());
+        };
+        let header = &latest.contents.header;
+        Err(LatestError::Diverged(format!(
+            "the backups of cluster {} belong to more than one history, because its disks were copied or rolled back. The \
+             highest index is in {} (entry {}, of {}). The newest backup that does not precede it is {} (entry {}, of {}). \
+             Give the file that you want instead of --latest; `conclave backup list` shows all",
+            header.cluster_id,
+            latest.file.address(),
+            header.position.index,
+            format_time_ms(header.time_ms),
+            other.file.address(),
+            other.entry,
+            format_time_ms(other.time_ms),
+        )))
+    }
+
+    /// A downloaded backup has no history, and must not hide that the scheduled ones have diverged.
+    fn history_of_newest_scheduled(&self, backups: &[FoundBackup]) -> Result<Option<History>, LatestError> {
+        for found in backups.iter().rev() {
+            if name_of(&found.file).is_some_and(|name| name.id.is_some()) {
+                match self.verify(found)? {
+                    Ok(backup) => return Ok(History::of_statement(&backup.contents.statement)),
+                    Err(file) => self.skip(found, file.reason),
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether a file may be the backup that its name says. Otherwise it is a stray object, and is skipped.
+    fn is_backup(&self, found: &FoundBackup) -> bool {
+        let Ok(header) = read_header(&found.file) else {
+            return true;
+        };
+        let is_backup = header.is_some_and(|header| found.matches(&header));
+        if !is_backup {
+            self.skip(found, "it is not the backup that its name says".to_owned());
+        }
+        is_backup
+    }
+
+    /// Whether an unusable file may have entries that `latest` lacks and that the caller expects.
+    fn may_have_more(&self, file: &UnusableFile<'_>, latest: &LatestBackup) -> bool {
+        let header = &latest.contents.header;
+        let Some(checkpoint) = &file.checkpoint else {
+            return file.found.cluster_name == header.cluster_name || file.found.time_ms > header.time_ms;
+        };
+        if let Some(shared) = shared_entries(&latest.checkpoint, checkpoint) {
+            return checkpoint.roots.size > shared;
+        }
+        let key_start = format!("{}+", checkpoint.origin);
+        let is_related = file.found.cluster_name == header.cluster_name
+            || shared_entries(checkpoint, &latest.checkpoint).is_some();
+        self.keys.iter().any(|key| key.starts_with(&key_start))
+            || (is_related && checkpoint.roots.time_ms > header.time_ms)
+    }
+
+    fn skip(&self, found: &FoundBackup, reason: String) {
+        let location = found.file.address().to_string();
+        (self.on_skip)(&SkippedBackup { location, reason });
+    }
+}
+
+/// Chooses among the latest backups of several clusters. A restored cluster replaces its original only if it has all the
+/// entries of the original's latest backup. Otherwise it may be a rehearsal.
+fn choose_cluster(mut candidates: Vec<LatestBackup>) -> Result<LatestBackup, LatestError> {
+    let checkpoints: Vec<Checkpoint> = candidates
+        .iter()
+        .map(|backup| backup.checkpoint.clone())
+        .collect();
+    candidates.retain(|LatestBackup { checkpoint, .. }| {
+        let mut shared = checkpoints
+            .iter()
+            .filter_map(|successor| shared_entries(successor, checkpoint));
+        !shared.any(|shared| checkpoint.roots.size <= shared)
+    });
+    if candidates.len() <= 1 {
+        return candidates.pop().ok_or(LatestError::NoneVerifies);
+    }
+    let describe = |LatestBackup {
+                        contents, checkpoint, ..
+                    }: &LatestBackup| {
+        let header = &contents.header;
+        let time = format_time_ms(header.time_ms);
+        let is_copy = candidates
+            .iter()
+            .any(|other| shared_entries(checkpoint, &other.checkpoint).is_some());
+        let copy = if is_copy { ", a restored copy" } else { "" };
+        format!(
+            "{} ({:?}{copy}, latest of {time})",
+            header.cluster_id, header.cluster_name
+        )
+    };
+    let clusters: Vec<String> = candidates.iter().map(describe).collect();
+    Err(LatestError::Diverged(format!(
+        "the keys verify backups of several clusters, each with entries that the others lack: {}. Choose one with --cluster ID",
+        clusters.join(", ")
+    )))
+}
+
+fn name_of(file: &Storage) -> Option<ScheduledName> {
+    parse_location(&file.address().to_string())
+}
+
+/// The number of audit entries that `successor` took over from the log of `original`, if it was restored from that.
+fn shared_entries(successor: &Checkpoint, original: &Checkpoint) -> Option<u64> {
+    let mut continued = successor.continues.iter();
+    Some(continued.find(|earlier| earlier.log == original.origin)?.records)
+}

@@ -1,0 +1,287 @@
+//! Compares the cluster's directory with its record: finds the backups of other histories, notices that the last backup is
+//! gone, and starts retention if neither is in its way.
+
+use super::{ScheduledBackups, Settings, TIMEOUT, now_ms};
+use crate::{
+    LOG_TARGET,
+    catalog::{ScheduledFile, parse_location, scheduled_files},
+    data_directory::DirectoryStamp,
+    history::{FileId, History, PlannedFile, Position},
+    metric_definitions as metrics,
+    record::BackupRecord,
+    retention,
+};
+use conclave_cluster::apply::RECORDED_GAPS;
+use conclave_object_storage::{Listing, Storage};
+use conclave_proto::backups::{OtherHistory, StorageFailure, VerifiedBackup};
+use conclave_service::operations::OperationError;
+use std::{io, path::Path, time::Duration};
+use tokio::{task::spawn_blocking, time::Instant};
+
+/// The cluster's directory, and a record that is at least as recent as the listing.
+struct Survey {
+    directory: Storage,
+    files: Vec<ScheduledFile>,
+    record: BackupRecord,
+    has_other_history: bool,
+}
+
+/// The longest time between surveys. With a shorter `backup.every`, that applies.
+const SURVEY_INTERVAL_MAX: Duration = Duration::from_secs(5 * 60);
+const LOCATIONS_MAX: usize = 100;
+
+impl ScheduledBackups {
+    /// The evidence that another history with this cluster's ID exists or existed: the scheduled backups in the cluster's
+    /// directory that its own history did not write, as of this node's last listing. `None` also if this node has no
+    /// schedule, or has not been able to list the directory.
+    pub fn other_history(&self) -> Option<OtherHistory> {
+        self.local().other_history.clone()
+    }
+
+    /// Returns whether the last backup is gone, so that a new one is needed now.
+    pub(super) async fn survey_if_due(&self, settings: &Settings) -> bool {
+        if self.local().next_survey.is_some_and(|next| Instant::now() < next) {
+            return false;
+        }
+        // It is read before the listing, which would otherwise lack a backup that ends in between.
+        let last = self.record().ok().and_then(|record| record.last_success);
+        // An unusable destination is reported by the next backup.
+        let Ok(survey) = self.survey(settings).await else {
+            return false;
+        };
+        if self.records_history() && self.register(&mut survey.record.clone()) {
+            let register = |record: &mut BackupRecord| self.register(record);
+            if let Err(error) = self.records.update(&register, Instant::now() + TIMEOUT).await {
+                tracing::debug!(target: LOG_TARGET, %error, "failed to update the record of backups; will retry");
+            }
+        }
+        match last.filter(|last| self.is_gone(last, &survey)) {
+            Some(last) => self.forget(&last).await,
+            None => false,
+        }
+    }
+
+    /// A failure does not fail the backup, because a bucket may forbid deletion on purpose.
+    pub(super) async fn survey_and_prune(&self, settings: &Settings) {
+        let survey = self.survey(settings).await;
+        let Some(keep) = settings.keep else { return };
+        let pruned = match survey {
+            Ok(survey) => self.prune(survey, keep).await,
+            Err(error) => Err(error),
+        };
+        self.local().retention_failure = pruned.err().map(|error| {
+            tracing::warn!(target: LOG_TARGET, %error, "failed to delete old backups");
+            metrics::count_retention_failure();
+            StorageFailure::new(now_ms(), error.to_string())
+        });
+    }
+
+    /// Chooses the ID of the next file. `None` until the cluster can record it.
+    pub(super) fn plan_file(&self) -> Option<PlannedFile> {
+        self.records_history().then(|| PlannedFile {
+            id: FileId::random(),
+            after: self.position(),
+        })
+    }
+
+    /// Adds a file that this node writes to the history. `files` are those in the directory. It can be repeated.
+    pub(super) fn extend_history(
+        &self,
+        record: &mut BackupRecord,
+        files: &[ScheduledFile],
+        planned: Option<PlannedFile>,
+    ) {
+        let Some(planned) = planned else { return };
+        let is_fork = self.runs_on_copy(record) && !self.has_backup_since_start(record);
+        let verified = record
+            .last_success
+            .as_ref()
+            .and_then(|last| parse_location(&last.location)?.id);
+        self.stamp_data_directory(record);
+        let history = record
+            .history
+            .get_or_insert_with(|| History::begin(planned.after));
+        if is_fork {
+            history.disown_newest(verified);
+        }
+        let unrecorded = self.local().unrecorded;
+        for file in unrecorded.into_iter().chain([planned]) {
+            history.add(file);
+        }
+        history.remember_foreign(files.iter().map(|(name, _)| name));
+    }
+
+    async fn survey(&self, settings: &Settings) -> io::Result<Survey> {
+        self.local().next_survey = Some(Instant::now() + settings.interval.min(SURVEY_INTERVAL_MAX));
+        let directory = self.directory(settings).map_err(io::Error::other)?;
+        let listing = list(directory.clone()).await?;
+        let record = self.current_record().await.map_err(|error| {
+            self.local().next_survey = Some(Instant::now() + settings.interval.min(TIMEOUT));
+            io::Error::other(error.to_string())
+        })?;
+        let files = scheduled_files(&listing);
+        let history = record
+            .history
+            .clone()
+            .unwrap_or_else(|| History::begin(self.position()));
+        let foreign = files.iter().rev().filter(|(name, _)| !history.wrote(name));
+        let foreign: Vec<String> = foreign
+            .map(|(_, name)| directory.child(name).address().to_string())
+            .collect();
+        let has_other_history = !foreign.is_empty();
+        self.report(foreign, listing.skipped);
+        Ok(Survey {
+            directory,
+            files,
+            record,
+            has_other_history,
+        })
+    }
+
+    /// The record with every file that any node has begun to write.
+    async fn current_record(&self) -> Result<BackupRecord, OperationError> {
+        let deadline = Instant::now() + TIMEOUT;
+        let index = self.records.cluster.read_barrier(deadline).await?.index;
+        self.records.sealer.keyring_as_of(index, deadline).await?;
+        self.record()
+    }
+
+    /// Publishes the files of other histories, which are newest first, and logs what is new.
+    fn report(&self, mut foreign: Vec<String>, skipped: Vec<String>) {
+        let mut local = self.local();
+        for reason in skipped.iter().filter(|reason| !local.skipped.contains(reason)) {
+            tracing::warn!(target: LOG_TARGET, reason, "skipped an object in the directory of backups");
+        }
+        local.skipped = skipped;
+        let count = foreign.len();
+        metrics::set_other_history(count);
+        foreign.truncate(LOCATIONS_MAX);
+        let known = local.other_history.take().unwrap_or_default();
+        let Some(newest) = foreign.first() else { return };
+        if known.locations.first() != Some(newest) {
+            tracing::error!(target: LOG_TARGET, count, newest, "found scheduled backups of another history; no backup will be deleted");
+        }
+        let mut other = OtherHistory::default();
+        (other.checked_ms, other.count, other.locations) = (now_ms(), count as u64, foreign);
+        local.other_history = Some(other);
+    }
+
+    async fn prune(&self, survey: Survey, keep: u32) -> io::Result<()> {
+        let Survey {
+            directory,
+            files,
+            record,
+            has_other_history,
+        } = survey;
+        if has_other_history || files.len() <= keep as usize {
+            return Ok(());
+        }
+        if record.history.is_none() {
+            return Err(io::Error::other(
+                "retention waits until every node is upgraded, because until then the backups of a copy cannot be recognized",
+            ));
+        }
+        spawn_blocking(move || retention::prune(&directory, files, keep, &|entry| record.is_verified(entry)))
+            .await?
+    }
+
+    /// Only its writer can tell for a directory, because the nodes need not share it.
+    fn is_gone(&self, last: &VerifiedBackup, survey: &Survey) -> bool {
+        let Ok(name) = Path::new(&last.location).strip_prefix(survey.directory.address().to_path()) else {
+            return false;
+        };
+        survey.record.last_success.as_ref() == Some(last)
+            && (survey.directory.is_bucket() || last.node == self.node_name)
+            && !survey.files.iter().any(|(_, file)| Path::new(file) == name)
+    }
+
+    /// Removes a backup that is gone from the record. Returns whether it did.
+    async fn forget(&self, last: &VerifiedBackup) -> bool {
+        let forget =
+            |record: &mut BackupRecord| record.last_success.take_if(|stored| stored == last).is_some();
+        let updated = self.records.update(&forget, Instant::now() + TIMEOUT).await;
+        let mut local = self.local();
+        let was_own = local.last_success.take().is_some_and(|own| own == *last);
+        if !was_own && !matches!(updated, Ok(true)) {
+            return false;
+        }
+        let location = last.location.as_str();
+        tracing::error!(target: LOG_TARGET, location, "the last verified backup is gone; taking a new one");
+        metrics::count_failure();
+        let message = format!("the last verified backup, {location}, is gone");
+        local.last_failure = Some(StorageFailure::new(now_ms(), message));
+        true
+    }
+
+    /// Begins the history, and records this node's data directory. Returns whether the record has changed.
+    fn register(&self, record: &mut BackupRecord) -> bool {
+        let is_new = record.history.is_none();
+        record
+            .history
+            .get_or_insert_with(|| History::begin(self.position()));
+        let is_unknown = self
+            .own_stamp()
+            .is_some_and(|(raft_id, _)| !record.data_directories.contains_key(&raft_id));
+        // If another member has taken a backup since, the directory was moved within a running cluster.
+        let has_moved = self.runs_on_copy(record) && self.has_backup_since_start(record);
+        if is_unknown || has_moved {
+            self.stamp_data_directory(record);
+        }
+        is_new || is_unknown || has_moved
+    }
+
+    fn runs_on_copy(&self, record: &BackupRecord) -> bool {
+        self.own_stamp().is_some_and(|(raft_id, stamp)| {
+            let recorded = record.data_directories.get(&raft_id);
+            recorded.is_some_and(|recorded| stamp.is_copy_of(*recorded))
+        })
+    }
+
+    fn has_backup_since_start(&self, record: &BackupRecord) -> bool {
+        record
+            .last_success
+            .as_ref()
+            .is_some_and(|last| last.time_ms > self.started_ms)
+    }
+
+    fn stamp_data_directory(&self, record: &mut BackupRecord) {
+        record.data_directories.extend(self.own_stamp());
+        let members = self.records.cluster.current_status().raft.members;
+        record
+            .data_directories
+            .retain(|raft_id, _| members.keys().any(|member| member.0 == *raft_id));
+    }
+
+    /// This node's Raft ID and data directory.
+    fn own_stamp(&self) -> Option<(u64, DirectoryStamp)> {
+        let raft_id = self.records.cluster.status().borrow().raft.raft_id?;
+        let stamp = self
+            .data_dir_stamp
+            .get_or_init(|| DirectoryStamp::read(&self.data_dir));
+        Some((raft_id.0, (*stamp)?))
+    }
+
+    /// Whether every member keeps the history when it rewrites the record.
+    fn records_history(&self) -> bool {
+        self.records.cluster.state_machine_version() >= RECORDED_GAPS
+    }
+
+    fn position(&self) -> Position {
+        let view = self.records.cluster.view();
+        Position {
+            entry: view.applied_index().unwrap_or_default(),
+            time_ms: view.time_ms(),
+        }
+    }
+}
+
+/// A directory that does not exist is empty. A bucket that does not exist is an error.
+async fn list(directory: Storage) -> io::Result<Listing> {
+    let listing = spawn_blocking(move || match directory.list() {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !directory.is_bucket() => {
+            Ok(Listing::default())
+        }
+        listing => listing,
+    });
+    listing.await?
+}
