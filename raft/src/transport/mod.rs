@@ -37,6 +37,7 @@ pub(crate) mod sending_snapshot;
 pub(crate) mod server;
 mod snapshot_chunks;
 pub(crate) mod snapshot_transfers;
+pub mod standalone;
 pub mod tls;
 pub mod tls_network;
 

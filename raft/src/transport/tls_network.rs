@@ -52,6 +52,13 @@ pub fn over_tcp(tls: NodeTls, listener: net::TcpListener) -> io::Result<(TlsNetw
     Ok((TlsNetwork { tls }, accepting))
 }
 
+impl TlsNetwork {
+    /// A network for a process that only connects to nodes.
+    pub fn without_listener(tls: NodeTls) -> Self {
+        Self { tls: Arc::new(tls) }
+    }
+}
+
 impl Network for TlsNetwork {
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         async move {
