@@ -23,8 +23,8 @@ const STACK_BYTES: usize = 8 << 20;
 pub struct Server {
     #[command(flatten)]
     source: ConfigOptions,
-    /// Scan all stored data first, and start only if it is intact. Also works on a data directory that was
-    /// marked as corrupt
+    /// Scan all stored data first, fetch corrupt audit files from other members, and start only if the data is
+    /// intact. Also works on a data directory that was marked as corrupt
     #[arg(long)]
     rescan: bool,
     /// Exit when the parent process, which must have this ID, exits

@@ -19,6 +19,7 @@
 //! | `audit` | audit log queries and Merkle proofs |
 //! | `backup` | the backup format, its writer and its reader |
 //! | `bootstrap` | the state machine version at which a new cluster starts |
+//! | `repair` | replaces missing and corrupt audit files with copies that have the recorded hash |
 //! | `disaster_recovery` | restore from a backup, and recovery from a surviving node |
 //!
 //! Stored and public names use these terms:
@@ -49,6 +50,7 @@ pub mod model;
 pub mod node;
 mod propose;
 mod read;
+pub mod repair;
 pub mod state;
 pub mod time;
 

@@ -32,6 +32,7 @@ pub const AUDIT_LIMIT_BYTES: &str = "conclave_audit_limit_bytes";
 pub const AUDIT_FILES: &str = "conclave_audit_files";
 pub const AUDIT_FILE_BYTES: &str = "conclave_audit_file_bytes";
 pub const AUDIT_FILE_WAITS: &str = "conclave_audit_file_waits_total";
+pub const AUDIT_FILES_REPAIRED: &str = "conclave_audit_files_repaired_total";
 pub const MEMBERS_JOINED: &str = "conclave_members_joined_total";
 
 /// Cached handles of the metrics on the hot path, because a registry lookup costs more than an update. They
@@ -148,6 +149,11 @@ pub fn describe() {
         "Times that apply had to wait for an audit file to be written"
     );
     describe_counter!(
+        AUDIT_FILES_REPAIRED,
+        Unit::Count,
+        "Corrupt or missing audit files that this node replaced with another member's copy while it was running"
+    );
+    describe_counter!(
         MEMBERS_JOINED,
         Unit::Count,
         "Nodes with an empty data directory that this leader added as learners"
@@ -163,6 +169,7 @@ pub fn describe() {
         DIGESTS_DIFFERING,
         SCRUBS,
         AUDIT_FILE_WAITS,
+        AUDIT_FILES_REPAIRED,
         MEMBERS_JOINED,
     ] {
         counter!(name).increment(0);

@@ -23,6 +23,7 @@ mod upkeep;
 
 pub use dependencies::ClusterDependencies;
 pub(crate) use leadership::Leadership;
+pub(crate) use options::tls_files;
 pub use options::{ClusterOptions, RejoinPolicy, StartError};
 pub use types::{
     Change, ClusterStatus, CommandResponse, Freshness, MemberStatus, NodeVerification, OperateError,

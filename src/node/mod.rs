@@ -138,6 +138,12 @@ pub async fn run_with_raft_on(raft: Handle, source: ConfigSource, rescan: bool) 
     }
     open_files::ensure_limit(&config).map_err(RunError::Start)?;
     let mut signals = Signals::register().map_err(|error| RunError::Start(error.to_string()))?;
+    // The node may wait here for another member's copy of an audit file.
+    let options = cluster_options(&config, Arc::default());
+    tokio::select! {
+        repaired = conclave_cluster::repair::repair_before_start(options, rescan) => repaired?,
+        () = signals.stop_requested() => return Ok(()),
+    }
     if rescan {
         tracing::info!(target: LOG_TARGET, "scanning the stored data for corruption");
         Cluster::rescan(config.data_dir.clone()).await?;

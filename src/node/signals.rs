@@ -28,6 +28,14 @@ impl Signals {
         })
     }
 
+    /// Waits for SIGTERM or SIGINT, and leaves SIGHUP to [`Self::next`]. This is cancel safe.
+    pub(super) async fn stop_requested(&mut self) {
+        tokio::select! {
+            _ = self.terminate.recv() => {}
+            _ = self.interrupt.recv() => {}
+        }
+    }
+
     /// Waits for the next signal. This is cancel safe.
     pub(super) async fn next(&mut self) -> SignalAction {
         tokio::select! {

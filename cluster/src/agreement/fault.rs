@@ -4,6 +4,8 @@
 //! Corruption that only this node sees is confirmed by a second read: a transient error (bad RAM, a cable)
 //! does not mean that the stored data is corrupt.
 
+use crate::repair::REMEDY;
+use conclave_audit_files::is_corrupt_file_error;
 use conclave_raft::node::{Evidence, RaftNode};
 use std::io;
 
@@ -14,6 +16,8 @@ pub(crate) enum Fault {
     Diverged(String),
     /// The stored state is corrupt.
     Corrupt(String),
+    /// An audit file is corrupt or missing. A copy of it would repair the state.
+    CorruptAuditFile(String),
     /// Any other failure, which a restart may fix.
     Transient(String),
 }
@@ -23,6 +27,7 @@ impl Fault {
     pub(crate) fn from_read_error(what: &str, error: &io::Error) -> Self {
         let reason = format!("{what} cannot be read: {error}");
         match error.kind() {
+            _ if is_corrupt_file_error(error) => Self::CorruptAuditFile(reason),
             io::ErrorKind::InvalidData => Self::Corrupt(reason),
             _ => Self::Transient(reason),
         }
@@ -30,7 +35,10 @@ impl Fault {
 
     pub(crate) fn reason(&self) -> &str {
         match self {
-            Self::Diverged(reason) | Self::Corrupt(reason) | Self::Transient(reason) => reason,
+            Self::Diverged(reason)
+            | Self::Corrupt(reason)
+            | Self::CorruptAuditFile(reason)
+            | Self::Transient(reason) => reason,
         }
     }
 
@@ -39,6 +47,10 @@ impl Fault {
         match self {
             Self::Diverged(reason) => raft.halt_and_mark(reason, Evidence::Majority).await,
             Self::Corrupt(reason) => raft.halt_and_mark(reason, Evidence::OwnLook).await,
+            Self::CorruptAuditFile(reason) => {
+                raft.halt_and_mark(format!("{reason}; {REMEDY}"), Evidence::OwnLook)
+                    .await
+            }
             Self::Transient(reason) => raft.halt(reason),
         }
     }

@@ -1,11 +1,13 @@
 //! The scrubber: rescans every stored key-value pair and compares the result with the running state digest.
 //! It runs slowly in the background, and on request for `conclave cluster verify`, and finds corruption in
-//! rows that are never read.
+//! rows that are never read. It also starts immediately when a read finds corruption. A corrupt audit segment is
+//! replaced with another member's copy; any other corruption halts the node.
 
 use super::fault::Fault;
 use crate::{
     metric_definitions,
     node::{ScanProgress, ScannedDigest},
+    repair::SegmentRepairer,
     state::Store,
 };
 use conclave_raft::runtime::{AsyncRuntime, Runtime};
@@ -22,7 +24,7 @@ use tokio::{
 /// The pause between two background scrubs.
 pub(crate) const PAUSE: Duration = Duration::from_secs(600);
 
-/// The minimum time between two scrubs triggered by members that received a corrupt snapshot.
+/// The minimum time between two scrubs triggered by members that received a corrupt snapshot, or by reads.
 const TRIGGERED_SCRUB_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Read rate of a verification, which an operator waits for: about disk speed, but too slow to occupy a whole
@@ -33,6 +35,7 @@ const VERIFICATION_BYTES_PER_S: u64 = 128 * 1024 * 1024;
 pub(crate) struct Scrubber {
     halt: Box<dyn Fn(Fault) -> BoxFuture<'static, ()> + Send + Sync>,
     store: Arc<Store>,
+    repairer: Option<SegmentRepairer>,
     bytes_per_s: u64,
     one_verification: Mutex<()>,
     /// Progress of the running verification.
@@ -49,10 +52,56 @@ impl Scrubber {
         Self {
             halt: Box::new(halt),
             store,
+            repairer: None,
             bytes_per_s,
             one_verification: Mutex::new(()),
             progress: Arc::default(),
         }
+    }
+
+    /// Has corrupt audit segments repaired, so that they do not halt the node.
+    pub(crate) fn with_repairer(mut self, repairer: SegmentRepairer) -> Self {
+        self.repairer = Some(repairer);
+        self
+    }
+
+    /// Whenever a read finds corruption, repairs the audit segment or else scans the whole state at disk speed.
+    pub(crate) async fn respond_to_corruption(self: Arc<Self>) {
+        let mut earliest = Instant::now();
+        loop {
+            self.store.corruption_found().await;
+            let is_repaired = match &self.repairer {
+                Some(repairer) => repairer.repair_suspects().await,
+                None => false,
+            };
+            if is_repaired && !self.store.take_database_suspicion() {
+                continue;
+            }
+            tokio::time::sleep_until(earliest).await;
+            earliest = Instant::now() + TRIGGERED_SCRUB_INTERVAL;
+            tracing::error!("a read found corrupt data; scanning the state");
+            if let Err(fault) = self.check_at_disk_speed().await
+                && let Err(fault) = self.try_repair(fault).await
+            {
+                return (self.halt)(fault).await;
+            }
+        }
+    }
+
+    /// Repairs the corrupt audit segments. Returns the fault that remains, if any.
+    async fn try_repair(&self, fault: Fault) -> Result<(), Fault> {
+        let (Fault::CorruptAuditFile(_), Some(repairer)) = (&fault, &self.repairer) else {
+            return Err(fault);
+        };
+        if !repairer.repair_all().await {
+            return Err(fault);
+        }
+        self.check_at_disk_speed().await
+    }
+
+    async fn check_at_disk_speed(&self) -> Result<(), Fault> {
+        let bytes_per_s = VERIFICATION_BYTES_PER_S.max(self.bytes_per_s);
+        self.scan_confirmed(bytes_per_s, |_| {}).await?.check()
     }
 
     /// Scrubs until the node stops. Pauses before each scan, but starts early if a member reports that a
@@ -76,14 +125,16 @@ impl Scrubber {
             doubts.mark_unchanged();
             earliest = Instant::now() + TRIGGERED_SCRUB_INTERVAL;
             let scanned = self.scan_confirmed(self.bytes_per_s, |_| {}).await;
-            if let Err(fault) = scanned.and_then(ScannedDigest::check) {
+            if let Err(fault) = scanned.and_then(ScannedDigest::check)
+                && let Err(fault) = self.try_repair(fault).await
+            {
                 return (self.halt)(fault).await;
             }
         }
     }
 
     /// Verifies the state, rescanning once on corruption. If the state is unreadable or corrupt, the node
-    /// halts shortly after this returns.
+    /// repairs it or halts shortly after this returns.
     pub(crate) async fn verify(self: Arc<Self>) -> Result<ScannedDigest, String> {
         let scanned = {
             let _one = self.one_verification.lock().await;
@@ -96,7 +147,9 @@ impl Scrubber {
             Runtime::spawn(async move {
                 // Let the response, which identifies the faulty node, go out first.
                 tokio::time::sleep(Duration::from_millis(500)).await;
-                (self.halt)(fault).await;
+                if let Err(fault) = self.try_repair(fault).await {
+                    (self.halt)(fault).await;
+                }
             });
         }
         scanned.map_err(|fault| fault.reason().to_owned())
@@ -191,7 +244,9 @@ where
     Look: Future<Output = Result<ScannedDigest, Fault>>,
 {
     let first = look().await;
-    let Err(Fault::Corrupt(reason)) = first.clone().and_then(ScannedDigest::check) else {
+    let Err(Fault::Corrupt(reason) | Fault::CorruptAuditFile(reason)) =
+        first.clone().and_then(ScannedDigest::check)
+    else {
         return first;
     };
     tracing::error!(reason, "the state appears to be corrupt; scanning it again");

@@ -240,6 +240,14 @@ fn select_blocks(
             selected.add(&extent, target);
             continue;
         }
+        // A lost segment has no blocks to choose from, so it is pruned like one block.
+        if segment.is_lost() {
+            if !target.includes(extent.last_index, extent.last_ms) {
+                break;
+            }
+            selected.add(&extent, target);
+            continue;
+        }
         for number in first_block..extent.blocks {
             let block = segment.summary(number)?;
             if !target.includes(block.index, block.time_ms) {
@@ -267,20 +275,30 @@ fn hide_blocks(machine: &mut Machine<'_, '_>, selected: &SelectedBlocks) -> io::
     let Some(last_index) = selected.last_index else {
         return Ok(0);
     };
-    let rows = &*machine.rows;
-    let missing = || rows.corruption_error(Table::AuditSegment, "a block is missing or empty");
-    let block = rows.audit_segments().block_at(last_index)?.ok_or_else(missing)?;
-    let last = block.entries().next_back().ok_or_else(missing)??;
-    machine.meta.audit.pruned_through = Some(block.key(&last));
+    let (last_key, last_ms) = end_of_block(machine, last_index)?;
+    machine.meta.audit.pruned_through = Some(last_key);
     machine.meta.audit.bytes -= selected.entry_bytes;
     machine.meta.audit.records -= selected.entries;
-    machine.growth.pruned_until_ms = Some(block.summary().time_ms);
+    machine.growth.pruned_until_ms = Some(last_ms);
     Ok(selected.entries - selected.gap_entries + selected.gap_attempts)
+}
+
+/// The key and the time of the last audit entry in the block of the Raft entry at `index`.
+fn end_of_block(machine: &Machine<'_, '_>, index: u64) -> io::Result<(AuditKey, u64)> {
+    let rows = &*machine.rows;
+    if let Some(lost) = rows.audit_segments().lost_extent_at(index) {
+        return Ok((lost.end_key(), lost.last_ms));
+    }
+    let missing = || rows.corruption_error(Table::AuditSegment, "a block is missing or empty");
+    let block = rows.audit_segments().block_at(index)?.ok_or_else(missing)?;
+    let last = block.entries().next_back().ok_or_else(missing)??;
+    Ok((block.key(&last), block.summary().time_ms))
 }
 
 /// The Raft index of the oldest block that is not pruned.
 pub(crate) fn oldest_block_index(segments: &SegmentSet, audit: &AuditMeta) -> io::Result<Option<u64>> {
     Ok(match remaining_segments(segments, audit).next().transpose()? {
+        Some((segment, _)) if segment.is_lost() => Some(segment.extent().last_index),
         Some((segment, 0)) => Some(segment.extent().first_index),
         Some((segment, first_block)) => Some(segment.summary(first_block)?.index),
         None => None,
@@ -297,6 +315,9 @@ pub(crate) fn oldest_expiring_block(
         let extent = segment.extent();
         if extent.entries() == extent.gap_entries {
             continue;
+        }
+        if segment.is_lost() {
+            return Ok(Some((extent.last_index, extent.last_ms)));
         }
         for number in first_block..extent.blocks {
             let block = segment.summary(number)?;

@@ -13,6 +13,7 @@
 //! | `legacy_query` | the part of a query that reads legacy entries |
 //! | `name_key_cursor` | the index of legacy entries by name key |
 //! | `identity_index` | the index of legacy entries by identity |
+//! | `lost` | the ranges of entries that an operator recorded as lost |
 //! | `leaf` | the published layout of a Merkle leaf |
 //! | `tree` | the Merkle tree over all audit entries, with roots and proofs |
 //! | `name_key_map` | the Merkle map from each name key to its last audit entry, with proofs |
@@ -21,6 +22,7 @@
 mod identity_index;
 mod leaf;
 mod legacy_query;
+mod lost;
 mod name_key_cursor;
 pub(crate) mod name_key_map;
 mod query;
@@ -28,12 +30,15 @@ mod roots;
 pub(crate) mod segments;
 mod tree;
 
+pub use conclave_audit_files::is_corrupt_file_error;
 pub use leaf::{PREIMAGE_BYTES, PrunedPreimage, leaf_hash, parse_preimage, preimage};
+pub use lost::{LostRange, lost_ranges};
 pub use name_key_map::{NameKeyLeaf, NameKeyPath, NameKeyProof};
 pub use roots::SavedRoots;
 pub use tree::{AuditTree, HASH_BYTES, TILE_HASHES, TILE_HEIGHT};
 
 pub(crate) use identity_index::{IdentityList, PendingIdentities, UNKNOWN_IDENTITY};
+pub(crate) use lost::LOST_RANGES_KEY;
 pub(crate) use tree::RETAINED_TILE;
 
 use crate::model::{Action, AuditKey, AuditRecord, LeaseId, NameHmac, NameKey, OutcomeKind};

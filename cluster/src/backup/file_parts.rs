@@ -43,10 +43,8 @@ impl FileSplitter {
         let (record, offset) = (file.record(), self.progress.offset);
         let mut bytes = vec![0; (record.size_bytes - offset).min(PART_BYTES as u64) as usize];
         file.read_exact_at(&mut bytes, offset)?;
-        let is_complete = self.progress.advance(&record, &bytes).map_err(|what| {
-            let message = format!("audit file {} is corrupt: {what}", file.path().display());
-            io::Error::new(io::ErrorKind::InvalidData, message)
-        })?;
+        let is_complete = self.progress.advance(&record, &bytes);
+        let is_complete = is_complete.map_err(|what| file.corruption_error(what))?;
         if is_complete {
             self.files.pop_front();
         }

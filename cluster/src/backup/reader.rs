@@ -172,7 +172,8 @@ impl PairValidator {
             let tables = meta.heads.into_iter().chain(meta.pruned);
             self.table_files = tables.map(|table| table.file).collect();
         } else if pair.table == Table::AuditSegment {
-            self.segment_files.push(decode::<SegmentRecord>(pair)?.file);
+            self.segment_files
+                .extend(decode::<SegmentRecord>(pair)?.stored_file());
         } else if pair.table == Table::AuditRoots && pair.key[..] == header.position.index.to_be_bytes() {
             self.roots = Some(decode(pair)?);
         }

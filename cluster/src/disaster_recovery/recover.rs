@@ -6,6 +6,7 @@
 
 use super::{LeaseSelection, RecoveryNode, RestoreReport, read_note};
 use crate::state::{self, StateView, Store};
+use conclave_audit_files::FileId;
 use conclave_raft::{
     formation::{StagedCluster, finish_staged_cluster},
     identity::ClusterId,
@@ -28,6 +29,8 @@ pub struct Survivor {
     was: Formation,
     log: OfflineLog,
     last: LogPosition,
+    /// The audit files that the new cluster records as lost.
+    lost_files: Vec<FileId>,
 }
 
 impl Survivor {
@@ -81,7 +84,13 @@ impl Survivor {
             founder,
             directory,
             was,
+            lost_files: Vec::new(),
         })
+    }
+
+    /// Has the recovery record these audit files as lost.
+    pub(crate) fn with_lost_files(self, lost_files: Vec<FileId>) -> Self {
+        Self { lost_files, ..self }
     }
 
     /// The ID of the old cluster.
@@ -124,10 +133,12 @@ impl Survivor {
             was,
             log,
             last,
+            lost_files,
         } = self;
         let founding = StagedCluster::begin(&directory)?;
         let state = founding.folder().join(state::DIRECTORY);
         state::copy(&founder.data_dir.join(state::DIRECTORY), &state)?;
+        let lost = state::record_loss(&state, &lost_files)?;
         let store = Store::open(&state)?;
         log.apply_to(&store)?;
         // Close the log before its directory is moved.
@@ -136,6 +147,13 @@ impl Survivor {
             "recovery of cluster {} up to entry {}",
             was.cluster_id, last.index
         );
+        if let (Some(first), Some(last)) = (lost.first(), lost.last()) {
+            let entries: u64 = lost.iter().map(|range| range.end_leaf - range.first_leaf).sum();
+            let (first_leaf, last_leaf) = (first.first_leaf, last.end_leaf - 1);
+            note += &format!(
+                "; {entries} audit entries from leaf {first_leaf} to leaf {last_leaf} recorded as lost"
+            );
+        }
         if let Some(before) = read_note(&founder.data_dir)? {
             note = format!("{before}, then {note}");
         }

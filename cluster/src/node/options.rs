@@ -87,6 +87,16 @@ pub enum StartError {
     Configuration(String),
 }
 
+pub(crate) fn tls_files(options: &ClusterOptions) -> TlsFiles {
+    TlsFiles {
+        certificate: options.certificate.clone(),
+        private_key: options.private_key.clone(),
+        authority: options.authority.clone(),
+        revocations: options.revocations.clone(),
+        is_alone: options.nodes.len() == 1,
+    }
+}
+
 pub(super) fn raft_options(options: &ClusterOptions, on_fatal: OnFatal) -> RaftOptions {
     let after_log_bytes = options.snapshot_log_bytes;
     let keep_log_bytes = options.snapshot_keep_log_bytes;
@@ -96,13 +106,7 @@ pub(super) fn raft_options(options: &ClusterOptions, on_fatal: OnFatal) -> RaftO
         advertise: options.advertise.clone(),
         nodes: options.nodes.clone(),
         data_dir: options.data_dir.clone(),
-        tls: TlsFiles {
-            certificate: options.certificate.clone(),
-            private_key: options.private_key.clone(),
-            authority: options.authority.clone(),
-            revocations: options.revocations.clone(),
-            is_alone: options.nodes.len() == 1,
-        },
+        tls: tls_files(options),
         dev: options.dev,
         election_timeout: options.election_timeout,
         snapshots: SnapshotPolicyOptions {

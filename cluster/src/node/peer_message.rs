@@ -12,6 +12,7 @@ use crate::{
     propose::AttemptResult,
 };
 use bytes::Bytes;
+use conclave_audit_files::FileRecord;
 use conclave_raft::identity::RaftId;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -41,6 +42,8 @@ pub(crate) enum PeerRequest {
     StandbyLags,
     /// To any member: return what it last passed to [`super::Cluster::publish_report`].
     Report,
+    /// To any member: return a part of this audit file, starting at `offset`.
+    AuditFile { file: FileRecord, offset: u64 },
 }
 
 /// The response to a [`PeerRequest`].
@@ -72,6 +75,10 @@ pub(crate) enum PeerResponse {
     StandbyLags(BTreeMap<RaftId, u64>),
     /// The API layer's description of the node's health.
     Report(Bytes),
+    /// The requested part of an audit file.
+    AuditFilePart(Bytes),
+    /// This node has no copy of the audit file: it is running and does not need one, or waits for a repair itself.
+    NoAuditFile { is_running: bool },
 }
 
 /// A proposal forwarded to the leader. It does not name its sender: the leader takes that from the
@@ -101,6 +108,7 @@ mod tests {
         command::{Outcome, StepResult},
         node::CommandResponse,
     };
+    use conclave_audit_files::{FileId, FileKind};
     use conclave_raft::codec;
     use proptest::prelude::*;
     use serde::de::DeserializeOwned;
@@ -127,6 +135,15 @@ mod tests {
             command: Bytes::from_static(&[1, 2]),
         };
         let proposed = [[1, 16].as_slice(), &[9; 16], &[5, 2, 1, 2]].concat();
+        let file = FileRecord {
+            id: FileId {
+                kind: FileKind::Heads,
+                end_leaf: 3,
+            },
+            size_bytes: 4,
+            blake3: [8; 32],
+        };
+        let requested_file = [[1, 3, 4].as_slice(), &[8; 32], &[5]].concat();
         golden(&[
             (PeerRequest::Propose(vec![proposal]), proposed.as_slice()),
             (PeerRequest::ReadIndex, &[]),
@@ -148,6 +165,7 @@ mod tests {
             (PeerRequest::Standing, &[]),
             (PeerRequest::StandbyLags, &[]),
             (PeerRequest::Report, &[]),
+            (PeerRequest::AuditFile { file, offset: 5 }, &requested_file),
         ]);
         golden(&[
             (MemberOperation::Add { name: "n4".into() }, &[2, b'n', b'4']),
@@ -217,6 +235,8 @@ mod tests {
             ),
             (PeerResponse::StandbyLags([(RaftId(4), 9)].into()), &[1, 4, 9]),
             (PeerResponse::Report(Bytes::from_static(&[7])), &[1, 7]),
+            (PeerResponse::AuditFilePart(Bytes::from_static(&[7])), &[1, 7]),
+            (PeerResponse::NoAuditFile { is_running: true }, &[1]),
         ]);
         golden(&[
             (OperateError::NoLeader, [].as_slice()),

@@ -3,7 +3,8 @@
 //!
 //! A certificate proves a name, and a name outlives its membership. So only requests from a Raft ID in the
 //! current membership are served. A removed node may still send `Clock`, which tells it that it was removed,
-//! and a node with an empty directory may ask to join.
+//! and a node with an empty directory may ask to join. A member that cannot start has no Raft ID on its
+//! connections, so it gets audit files by its name, and only those whose hash it knows.
 
 use super::{
     Inner, Leadership, OperateError,
@@ -13,6 +14,7 @@ use crate::{
     agreement::{Fault, retry_on_corruption},
     command::Proposal,
     propose::{AdmissionPermit, AttemptResult, BATCH_COMMANDS, is_internal},
+    repair::serve_part,
 };
 use bytes::Bytes;
 use conclave_raft::{
@@ -81,7 +83,12 @@ impl Inner {
             }
         };
         let Some(asker) = from.raft_id else {
-            return PeerResponse::Unready;
+            return match request {
+                PeerRequest::AuditFile { file, offset } if self.has_member_named(&from.name) => {
+                    serve_part(&self.store.view(), file, offset).await
+                }
+                _ => PeerResponse::Unready,
+            };
         };
         let (member, knows_members) = {
             let status = self.raft.status();
@@ -147,7 +154,14 @@ impl Inner {
                 None => PeerResponse::Unready,
             },
             PeerRequest::StandbyLags => PeerResponse::StandbyLags(self.standby_lags_ms()),
+            PeerRequest::AuditFile { file, offset } => serve_part(&self.store.view(), file, offset).await,
         }
+    }
+
+    fn has_member_named(&self, name: &str) -> bool {
+        let status = self.raft.status();
+        let status = status.borrow();
+        status.members.values().any(|member| member.record.name == name)
     }
 
     async fn append_forwarded(&self, asker: RaftId, proposals: Vec<ForwardedProposal>) -> PeerResponse {

@@ -9,6 +9,7 @@ use crate::{
     agreement::{DigestExchange, Fault, SCRUB_PAUSE, Scrubber},
     propose::{AppendQueue, COMMAND_OVERHEAD_BYTES, ForwardQueue, Proposer},
     read::{Barriers, ReadIndexSource},
+    repair::SegmentRepairer,
     state::{self, Store},
     time::{ClockReport, ClockWatcher, LeaderClock},
 };
@@ -115,14 +116,16 @@ async fn open_and_spawn(
     };
     tasks.spawn("exchanges digests", exchange.run());
     let halting = raft.clone();
-    let scrub = Arc::new(Scrubber::new(
+    let scrub = Scrubber::new(
         move |fault: Fault| {
             let raft = halting.clone();
             async move { fault.halt(&raft).await }.boxed()
         },
         store.clone(),
         options.scrub_bytes_per_s,
-    ));
+    );
+    let scrub = Arc::new(scrub.with_repairer(SegmentRepairer::new(raft.clone(), store.clone())));
+    tasks.spawn("responds to corruption", scrub.clone().respond_to_corruption());
     tasks.spawn(
         "scrubs the state",
         scrub.clone().run(SCRUB_PAUSE, raft.snapshot_rejections()),

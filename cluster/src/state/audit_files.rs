@@ -13,7 +13,9 @@ use crate::{
     metric_definitions::{AUDIT_FILE_BYTES, AUDIT_FILES},
     model::{NameKey, NameKeyRecord},
 };
-use conclave_audit_files::{FileId, FileKind, is_audit_file_name};
+use conclave_audit_files::{
+    FileId, FileKind, FileRecord, is_audit_file_name, is_corrupt_file_error, verify_file,
+};
 use conclave_raft::{codec, storage::database_metrics::report_file_storage};
 use metrics::gauge;
 use std::{collections::BTreeSet, fs, io, path::Path, sync::Arc};
@@ -86,12 +88,37 @@ pub fn named_files(database: &Database) -> io::Result<Vec<FileId>> {
     let Some((meta, adopted)) = stored_records(database)? else {
         return Ok(Vec::new());
     };
-    let tables = meta.heads.iter().chain(&meta.pruned).map(|table| table.file.id);
-    Ok(adopted
+    Ok(file_records(&meta, &adopted).map(|file| file.id).collect())
+}
+
+/// The files that these rows name: the segments in order, then the heads file, then the pruned file.
+pub(super) fn file_records(
+    meta: &SegmentsMeta,
+    adopted: &[SegmentRecord],
+) -> impl Iterator<Item = FileRecord> {
+    let tables = meta.heads.into_iter().chain(meta.pruned).map(|table| table.file);
+    adopted
         .iter()
-        .map(|record| record.file.id)
+        .filter_map(SegmentRecord::stored_file)
         .chain(tables)
-        .collect())
+}
+
+/// Hashes the heads file and the pruned file. Their predecessors often have the same size and valid checksums, and
+/// apply would continue the wrong hash chains.
+pub fn verify_tables(directory: &Path, set: &SegmentSet) -> io::Result<()> {
+    let tables = set.meta().into_iter().flat_map(|meta| [meta.heads, meta.pruned]);
+    for table in tables.flatten() {
+        verify_file(directory, &table.file, &mut |_| true)?;
+    }
+    Ok(())
+}
+
+/// Adds the remedy to an error about a corrupt or missing audit file.
+pub fn with_remedy(error: io::Error) -> io::Error {
+    if !is_corrupt_file_error(&error) {
+        return error;
+    }
+    io::Error::new(error.kind(), format!("{error}; {}", crate::repair::REMEDY))
 }
 
 /// Hard-links files of the state in `from` into a snapshot's directory, which the caller syncs.
@@ -115,7 +142,7 @@ pub fn link_files(files: &[FileId], from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// The description of the segments and the records of the adopted ones; `None` before they have begun.
-fn stored_records(database: &Database) -> io::Result<Option<(SegmentsMeta, Vec<SegmentRecord>)>> {
+pub(super) fn stored_records(database: &Database) -> io::Result<Option<(SegmentsMeta, Vec<SegmentRecord>)>> {
     let Some(row) = database.get(Table::Meta, SEGMENTS_KEY)? else {
         return Ok(None);
     };
@@ -132,7 +159,7 @@ fn stored_records(database: &Database) -> io::Result<Option<(SegmentsMeta, Vec<S
 }
 
 /// Loads a segment that is not adopted from its block rows.
-fn load_blocks(database: &Database, extent: Extent) -> io::Result<Segment> {
+pub(super) fn load_blocks(database: &Database, extent: Extent) -> io::Result<Segment> {
     let corrupt = |what: &str| database.corruption_error(Table::AuditBlock, what);
     if !database.has(Table::AuditBlock) {
         return Err(corrupt("it is missing"));

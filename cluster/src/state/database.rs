@@ -25,8 +25,12 @@ use std::{
     collections::BTreeSet,
     fs, io,
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
 };
+use tokio::sync::Notify;
 
 /// The value of [`STATE_ROWS_READ`]. Rows are read before a metrics recorder is installed, so it is exported at each scrape.
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
@@ -276,7 +280,24 @@ impl Database {
     }
 
     pub(super) fn error(&self, table: Table, error: &rocksdb::Error) -> io::Error {
-        rocks_error(self.directory(), Some(table), error)
+        let error = rocks_error(self.directory(), Some(table), error);
+        if error.kind() == io::ErrorKind::InvalidData {
+            self.files.is_suspect.store(true, Ordering::SeqCst);
+            if let Some(notify) = self.files.on_corruption.get() {
+                notify.notify_one();
+            }
+        }
+        error
+    }
+
+    /// Has `notify` notified whenever a read finds a corrupt table file.
+    pub(super) fn on_corruption(&self, notify: Arc<Notify>) {
+        let _ = self.files.on_corruption.set(notify);
+    }
+
+    /// Whether a read has found a corrupt table file since the last call.
+    pub(super) fn take_suspicion(&self) -> bool {
+        self.files.is_suspect.swap(false, Ordering::SeqCst)
     }
 }
 
@@ -335,6 +356,9 @@ impl Cursor<'_> {
 struct Files {
     directory: PathBuf,
     retired: AtomicBool,
+    /// Whether a read has found corruption that no scan has looked for yet.
+    is_suspect: AtomicBool,
+    on_corruption: OnceLock<Arc<Notify>>,
 }
 
 impl Files {
@@ -342,6 +366,8 @@ impl Files {
         Self {
             directory: directory.to_owned(),
             retired: AtomicBool::new(false),
+            is_suspect: AtomicBool::new(false),
+            on_corruption: OnceLock::new(),
         }
     }
 }

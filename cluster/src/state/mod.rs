@@ -22,6 +22,7 @@
 //! | `next_expiry` | when the next time-driven maintenance is due |
 //! | `name_keys` | reads of name keys: their secrets, audit chains and proofs |
 //! | `audit_files` | loads the audit log's files, and links them into snapshots |
+//! | `offline_audit` | rebuilds the heads file of a stopped node, and records its audit files as lost |
 //! | `generation` | switches the database directory atomically |
 //! | `builder` | builds a database from a backup |
 //! | `database` | RocksDB, its options and errors |
@@ -41,6 +42,7 @@ mod meta;
 mod moment;
 mod name_keys;
 mod next_expiry;
+mod offline_audit;
 mod parallel_scan;
 mod row_cache;
 mod rows;
@@ -77,6 +79,7 @@ pub(crate) use meta::{
     AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, IDENTITIES_SINCE_KEY, JOIN_TIMES_KEY,
     JoinTimes, LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
+pub(crate) use offline_audit::{OfflineAudit, record_loss};
 pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;

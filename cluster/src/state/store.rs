@@ -6,7 +6,7 @@
 //! Flushes and snapshots do not take the writer's lock, so apply does not wait for them either.
 
 use super::{
-    audit_files::{AuditFiles, link_files, named_files},
+    audit_files::{AuditFiles, link_files, named_files, verify_tables, with_remedy},
     caches::ApplyCaches,
     database::Database,
     digest::Digest,
@@ -47,7 +47,7 @@ use std::{
     thread,
     time::Duration,
 };
-use tokio::sync::{broadcast, watch};
+use tokio::sync::{Notify, broadcast, watch};
 
 /// How many change notifications a slow receiver may lag before it must rebuild its cache.
 const CHANGE_CHANNEL_CAPACITY: usize = 64 * 1024;
@@ -76,6 +76,8 @@ pub struct Store {
     views_of_roots: Mutex<VecDeque<Arc<StateView>>>,
     /// Notified when roots are saved or a snapshot is installed.
     roots_kept: watch::Sender<()>,
+    /// Notified when a read finds corruption.
+    corruption_found: Arc<Notify>,
 }
 
 /// The database in use, and the view that readers get.
@@ -109,8 +111,11 @@ impl Store {
     }
 
     fn open_with(root: &Path, scheduling: Scheduling) -> io::Result<Self> {
-        let current = CurrentState::open(&generation::current(root)?, scheduling)?;
-        let recent = current.load_caches()?;
+        let current = CurrentState::open(&generation::current(root)?, scheduling).map_err(with_remedy)?;
+        verify_tables(current.database.directory(), current.view.audit_segments()).map_err(with_remedy)?;
+        let recent = current.load_caches().map_err(with_remedy)?;
+        let corruption_found = Arc::default();
+        current.report_corruption_to(&corruption_found);
         Ok(Self {
             root: root.to_owned(),
             scheduling,
@@ -120,6 +125,7 @@ impl Store {
             changes: broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY),
             views_of_roots: Mutex::default(),
             roots_kept: watch::Sender::new(()),
+            corruption_found,
         })
     }
 
@@ -149,6 +155,16 @@ impl Store {
     /// Notifies whenever the audit log's roots are saved, once they are visible in a [`Self::view`].
     pub fn roots_kept(&self) -> watch::Receiver<()> {
         self.roots_kept.subscribe()
+    }
+
+    /// Waits until a read has found corruption, in an audit file or in the database. Only one task may wait.
+    pub(crate) async fn corruption_found(&self) {
+        self.corruption_found.notified().await;
+    }
+
+    /// Whether a read has found the database corrupt since the last call.
+    pub(crate) fn take_database_suspicion(&self) -> bool {
+        self.read().database.take_suspicion()
     }
 
     fn current(&self) -> CurrentState {
@@ -534,6 +550,7 @@ impl StateMachine for Store {
         drop(old_files);
         let directory = generation::replace(&self.root, old.directory(), &checkpoint.directory)?;
         let next = CurrentState::open(&directory, self.scheduling)?;
+        next.report_corruption_to(&self.corruption_found);
         let recent = next.load_caches()?;
         self.outdated_map_buckets
             .store(recent.chain_heads.outdated_buckets(), Ordering::Release);
@@ -580,6 +597,12 @@ impl CurrentState {
             digest,
             recent_rows,
         })
+    }
+
+    fn report_corruption_to(&self, notify: &Arc<Notify>) {
+        self.database.on_corruption(notify.clone());
+        let notify = notify.clone();
+        self.files.directory.on_corruption(move || notify.notify_one());
     }
 
     fn load_caches(&self) -> io::Result<ApplyCaches> {

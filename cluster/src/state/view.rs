@@ -278,6 +278,11 @@ impl StateView {
         self.segments.files().iter().map(|file| file.record()).collect()
     }
 
+    /// The directory of the database and the audit files.
+    pub(crate) fn directory(&self) -> &Path {
+        self.database().directory()
+    }
+
     /// The subtree hashes of the Merkle map, in the view after an entry that saved the roots.
     pub(crate) fn map_hashes(&self) -> Option<&Arc<MapHashes>> {
         self.map_hashes.as_ref()

@@ -92,12 +92,14 @@ async fn a_flipped_bit_in_a_cold_row_is_detected_and_halts_the_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flipped_bit_in_an_audit_segment_is_detected_and_halts_the_node() {
+async fn a_flipped_bit_in_an_audit_segment_is_detected_and_repaired() {
     // Segments have 16 KiB, and nothing is pruned.
     let cluster = TestCluster::start_with(3, |options| options.audit_retention.limit_bytes = 256 << 10).await;
     let (sound, damaged) = (cluster.leader().await, cluster.follower().await);
     let segment = put_until_adopted(&cluster, damaged, |file| file.kind == FileKind::Segment).await;
-    flip_a_bit(&state_directory(&cluster, damaged).join(segment.name()), 5_000);
+    let path = state_directory(&cluster, damaged).join(segment.name());
+    let intact = fs::read(&path).unwrap();
+    flip_a_bit(&path, 5_000);
     let damaged_id = cluster.node(damaged).raft_id().unwrap();
     for node in cluster.node(sound).verify(test_deadline()).await.unwrap().nodes {
         match node.result {
@@ -108,14 +110,19 @@ async fn a_flipped_bit_in_an_audit_segment_is_detected_and_halts_the_node() {
             ),
         }
     }
-    cluster
-        .status(damaged, |status| status.raft.halted.is_some())
-        .await;
+    let deadline = test_deadline();
+    while fs::read(&path).unwrap() != intact {
+        assert!(tokio::time::Instant::now() < deadline, "the file is not repaired");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+    for node in cluster.node(sound).verify(test_deadline()).await.unwrap().nodes {
+        assert!(node.result.is_ok_and(|scan| scan.scanned == scan.running));
+    }
 }
 
-/// The file's own checksums are valid, as if a job had a bug. No scan runs, so only the digests can show it.
+/// The file's own checksums are valid, so only its hash shows it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_with_a_wrong_chain_head_in_its_heads_file_halts() {
+async fn a_node_with_a_wrong_chain_head_in_its_heads_file_does_not_start() {
     let mut cluster =
         TestCluster::start_with(3, |options| options.audit_retention.limit_bytes = 16 << 10).await;
     let (sound, odd) = (cluster.leader().await, cluster.follower().await);
@@ -132,24 +139,9 @@ async fn a_node_with_a_wrong_chain_head_in_its_heads_file_halts() {
     .await;
     cluster.stop(odd).await;
     miscount_chain(&state_directory(&cluster, odd), NameKeyPath::of(idle));
-    cluster.run(odd).await;
-    cluster
-        .node(sound)
-        .propose(put_idle(), test_deadline())
-        .await
-        .unwrap();
-    let deadline = test_deadline();
-    let reason = loop {
-        if let Some(reason) = cluster.node(odd).status().borrow().raft.halted.clone() {
-            break reason;
-        }
-        let more = cluster
-            .node(sound)
-            .propose(put(name_key_of(1), b"more"), deadline);
-        more.await.expect("the node with the wrong file halts in time");
-    };
-    assert!(reason.contains("differs"), "{reason}");
-    assert!(cluster.node(sound).status().borrow().raft.halted.is_none());
+    let refusal = cluster.start_error(odd).await;
+    assert!(refusal.contains(".heads is corrupt"), "{refusal}");
+    assert!(refusal.contains("conclave cluster repair"), "{refusal}");
 }
 
 /// Writes until a node's state names such an audit file.

@@ -286,6 +286,7 @@ fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str
         | OperationError::NoMajority
         | OperationError::OutcomeUnknown
         | OperationError::Overloaded
+        | OperationError::CorruptAuditFile
         | OperationError::Stopping
         | OperationError::NoSpace
         | OperationError::AuditFull

@@ -171,6 +171,7 @@ impl From<OperationError> for NativeError {
             | OperationError::Changing
             | OperationError::JudgedAnew
             | OperationError::AuditFull
+            | OperationError::CorruptAuditFile
             | OperationError::Stopping => ErrorCode::Unavailable,
             OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
                 let failure = Self::new(ErrorCode::RateLimited, error.to_string());

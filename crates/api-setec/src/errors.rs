@@ -108,6 +108,7 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         OperationError::NoMajority
         | OperationError::OutcomeUnknown
         | OperationError::Overloaded
+        | OperationError::CorruptAuditFile
         | OperationError::Stopping
         | OperationError::Sealed { .. }
         | OperationError::NoSpace

@@ -198,6 +198,7 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         | OperationError::NoMajority
         | OperationError::OutcomeUnknown
         | OperationError::Overloaded
+        | OperationError::CorruptAuditFile
         | OperationError::Stopping
         | OperationError::NoSpace
         | OperationError::AuditFull => with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::for_outage(error)),

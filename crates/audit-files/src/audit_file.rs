@@ -25,7 +25,12 @@ pub struct AuditFile {
     record: FileRecord,
     path: PathBuf,
     is_retired: AtomicBool,
+    is_suspect: AtomicBool,
 }
+
+/// The payload of the error for a corrupt, truncated or missing file.
+#[derive(Debug)]
+struct CorruptFileError(String);
 
 impl AuditFile {
     /// Refers to a file in the cache's directory, without any I/O.
@@ -36,6 +41,7 @@ impl AuditFile {
             record,
             path: cache.directory().join(record.id.name()),
             is_retired: AtomicBool::new(false),
+            is_suspect: AtomicBool::new(false),
         })
     }
 
@@ -65,25 +71,59 @@ impl AuditFile {
         self.is_retired.store(true, Ordering::Relaxed);
     }
 
+    /// The error for corruption that a reader found in this file. It also reports the file as suspect.
+    pub fn corruption_error(&self, what: &str) -> io::Error {
+        self.report(corruption_error(&self.path, what))
+    }
+
+    /// Whether a read has found corruption since the last call.
+    pub fn take_suspicion(&self) -> bool {
+        self.is_suspect.swap(false, Ordering::SeqCst)
+    }
+
+    /// Drops the cached descriptor and index, so that reads see a file that replaced this one.
+    pub fn reopen(&self) {
+        self.cache.remove(self.cache_key);
+    }
+
+    fn report(&self, error: io::Error) -> io::Error {
+        if is_corrupt_file_error(&error) {
+            self.is_suspect.store(true, Ordering::SeqCst);
+            self.cache.report_corruption();
+        }
+        error
+    }
+
     /// Opens a descriptor outside the cache, and checks the file's size.
     pub(crate) fn open(&self) -> io::Result<File> {
-        open(&self.path, &self.record)
+        open(&self.path, &self.record).map_err(|error| self.report(error))
     }
 
     pub(crate) fn read_from(&self, descriptor: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         descriptor
             .read_exact_at(buffer, offset)
-            .map_err(|error| read_error(&self.path, &error))
+            .map_err(|error| self.report(read_error(&self.path, &error)))
     }
 
     /// The cache, and this file's key in it.
     pub(crate) fn cache(&self) -> (&FileCache, u64) {
         (&self.cache, self.cache_key)
     }
+}
 
-    pub(crate) fn corruption_error(&self, what: &str) -> io::Error {
-        corruption_error(&self.path, what)
+impl fmt::Display for CorruptFileError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
     }
+}
+
+impl std::error::Error for CorruptFileError {}
+
+/// Whether an error means that an audit file is corrupt, truncated or missing. Another copy may be intact.
+pub fn is_corrupt_file_error(error: &io::Error) -> bool {
+    error
+        .get_ref()
+        .is_some_and(|payload| payload.is::<CorruptFileError>())
 }
 
 impl fmt::Debug for AuditFile {
@@ -150,7 +190,7 @@ fn read_error(path: &Path, error: &io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::NotFound => {
             let message = format!("audit file {} is missing", path.display());
-            io::Error::new(io::ErrorKind::InvalidData, message)
+            io::Error::new(io::ErrorKind::InvalidData, CorruptFileError(message))
         }
         io::ErrorKind::UnexpectedEof => corruption_error(path, "it is truncated"),
         _ => with_path(path, error),
@@ -159,7 +199,7 @@ fn read_error(path: &Path, error: &io::Error) -> io::Error {
 
 fn corruption_error(path: &Path, what: &str) -> io::Error {
     let message = format!("audit file {} is corrupt: {what}", path.display());
-    io::Error::new(io::ErrorKind::InvalidData, message)
+    io::Error::new(io::ErrorKind::InvalidData, CorruptFileError(message))
 }
 
 /// Adds the path to an error of the operating system, and keeps its kind.

@@ -7,7 +7,7 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
 };
@@ -22,6 +22,7 @@ pub struct FileCache {
     next_key: AtomicU64,
     descriptors: WeightedLru<File>,
     indexes: WeightedLru<SegmentIndex>,
+    on_corruption: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl FileCache {
@@ -32,12 +33,24 @@ impl FileCache {
             next_key: AtomicU64::new(0),
             descriptors: WeightedLru::new(DESCRIPTORS_MAX, |_| 1),
             indexes: WeightedLru::new(INDEX_BYTES_MAX, SegmentIndex::memory_bytes),
+            on_corruption: OnceLock::new(),
         })
     }
 
     /// The directory of the files.
     pub fn directory(&self) -> &Path {
         &self.directory
+    }
+
+    /// Has `callback` called whenever a read finds one of the files corrupt. Only the first callback is used.
+    pub fn on_corruption(&self, callback: impl Fn() + Send + Sync + 'static) {
+        let _ = self.on_corruption.set(Box::new(callback));
+    }
+
+    pub(crate) fn report_corruption(&self) {
+        if let Some(callback) = self.on_corruption.get() {
+            callback();
+        }
     }
 
     /// A key that no other file has had.

@@ -76,6 +76,16 @@ impl FileWriter {
         })
     }
 
+    /// Like [`Self::finish`], but only if the contents have the size and hash in `record`. Otherwise it returns
+    /// false, and an existing file stays as it is.
+    pub fn finish_if_matches(mut self, record: &FileRecord) -> io::Result<bool> {
+        self.flush()?;
+        if self.written_bytes != record.size_bytes || *self.hasher.finalize().as_bytes() != record.blake3 {
+            return Ok(false);
+        }
+        self.finish().map(|_| true)
+    }
+
     fn make_durable(&mut self, path: &Path) -> io::Result<()> {
         self.write_buffer()?;
         self.file.sync_all()?;

@@ -31,7 +31,7 @@ mod sorted_table;
 #[cfg(test)]
 mod tests;
 
-pub use audit_file::{AuditFile, verify_file};
+pub use audit_file::{AuditFile, is_corrupt_file_error, verify_file};
 pub use file_cache::FileCache;
 pub use file_id::{FileId, FileKind, FileRecord, is_audit_file_name};
 pub use file_writer::{FileWriter, write_file};

@@ -7,6 +7,7 @@ use super::{
     output::{Format, table},
     progress::{Progress, to_mib},
     recover::Recover,
+    repair::Repair,
     standby, units,
 };
 use clap::{Args, Subcommand};
@@ -92,6 +93,7 @@ enum Action {
         connection: Connection,
     },
     Recover(Recover),
+    Repair(Repair),
 }
 
 /// The options of a long-running operation.
@@ -236,6 +238,7 @@ impl Cluster {
                 report_verification(format, &verification)
             }
             Action::Recover(recover) => recover.run(format),
+            Action::Repair(repair) => repair.run(format).await,
         }
     }
 }

@@ -41,6 +41,7 @@ mod pki;
 mod progress;
 mod read;
 mod recover;
+mod repair;
 mod report;
 mod restore;
 mod run;

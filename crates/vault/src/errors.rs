@@ -290,6 +290,7 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         OperationError::NoMajority
         | OperationError::OutcomeUnknown
         | OperationError::Overloaded
+        | OperationError::CorruptAuditFile
         | OperationError::Stopping
         | OperationError::NoSpace
         | OperationError::AuditFull

@@ -17,7 +17,7 @@ use std::{
 };
 
 /// A row of the pruned file: the path and the preimage.
-const PRUNED_ROW_BYTES: usize = HASH_BYTES + PREIMAGE_BYTES;
+pub(super) const PRUNED_ROW_BYTES: usize = HASH_BYTES + PREIMAGE_BYTES;
 
 /// The preimage of each name key's last pruned entry as of a leaf, sorted by path.
 pub(crate) type PrunedFile = SortedTable<PRUNED_ROW_BYTES>;

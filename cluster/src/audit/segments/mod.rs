@@ -23,6 +23,7 @@
 //! | `heads` | each name key's entry count and last leaf, for apply |
 //! | `map_hashes` | the subtree hashes of the Merkle map |
 //! | `merge` | computes the heads file and the pruned file |
+//! | `rebuild` | computes the chain heads without the heads file, or without lost segments |
 //! | `lookup` | reads a name key's head, last pruned entry and proof from a view |
 //! | `query` | runs a filter against the segments |
 
@@ -34,6 +35,7 @@ mod map_hashes;
 mod merge;
 mod pacer;
 pub(crate) mod query;
+mod rebuild;
 mod records;
 mod retired_files;
 mod segment;
@@ -48,7 +50,8 @@ pub(crate) use jobs::{Jobs, NameKeyRows, Scheduling};
 pub(crate) use lookup::{chain_head, has_audit_entries, last_pruned, prove};
 pub(crate) use map_hashes::MapHashes;
 pub(crate) use merge::{PrunedFile, import_heads, merge_heads, merge_pruned};
+pub(crate) use rebuild::{RebuiltHeads, write_empty_pruned};
 pub(crate) use records::{Extent, PendingJob, SEGMENTS_KEY, SegmentRecord, SegmentsMeta, TableRecord};
 pub(crate) use retired_files::RetiredFiles;
 pub(crate) use segment::{AuditDirectory, Segment};
-pub(crate) use set::SegmentSet;
+pub(crate) use set::{SegmentSet, open_table};

@@ -93,6 +93,9 @@ impl Query<'_> {
 
     /// Adds a segment's matches to the page. Returns where the next page starts, if this one ends here.
     fn read_segment(&self, segment: &Segment, page: &mut PageBuilder) -> io::Result<Option<AuditKey>> {
+        if segment.is_lost() {
+            return Ok(None);
+        }
         let extent = segment.extent();
         if page.is_over_budget() {
             return Ok(Some(self.resume_at(match self.direction {

@@ -1,7 +1,7 @@
 //! The rows that describe the audit log's segments and files. The codec is positional, so these types can never
 //! gain or reorder fields.
 
-use crate::apply::LegacyMapCursor;
+use crate::{apply::LegacyMapCursor, model::AuditKey};
 use conclave_audit_files::{BlockSummary, FileRecord};
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +72,20 @@ pub(crate) struct Extent {
     pub(crate) gap_attempts: u64,
 }
 
+impl SegmentRecord {
+    /// The record of the same segment once it is recorded as lost, from state machine version 13. No real file is
+    /// empty.
+    pub(crate) fn into_lost(mut self) -> Self {
+        (self.file.size_bytes, self.file.blake3) = (0, [0; 32]);
+        self
+    }
+
+    /// The segment's file, unless it is lost.
+    pub(crate) fn stored_file(&self) -> Option<FileRecord> {
+        (self.file.size_bytes > 0).then_some(self.file)
+    }
+}
+
 impl Extent {
     /// The extent of one block.
     pub(crate) fn of(block: &BlockSummary) -> Self {
@@ -98,6 +112,15 @@ impl Extent {
         self.entry_bytes += block.entry_bytes;
         self.gap_entries += u64::from(block.gap_entries);
         self.gap_attempts += block.gap_attempts;
+    }
+
+    /// A key that no audit entry of these blocks follows, and that precedes all later ones.
+    pub(crate) fn end_key(&self) -> AuditKey {
+        AuditKey {
+            index: self.last_index,
+            position: u32::MAX,
+            step: u16::MAX,
+        }
     }
 
     /// The number of audit entries.

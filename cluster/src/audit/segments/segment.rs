@@ -9,9 +9,12 @@ use lru::LruCache;
 use std::{
     collections::BTreeSet,
     io,
-    ops::RangeInclusive,
+    ops::{Range, RangeInclusive},
     path::Path,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 
 /// Size of the cache of blocks that were read from files. Readers of single entries, such as streams, request
@@ -29,6 +32,8 @@ pub(crate) struct Segment {
 enum Source {
     Memory(Arc<MemoryBlocks>),
     File(Arc<FileBlocks>),
+    /// An operator recorded the file as lost. The segment has only its extent, and no block can be read.
+    Lost,
 }
 
 impl Segment {
@@ -45,12 +50,17 @@ impl Segment {
 
     /// An adopted segment. Does no I/O.
     pub(crate) fn adopted(directory: &Arc<AuditDirectory>, record: &SegmentRecord) -> Self {
+        let source = record.stored_file().map_or(Source::Lost, |file| {
+            Source::File(Arc::new(FileBlocks {
+                reader: SegmentReader::new(directory.file(file)),
+                leaves: record.extent.first_leaf..record.extent.end_leaf,
+                is_identified: AtomicBool::new(false),
+                directory: directory.clone(),
+            }))
+        });
         Self {
             extent: record.extent,
-            source: Source::File(Arc::new(FileBlocks {
-                reader: SegmentReader::new(directory.file(record.file)),
-                directory: directory.clone(),
-            })),
+            source,
         }
     }
 
@@ -83,10 +93,15 @@ impl Segment {
         self.file().is_some()
     }
 
-    /// The file of an adopted segment.
+    /// Whether the segment was recorded as lost.
+    pub(crate) fn is_lost(&self) -> bool {
+        matches!(self.source, Source::Lost)
+    }
+
+    /// The file of an adopted segment that is not lost.
     pub(crate) fn file(&self) -> Option<&Arc<AuditFile>> {
         match &self.source {
-            Source::Memory(_) => None,
+            Source::Memory(_) | Source::Lost => None,
             Source::File(blocks) => Some(blocks.reader.file()),
         }
     }
@@ -106,7 +121,8 @@ impl Segment {
         self.check_number(number)?;
         match &self.source {
             Source::Memory(memory) => Ok(memory.block(number).summary()),
-            Source::File(blocks) => blocks.reader.summary(number),
+            Source::File(blocks) => blocks.summary(number),
+            Source::Lost => Err(self.no_block_error(number)),
         }
     }
 
@@ -116,6 +132,7 @@ impl Segment {
         match &self.source {
             Source::Memory(memory) => Ok(memory.block(number)),
             Source::File(blocks) => blocks.read_cached(number),
+            Source::Lost => Err(self.no_block_error(number)),
         }
     }
 
@@ -123,7 +140,8 @@ impl Segment {
     pub(crate) fn blocks_with(&self, key: IndexKey) -> io::Result<Vec<u32>> {
         match &self.source {
             Source::Memory(memory) => memory.find(key.kind, key.key..=key.key, self.extent.blocks),
-            Source::File(blocks) => blocks.reader.blocks_with(key),
+            Source::File(blocks) => blocks.identified_reader()?.blocks_with(key),
+            Source::Lost => Ok(Vec::new()),
         }
     }
 
@@ -135,7 +153,8 @@ impl Segment {
     ) -> io::Result<Vec<u32>> {
         match &self.source {
             Source::Memory(memory) => memory.find(kind, keys, self.extent.blocks),
-            Source::File(blocks) => blocks.reader.blocks_with_range(kind, keys),
+            Source::File(blocks) => blocks.identified_reader()?.blocks_with_range(kind, keys),
+            Source::Lost => Ok(Vec::new()),
         }
     }
 
@@ -158,6 +177,7 @@ impl Segment {
         (0..self.extent.blocks).try_for_each(|number| match &self.source {
             Source::Memory(memory) => visit(&memory.block(number)),
             Source::File(blocks) => visit(&blocks.read(number)?),
+            Source::Lost => Ok(()),
         })
     }
 
@@ -165,11 +185,15 @@ impl Segment {
         if number < self.extent.blocks {
             return Ok(());
         }
+        Err(self.no_block_error(number))
+    }
+
+    fn no_block_error(&self, number: u32) -> io::Error {
         let what = format!(
             "the audit segment that ends at leaf {} has no block {number}",
             self.extent.end_leaf
         );
-        Err(io::Error::new(io::ErrorKind::InvalidData, what))
+        io::Error::new(io::ErrorKind::InvalidData, what)
     }
 }
 
@@ -193,6 +217,11 @@ impl AuditDirectory {
 
     pub(crate) fn path(&self) -> &Path {
         self.files.directory()
+    }
+
+    /// Has `callback` called whenever a read finds one of the files corrupt.
+    pub(crate) fn on_corruption(&self, callback: impl Fn() + Send + Sync + 'static) {
+        self.files.on_corruption(callback);
     }
 
     /// A handle to a file. A writable state must create only one per file, because that handle decides when
@@ -245,15 +274,42 @@ impl MemoryBlocks {
 
 struct FileBlocks {
     reader: SegmentReader,
+    /// The segment's leaves. Checksums do not cover a file's identity, so the bytes of another segment would pass.
+    leaves: Range<u64>,
+    is_identified: AtomicBool,
     directory: Arc<AuditDirectory>,
 }
 
 impl FileBlocks {
     fn read(&self, number: u32) -> io::Result<Block> {
-        Block::parse(self.reader.block(number)?.into()).map_err(|error| {
-            let what = format!("{}: block {number}: {error}", self.reader.file().path().display());
-            io::Error::new(error.kind(), what)
-        })
+        let block = Block::parse(self.reader.block(number)?.into());
+        let file = self.reader.file();
+        let block = block.map_err(|error| file.corruption_error(&format!("block {number}: {error}")))?;
+        self.check_own(block.summary())?;
+        Ok(block)
+    }
+
+    fn summary(&self, number: u32) -> io::Result<BlockSummary> {
+        self.check_own(self.reader.summary(number)?)
+    }
+
+    /// The reader for index lookups, which read no block and so could not tell that the file is another segment's.
+    fn identified_reader(&self) -> io::Result<&SegmentReader> {
+        if !self.is_identified.load(Ordering::Relaxed) {
+            self.summary(0)?;
+            self.is_identified.store(true, Ordering::Relaxed);
+        }
+        Ok(&self.reader)
+    }
+
+    fn check_own(&self, summary: BlockSummary) -> io::Result<BlockSummary> {
+        if self.leaves.contains(&summary.first_leaf) {
+            return Ok(summary);
+        }
+        Err(self
+            .reader
+            .file()
+            .corruption_error("it has the blocks of another segment"))
     }
 
     fn read_cached(&self, number: u32) -> io::Result<Arc<Block>> {

@@ -83,10 +83,15 @@ impl SegmentSet {
                 .count()
     }
 
-    /// The block of the Raft entry at `index`, if it has one.
+    /// The extent of the lost segment that includes the Raft entry at `index`, if there is one.
+    pub(crate) fn lost_extent_at(&self, index: u64) -> Option<Extent> {
+        let segment = self.segment_at(index).filter(|segment| segment.is_lost());
+        segment.map(|segment| *segment.extent())
+    }
+
+    /// The block of the Raft entry at `index`, if it has one that is not lost.
     pub(crate) fn block_at(&self, index: u64) -> io::Result<Option<Arc<Block>>> {
-        let segment = self.at(self.partition_point(|extent| extent.last_index < index));
-        let Some(segment) = segment.filter(|segment| segment.extent().first_index <= index) else {
+        let Some(segment) = self.segment_at(index).filter(|segment| !segment.is_lost()) else {
             return Ok(None);
         };
         let number = segment.partition_point(|summary| summary.index < index)?;
@@ -129,6 +134,11 @@ impl SegmentSet {
             .collect();
         let covered = segments.first()?.extent().first_leaf..segments.last()?.extent().end_leaf;
         (covered == (first_leaf..end_leaf)).then_some(segments)
+    }
+
+    fn segment_at(&self, index: u64) -> Option<&Segment> {
+        let segment = self.at(self.partition_point(|extent| extent.last_index < index));
+        segment.filter(|segment| segment.extent().first_index <= index)
     }
 
     fn at(&self, position: usize) -> Option<&Segment> {
@@ -219,15 +229,15 @@ impl SegmentSet {
         Ok(replaced.map(|table| table.file().clone()))
     }
 
-    /// Removes the oldest adopted segment and returns its file.
-    pub(crate) fn drop_oldest(&mut self) -> Arc<AuditFile> {
+    /// Removes the oldest adopted segment and returns it.
+    pub(crate) fn drop_oldest(&mut self) -> Segment {
         let oldest = Arc::make_mut(&mut self.adopted).pop_front();
-        let file = oldest.as_ref().and_then(Segment::file);
-        file.expect("a segment is adopted").clone()
+        oldest.expect("a segment is adopted")
     }
 }
 
-fn open_table<const ROW: usize>(
+/// Opens a heads file or a pruned file.
+pub(crate) fn open_table<const ROW: usize>(
     directory: &AuditDirectory,
     table: TableRecord,
 ) -> io::Result<Arc<SortedTable<ROW>>> {

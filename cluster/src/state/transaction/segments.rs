@@ -125,9 +125,9 @@ impl Transaction<'_> {
 
     /// Drops the oldest adopted segment, which the heads file and the pruned file must cover.
     pub fn drop_oldest_segment(&mut self) {
-        let file = self.segments.set.drop_oldest();
-        self.delete(Table::AuditSegment, &file.record().id.end_leaf.to_be_bytes());
-        self.segments.retired.push(file);
+        let segment = self.segments.set.drop_oldest();
+        self.delete(Table::AuditSegment, &segment.extent().end_leaf.to_be_bytes());
+        self.segments.retired.extend(segment.file().cloned());
         self.record_file_change();
     }
 

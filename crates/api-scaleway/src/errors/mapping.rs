@@ -136,6 +136,7 @@ fn operation_error_response(error: &OperationError, about: &ErrorSubject<'_>) ->
         | OperationError::NoMajority
         | OperationError::OutcomeUnknown
         | OperationError::Overloaded
+        | OperationError::CorruptAuditFile
         | OperationError::Stopping
         | OperationError::NoSpace
         | OperationError::AuditFull => later().outage(retry::for_outage(error)),

@@ -113,6 +113,9 @@ pub enum OperationError {
     /// The node is stopping.
     #[error("the node is stopping")]
     Stopping,
+    /// An audit file of this node is corrupt or missing. The node repairs it or halts, and other nodes can serve.
+    #[error("an audit file of this node is corrupt; try another node, or try again")]
+    CorruptAuditFile,
     /// Local corruption, or data that the keyring cannot decrypt. The message names no secret.
     #[error("damaged: {0}")]
     Damaged(String),
@@ -182,6 +185,9 @@ impl From<SealedReason> for OperationError {
 
 impl From<std::io::Error> for OperationError {
     fn from(error: std::io::Error) -> Self {
+        if conclave_cluster::audit::is_corrupt_file_error(&error) {
+            return Self::CorruptAuditFile;
+        }
         Self::Damaged(error.to_string())
     }
 }

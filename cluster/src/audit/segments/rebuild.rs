@@ -1,0 +1,120 @@
+//! Computes the chain heads of a stopped node from what is left of its audit files.
+//!
+//! Without a loss, the result is exactly the heads file. After a loss, a name key's head is unknown unless it has a
+//! later entry. Its chain then skips as many numbers as it can have lost, so that no export of it looks complete.
+
+use super::{
+    ChainHead, HeadsFile, NameKeyRows, PrunedFile, Segment, heads::HEAD_ROW_BYTES, merge::PRUNED_ROW_BYTES,
+};
+use crate::audit::{HASH_BYTES, NameKeyPath, leaf_hash, parse_preimage};
+use conclave_audit_files::SortedTableWriter;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io::{self, Write},
+};
+
+/// What an entry refers to if its predecessor is unknown. It is the preimage of no audit entry.
+const UNKNOWN_PREDECESSOR: &[u8] = b"conclave: lost audit entries";
+
+/// The chain heads after the sources that were added, which must be added oldest first.
+#[derive(Default)]
+pub(crate) struct RebuiltHeads {
+    heads: BTreeMap<NameKeyPath, ChainHead>,
+    /// The name keys that have an entry after the last loss; `None` if there was no loss.
+    seen_since_loss: Option<BTreeSet<NameKeyPath>>,
+}
+
+impl RebuiltHeads {
+    /// Adds the heads of the legacy entries.
+    pub(crate) fn add_legacy(&mut self, name_keys: &dyn NameKeyRows) -> io::Result<()> {
+        name_keys.visit(&mut |place, record| {
+            let head = ChainHead::of_legacy_record(record);
+            self.heads.extend(head.map(|head| (NameKeyPath::of(place), head)));
+            Ok(())
+        })
+    }
+
+    /// Adds the rows of a heads file.
+    pub(crate) fn add_heads(&mut self, file: &HeadsFile) -> io::Result<()> {
+        for row in file.iter() {
+            let (path, head) = ChainHead::from_row(&row?);
+            self.heads.insert(path, head);
+        }
+        Ok(())
+    }
+
+    /// Adds each name key's last pruned entry.
+    pub(crate) fn add_pruned(&mut self, file: &PrunedFile) -> io::Result<()> {
+        for row in file.iter() {
+            let entry = parse_preimage(&row?[HASH_BYTES..]);
+            let (key, record) = entry.ok_or_else(|| file.file().corruption_error("a row is malformed"))?;
+            let head = ChainHead::of_entry(key, &record);
+            self.heads
+                .extend(record.place.map(|place| (NameKeyPath::of(place), head)));
+        }
+        Ok(())
+    }
+
+    /// Records that entries are missing after the sources so far.
+    pub(crate) fn add_loss(&mut self) {
+        self.seen_since_loss = Some(BTreeSet::new());
+    }
+
+    /// Adds a segment. One that is not adopted is newer than the heads file, so it only shows which heads are known.
+    pub(crate) fn add_segment(&mut self, segment: &Segment) -> io::Result<()> {
+        if segment.is_lost() {
+            self.add_loss();
+            return Ok(());
+        }
+        let is_adopted = segment.file().is_some();
+        segment.visit_blocks(&mut |block| {
+            for entry in block.entries() {
+                let entry = entry?;
+                let Some(path) = entry.record.place.map(NameKeyPath::of) else {
+                    continue;
+                };
+                if is_adopted {
+                    self.heads
+                        .insert(path, ChainHead::of_entry(block.key(&entry), &entry.record));
+                }
+                if let Some(seen) = &mut self.seen_since_loss {
+                    seen.insert(path);
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Advances each unknown head by `lost_entries`.
+    pub(crate) fn skip_lost(&mut self, name_keys: &dyn NameKeyRows, lost_entries: u64) -> io::Result<()> {
+        let Some(seen) = self.seen_since_loss.take() else {
+            return Ok(());
+        };
+        // A name key's first entry creates its row, so the rows include those that only lost entries named.
+        name_keys.visit(&mut |place, _| {
+            let path = NameKeyPath::of(place);
+            if !seen.contains(&path) {
+                let head = self.heads.entry(path).or_default();
+                head.count += lost_entries;
+                head.last_leaf = leaf_hash(UNKNOWN_PREDECESSOR);
+            }
+            Ok(())
+        })
+    }
+
+    /// Writes a heads file, and returns the number of rows.
+    pub(crate) fn write(&self, out: &mut dyn Write) -> io::Result<u64> {
+        let mut writer = SortedTableWriter::<HEAD_ROW_BYTES>::new(out)?;
+        for (path, head) in &self.heads {
+            writer.add(&head.to_row(*path))?;
+        }
+        writer.finish()
+    }
+}
+
+/// Writes a pruned file without rows, in place of a lost one.
+pub(crate) fn write_empty_pruned(out: &mut dyn Write) -> io::Result<()> {
+    SortedTableWriter::<PRUNED_ROW_BYTES>::new(out)?
+        .finish()
+        .map(drop)
+}

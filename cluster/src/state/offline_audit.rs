@@ -1,0 +1,284 @@
+//! The audit rows of a state that cannot be opened as a [`super::Store`], because a file that they name is missing
+//! or corrupt.
+
+use super::{
+    audit_files::{file_records, load_blocks, stored_records},
+    database::Database,
+    digest::{Digest, DigestTerm},
+    generation,
+    meta::{AUDIT_TREE_KEY, AuditTreeMeta, MEMBERSHIP_KEY, META_KEY, Meta},
+    table::Table,
+    transaction::RUNNING_DIGEST_KEY,
+    view::stored_meta,
+};
+use crate::{
+    apply::{self, RECORDED_GAPS},
+    audit::{
+        LOST_RANGES_KEY, LostRange,
+        segments::{
+            AuditDirectory, Extent, RebuiltHeads, SEGMENTS_KEY, Segment, SegmentRecord, SegmentsMeta,
+            TableRecord, open_table, write_empty_pruned,
+        },
+    },
+};
+use bytes::Bytes;
+use conclave_audit_files::{FileId, FileKind, FileRecord, FileWriter, write_file};
+use conclave_raft::{codec, identity::NodeRecord, state_machine::LogPosition, types::decode_membership};
+use rocksdb::WriteBatch;
+use serde::{Serialize, de::DeserializeOwned};
+use std::{io, path::Path};
+
+/// Every checkpoint lists all lost ranges.
+const LOST_RANGES_MAX: usize = 1000;
+
+/// The flushed state of a stopped node, without its audit files.
+pub(crate) struct OfflineAudit {
+    database: Database,
+    meta: Meta,
+    segments: SegmentsMeta,
+    adopted: Vec<SegmentRecord>,
+}
+
+impl OfflineAudit {
+    /// Opens the state in `root` for reading. `None` if it has no audit files yet.
+    pub(crate) fn open(root: &Path) -> io::Result<Option<Self>> {
+        Self::of(Database::open_read_only(&generation::current(root)?)?)
+    }
+
+    fn of(database: Database) -> io::Result<Option<Self>> {
+        let meta = stored_meta(&database)?;
+        apply::check_version_supported(&meta)?;
+        Ok(stored_records(&database)?.map(|(segments, adopted)| Self {
+            database,
+            meta,
+            segments,
+            adopted,
+        }))
+    }
+
+    /// The directory of the audit files.
+    pub(crate) fn directory(&self) -> &Path {
+        self.database.directory()
+    }
+
+    /// The last Raft entry that the state includes.
+    pub(crate) fn applied(&self) -> Option<LogPosition> {
+        self.meta.applied
+    }
+
+    /// The files that the state names.
+    pub(crate) fn files(&self) -> Vec<FileRecord> {
+        file_records(&self.segments, &self.adopted).collect()
+    }
+
+    /// Whether a starting node takes chain heads from this file, or merges it into its successor.
+    pub(crate) fn is_read_at_start(&self, file: FileId) -> bool {
+        file.kind != FileKind::Segment || file.end_leaf > end_leaf(self.segments.heads)
+    }
+
+    /// The members of the last applied membership.
+    pub(crate) fn members(&self) -> io::Result<Vec<NodeRecord>> {
+        let Some((_, membership)) = self.get::<(LogPosition, Bytes)>(MEMBERSHIP_KEY)? else {
+            return Ok(Vec::new());
+        };
+        let membership = decode_membership(&membership).map_err(io::Error::other)?;
+        Ok(membership.nodes().map(|(_, record)| record.clone()).collect())
+    }
+
+    /// Computes the heads file from the pruned file and the segments, which must be intact. Returns whether the
+    /// result has the recorded hash and so has replaced the file.
+    pub(crate) fn rebuild_heads(&self) -> io::Result<bool> {
+        let Some(table) = self.segments.heads else {
+            return Ok(false);
+        };
+        let mut heads = self.heads_without_file()?;
+        self.add_adopted(&mut heads, end_leaf(self.segments.pruned), table.file.id.end_leaf)?;
+        let mut writer = FileWriter::create(self.directory(), table.file.id)?;
+        heads.write(&mut writer)?;
+        writer.finish_if_matches(&table.file)
+    }
+
+    /// The chain heads as of the pruned file.
+    fn heads_without_file(&self) -> io::Result<RebuiltHeads> {
+        let mut heads = RebuiltHeads::default();
+        heads.add_legacy(&self.database)?;
+        if let Some(pruned) = self.segments.pruned {
+            let file = open_table(&AuditDirectory::new(self.directory()), pruned)?;
+            heads.add_pruned(&file)?;
+        }
+        Ok(heads)
+    }
+
+    /// Adds the adopted segments from `first_leaf` to `end_leaf`.
+    fn add_adopted(&self, heads: &mut RebuiltHeads, first_leaf: u64, end_leaf: u64) -> io::Result<()> {
+        let directory = AuditDirectory::new(self.directory());
+        let records = self.adopted.iter();
+        records
+            .filter(|record| first_leaf < record.extent.end_leaf && record.extent.end_leaf <= end_leaf)
+            .try_for_each(|record| heads.add_segment(&Segment::adopted(&directory, record)))
+    }
+
+    fn get<T: DeserializeOwned>(&self, key: &[u8]) -> io::Result<Option<T>> {
+        let row = self.database.get(Table::Meta, key)?;
+        row.map(|row| self.database.decode(Table::Meta, &row)).transpose()
+    }
+}
+
+/// Changes the state in `root` so that it no longer needs these files, and returns the ranges that are lost with them.
+/// The Merkle tree stays as it is.
+///
+/// This bypasses the Raft log and is not atomic, so `root` must be the staged state of a new cluster, from which all
+/// other nodes get it.
+pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<Vec<LostRange>> {
+    if files.is_empty() {
+        return Ok(Vec::new());
+    }
+    let state = OfflineAudit::of(Database::open(&generation::current(root)?)?)?;
+    let mut state = state.ok_or_else(|| io::Error::other("the state has no audit files"))?;
+    let is_lost = |table: Option<TableRecord>| table.is_some_and(|table| files.contains(&table.file.id));
+    let mut lost = state.lose_segments(files)?;
+    if is_lost(state.segments.pruned) {
+        lost.extend(state.lose_pruned_file()?);
+    }
+    let earlier: Vec<LostRange> = state.get(LOST_RANGES_KEY)?.unwrap_or_default();
+    let all = LostRange::join([earlier, lost.clone()].concat());
+    if all.len() > LOST_RANGES_MAX {
+        let refusal =
+            format!("more than {LOST_RANGES_MAX} separate ranges would be lost; restore a backup instead");
+        return Err(io::Error::other(refusal));
+    }
+    let (heads, has_heads) = (state.segments.heads, !is_lost(state.segments.heads));
+    let has_lost_segment_after_heads = (state.adopted.iter())
+        .any(|record| record.stored_file().is_none() && record.extent.end_leaf > end_leaf(heads));
+    if !has_heads || has_lost_segment_after_heads {
+        state.rewrite_heads(heads.filter(|_| has_heads), &all)?;
+    }
+    // Older builds must not open this state. The two versions apply the rest of the log in the same way.
+    state.meta.rules_version = state.meta.rules_version.max(RECORDED_GAPS);
+    state.put(Table::Meta, LOST_RANGES_KEY, &all)?;
+    state.put(Table::Meta, SEGMENTS_KEY, &state.segments)?;
+    state.put(Table::Meta, META_KEY, &state.meta)?;
+    state.database.flush()?;
+    Ok(LostRange::join(lost))
+}
+
+/// The steps of [`record_loss`].
+impl OfflineAudit {
+    fn lose_segments(&mut self, files: &[FileId]) -> io::Result<Vec<LostRange>> {
+        let mut lost = Vec::new();
+        for position in 0..self.adopted.len() {
+            if !files.contains(&self.adopted[position].file.id) {
+                continue;
+            }
+            let record = self.adopted[position].into_lost();
+            let (extent, audit) = (record.extent, self.meta.audit);
+            self.adopted[position] = record;
+            self.put(Table::AuditSegment, &extent.end_leaf.to_be_bytes(), &record)?;
+            if audit.is_pruned(extent.first_index) && !audit.is_pruned(extent.last_index) {
+                self.finish_pruning(position)?;
+            }
+            lost.push(LostRange {
+                first_leaf: extent.first_leaf,
+                end_leaf: extent.end_leaf,
+                first_ms: extent.first_ms,
+                last_ms: extent.last_ms,
+            });
+        }
+        Ok(lost)
+    }
+
+    /// Prunes the rest of a partly pruned segment, because only its file had the sizes of its blocks.
+    fn finish_pruning(&mut self, position: usize) -> io::Result<()> {
+        let extent = self.adopted[position].extent;
+        let later = self.adopted[position + 1..].iter().map(|record| record.extent);
+        let later: Vec<Extent> = later.chain(self.unadopted()).collect();
+        self.meta.audit.pruned_through = Some(extent.end_key());
+        self.meta.audit.records = later.iter().map(Extent::entries).sum();
+        self.meta.audit.bytes = later.iter().map(|extent| extent.entry_bytes).sum();
+        let mut tree: AuditTreeMeta = self.get(AUDIT_TREE_KEY)?.unwrap_or_default();
+        tree.gone_until_ms = extent.last_ms;
+        self.put(Table::Meta, AUDIT_TREE_KEY, &tree)
+    }
+
+    /// Replaces the pruned file with an empty one. Its entries were pruned already, but an export can no longer prove
+    /// that.
+    fn lose_pruned_file(&mut self) -> io::Result<Option<LostRange>> {
+        let Some(TableRecord { file, .. }) = self.segments.pruned else {
+            return Ok(None);
+        };
+        let file = write_file(self.directory(), file.id, write_empty_pruned)?;
+        self.segments.pruned = Some(TableRecord { file, rows: 0 });
+        let tree: AuditTreeMeta = self.get(AUDIT_TREE_KEY)?.unwrap_or_default();
+        Ok(Some(LostRange {
+            first_leaf: self.segments.first_leaf,
+            end_leaf: file.id.end_leaf,
+            first_ms: 0,
+            last_ms: tree.gone_until_ms,
+        }))
+    }
+
+    /// Writes a heads file that covers all adopted segments, so that no start needs a lost one.
+    fn rewrite_heads(&mut self, intact: Option<TableRecord>, lost: &[LostRange]) -> io::Result<()> {
+        let (mut heads, first_leaf) = match intact {
+            Some(table) => {
+                let (mut heads, directory) = (RebuiltHeads::default(), AuditDirectory::new(self.directory()));
+                let file = open_table(&directory, table)?;
+                heads.add_heads(&file)?;
+                (heads, table.file.id.end_leaf)
+            }
+            None => (self.heads_without_file()?, end_leaf(self.segments.pruned)),
+        };
+        if intact.is_none() && lost.iter().any(|range| range.first_leaf < first_leaf) {
+            heads.add_loss();
+        }
+        self.add_adopted(&mut heads, first_leaf, u64::MAX)?;
+        for extent in self.unadopted() {
+            heads.add_segment(&load_blocks(&self.database, extent)?)?;
+        }
+        let lost_entries = lost.iter().map(|range| range.end_leaf - range.first_leaf).sum();
+        heads.skip_lost(&self.database, lost_entries)?;
+        let last_adopted = self.adopted.last().map(|record| record.extent.end_leaf);
+        let id = FileId {
+            kind: FileKind::Heads,
+            end_leaf: last_adopted.unwrap_or(end_leaf(self.segments.heads)),
+        };
+        let mut writer = FileWriter::create(self.directory(), id)?;
+        let rows = heads.write(&mut writer)?;
+        let file = writer.finish()?;
+        (self.segments.heads, self.segments.heads_job) = (Some(TableRecord { file, rows }), None);
+        Ok(())
+    }
+
+    /// The closed segment and the open one.
+    fn unadopted(&self) -> impl Iterator<Item = Extent> + use<> {
+        let closed = self.segments.closed.map(|(extent, _)| extent);
+        closed.into_iter().chain(self.segments.open)
+    }
+
+    /// Writes a row, and updates the state digest.
+    fn put(&self, table: Table, key: &[u8], record: &impl Serialize) -> io::Result<()> {
+        let database = &self.database;
+        let missing = || database.corruption_error(Table::Digest, "the running digest is missing");
+        let digest = database
+            .get(Table::Digest, RUNNING_DIGEST_KEY)?
+            .ok_or_else(missing)?;
+        let mut digest: Digest = database.decode(Table::Digest, &digest)?;
+        if let Some(replaced) = database.get(table, key)? {
+            digest.remove_term(DigestTerm::of(table, key, &replaced));
+        }
+        let row = codec::encode(record);
+        digest.add(table, key, &row);
+        let mut batch = WriteBatch::default();
+        batch.put_cf(database.family(table), key, row);
+        batch.put_cf(
+            database.family(Table::Digest),
+            RUNNING_DIGEST_KEY,
+            codec::encode(&digest),
+        );
+        database.write(batch)
+    }
+}
+
+fn end_leaf(table: Option<TableRecord>) -> u64 {
+    table.map_or(0, |table| table.file.id.end_leaf)
+}

@@ -1,0 +1,239 @@
+//! `conclave cluster repair`: replaces a stopped node's missing or corrupt audit files, or records them as lost.
+
+use super::{
+    CliError,
+    backup::{is_directory, storage_error},
+    bootstrap::{self, ConfiguredSeal, CredentialOptions, CredentialRetention},
+    config::ConfigOptions,
+    input::Confirmation,
+    output::Format,
+};
+use clap::Args;
+use conclave_audit::format_time_ms;
+use conclave_cluster::{
+    audit::lost_ranges,
+    backup::BackupError,
+    disaster_recovery::RecoveryNode,
+    repair::{RepairOptions, StoppedNodeRepair},
+    state::StateView,
+};
+use conclave_config as config;
+use conclave_object_storage::Storage;
+use conclave_raft::transport::tls::{Revocations, TlsFiles};
+use serde_json::json;
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+/// Replace this node's missing or corrupt audit files with intact copies
+///
+/// Run it on the node's host while the node is stopped. It hashes every audit file, and looks for copies in the node's
+/// snapshots, on the other members and in each --from. Only a copy with the recorded hash is used.
+///
+/// If no copy is left, --record-lost brings the secrets back without those audit entries.
+#[derive(Args, Debug)]
+pub struct Repair {
+    /// Also look in this backup, in this directory or s3://BUCKET/PREFIX of scheduled backups, or in this copy of a data
+    /// directory. Can be repeated
+    #[arg(long, value_name = "SOURCE")]
+    from: Vec<PathBuf>,
+    /// Record the entries of the files without a copy as lost, and bootstrap a new one-node cluster as `cluster recover`
+    /// does. Needs the seal key. Every other node must be started, and confirm that it has no copy
+    #[arg(long)]
+    record_lost: bool,
+    /// A node that cannot confirm that, because its data is permanently lost. Can be repeated
+    #[arg(long, value_name = "NAME", requires = "record_lost")]
+    gone: Vec<String>,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    credentials: CredentialOptions,
+    #[command(flatten)]
+    source: ConfigOptions,
+}
+
+impl Repair {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let revokes = self
+            .credentials
+            .retention(CredentialRetention::WithOrWithoutExpiry)
+            == CredentialRetention::None;
+        if revokes && !self.record_lost {
+            return Err(CliError::Usage(
+                "--revoke-credentials needs --record-lost".to_owned(),
+            ));
+        }
+        let Some((node, seal)) = bootstrap::prepare_bootstrap(&self.source, format)? else {
+            return Ok(());
+        };
+        let no_files = CliError::Invalid(format!("{} has no audit files", node.data_dir.display()));
+        let mut repair = StoppedNodeRepair::inspect(self.options(node)?, true)?.ok_or(no_files)?;
+        repair.repair_locally()?;
+        repair.fetch_from_members().await?;
+        // Buckets and key services are reached with runtimes of their own.
+        let finishing = tokio::task::spawn_blocking(move || self.finish(repair, &seal, format));
+        finishing
+            .await
+            .map_err(|error| CliError::Other(error.to_string()))?
+    }
+
+    fn options(&self, node: RecoveryNode) -> Result<RepairOptions, CliError> {
+        let config = config::load(&self.source.file, &self.source.overrides());
+        let config = config.map_err(|error| CliError::Invalid(error.to_string()))?;
+        let nodes = config.cluster.nodes.iter();
+        let nodes: Vec<_> = nodes
+            .map(|node| (node.name.clone(), node.address.clone()))
+            .collect();
+        let tls = TlsFiles {
+            certificate: config.tls.node_certificate.clone(),
+            private_key: config.tls.node_private_key.clone(),
+            authority: config.tls.node_authority.clone(),
+            revocations: Revocations {
+                lists: config.tls.node_revocations.clone(),
+                certificates: Arc::default(),
+            },
+            is_alone: nodes.len() == 1,
+        };
+        Ok(RepairOptions { node, nodes, tls })
+    }
+
+    fn finish(
+        &self,
+        mut repair: StoppedNodeRepair,
+        seal: &ConfiguredSeal,
+        format: Format,
+    ) -> Result<(), CliError> {
+        for source in &self.from {
+            self.copy_from(&mut repair, source, format)?;
+        }
+        repair.repair_locally()?;
+        for file in repair.repaired() {
+            let printed = json!({"repaired": file.name, "source": file.source});
+            format.print(&printed, || {
+                format!("repaired {} from {}", file.name, file.source)
+            })?;
+        }
+        if repair.corrupt().is_empty() {
+            return format.print(&json!({"intact": true}), || {
+                "All audit files are intact. Start the node; if it had halted, with `conclave server --rescan`.".to_owned()
+            });
+        }
+        let corrupt = repair.corrupt().iter().map(|file| file.description.clone());
+        let replies = repair
+            .replies()
+            .iter()
+            .map(|(name, reply)| format!("{name} {reply}"));
+        let problems = corrupt.chain(replies).collect::<Vec<_>>().join("\n");
+        if !self.record_lost {
+            return Err(CliError::Other(format!(
+                "{problems}\nName a backup with --from, or start the members that may have a copy. If no copy is \
+                 left, add --record-lost"
+            )));
+        }
+        if format == Format::Text {
+            eprintln!("{problems}");
+        }
+        self.record_loss(repair, seal, format)
+    }
+
+    fn copy_from(
+        &self,
+        repair: &mut StoppedNodeRepair,
+        source: &Path,
+        format: Format,
+    ) -> Result<(), CliError> {
+        let storage = self.source.for_storage().open(source)?;
+        if !is_directory(&storage, &["backup", "snap"])? {
+            return copy_from_backup(repair, &storage, format);
+        }
+        if source.is_dir() {
+            repair
+                .copy_from_directory(source)
+                .map_err(|error| storage_error(&storage, &error))?;
+        }
+        if repair.corrupt().is_empty() {
+            return Ok(());
+        }
+        let backups =
+            conclave_backup::find_backups(&storage).map_err(|error| storage_error(&storage, &error))?;
+        let mut newest_first = backups.iter().rev();
+        newest_first.try_for_each(|backup| copy_from_backup(repair, &backup.file, format))
+    }
+
+    fn record_loss(
+        &self,
+        repair: StoppedNodeRepair,
+        seal: &ConfiguredSeal,
+        format: Format,
+    ) -> Result<(), CliError> {
+        let (shares, flushed_index) = (self.credentials.unseal_keys()?, repair.flushed_index());
+        let survivor = repair.into_survivor(&self.gone)?;
+        let (last, cluster_id) = (survivor.last_entry(), survivor.cluster_id());
+        if format == Format::Text {
+            eprintln!(
+                "This node has the log of cluster {cluster_id} up to entry {} of term {}. If there are other nodes, run \
+                 this on the one with the highest term and entry, and never start the others on their old data.",
+                last.index, last.term
+            );
+        }
+        if last.index > flushed_index {
+            format.print_stderr(&format!(
+                "Warning: the node had not stored the results of its last {} log entries. Without the lost files, their \
+                 audit entries can get other hashes, which checkpoints that were signed since then would not match.",
+                last.index - flushed_index
+            ));
+        }
+        let retention = self
+            .credentials
+            .retention(CredentialRetention::WithOrWithoutExpiry);
+        let mut reviewed = None;
+        let founded = survivor.recover_reviewed(|view: &StateView| {
+            let seal = seal.check(view, shares)?;
+            if let Some(problem) = seal.problem() {
+                let key = seal.required_key_description();
+                let message = format!("--record-lost needs seal key {key}, but {problem}; nothing was recorded");
+                return Err(CliError::Usage(message));
+            }
+            let (selection, counts) = retention.select(view, &seal)?;
+            let lost = lost_ranges(view)?;
+            if format == Format::Text {
+                for range in &lost {
+                    let (first_leaf, last_leaf) = (range.first_leaf, range.end_leaf - 1);
+                    let until = format_time_ms(range.last_ms);
+                    eprintln!("lost: audit entries {first_leaf} to {last_leaf}, logged up to {until}");
+                }
+                format.print_stderr(counts.to_text().trim_end());
+            }
+            self.confirmation.require(
+                "The loss will be recorded permanently, and a new cluster will be bootstrapped on this node alone.",
+            )?;
+            reviewed = Some((seal, counts, lost));
+            Ok(selection)
+        })?;
+        let (seal, counts, lost) = reviewed.expect("a recovery is reviewed before it takes effect");
+        if format == Format::Json {
+            format.print(&json!({"lost": lost}), String::new)?;
+        }
+        bootstrap::report(&founded, &seal, &counts, format)
+    }
+}
+
+/// Looks for copies in one backup. A corrupt backup is only a warning, because the next source may be intact.
+fn copy_from_backup(
+    repair: &mut StoppedNodeRepair,
+    backup: &Storage,
+    format: Format,
+) -> Result<(), CliError> {
+    if repair.corrupt().is_empty() {
+        return Ok(());
+    }
+    let name = backup.address().to_string();
+    let mut file = backup.open().map_err(|error| storage_error(backup, &error))?;
+    match repair.copy_from_backup(&mut file, &name) {
+        Ok(()) => {}
+        Err(BackupError::Unsound(reason)) => format.print_stderr(&format!("Warning: {name}: {reason}")),
+        Err(BackupError::Io(error)) => return Err(storage_error(backup, &error)),
+    }
+    Ok(())
+}
