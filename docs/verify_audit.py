@@ -140,6 +140,12 @@ def open_receipt(line, head, store, size, root):
     return receipt if all(receipt["selection"][end] == head.get(end) for end in ("since_ms", "until_ms")) else None
 
 
+def lost_ranges(note):
+    """The ranges that a checkpoint lists as lost: first leaf, end leaf, and the times of their first and last entries."""
+    lines = note.split("\n\n")[0].split("\n")
+    return [tuple(map(int, line[5:].split(":"))) for line in lines if line.startswith("lost ")]
+
+
 def find_gaps(head, logs, origin, entries):
     """Describes what a bundle cannot show, however complete it is. `entries` are its proven leaf indexes and times."""
     since, until, gaps = head.get("since_ms", 0), head.get("until_ms", float("inf")), []
@@ -231,6 +237,17 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         all_gaps.append(AGGREGATED)
         # Such entries are about no single secret, so they are missing only from a claim about denials.
         gaps += [AGGREGATED] if "outcome" in scope else []
+    lost = lost_ranges(head["checkpoint"])
+    # The first leaf from a number on that is not lost. A secret's lost numbers are not known.
+    skip = lambda number: number if secret else next((end for first, end, _, _ in lost if first <= number < end), number)
+    is_lost_between = lambda before, after: secret and any(max(first, before + 1) < min(end, after) for first, end, _, _ in lost)
+    leaves, losses = {position: number for (position, *_), (number, _) in zip(seen, proven)}, []
+    for first, end, first_ms, last_ms in lost:
+        is_in_part = first < part["end"] and part["start"] < end
+        if (is_in_part or "leaves" not in head) and since <= last_ms and first_ms < until:
+            gaps.append(f"records {first} to {end - 1} were recorded as lost")
+            all_gaps.append(gaps[-1])
+            losses += gaps[-1:] if is_in_part and not secret else []
     if is_partial:
         faults += [] if options.allow_partial else ["the bundle was filtered, so it cannot be proven complete"]
         if any(before[0] >= after[0] for before, after in zip(seen, seen[1:])):
@@ -242,20 +259,25 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
     if not seen or max(outside) > 1:
         sys.exit("the bundle has no entry, or more than one entry on a side of its time range")
     for before, after in zip(seen, seen[1:]):
-        if after[0] != before[0] + 1:
+        if after[0] > before[0] + 1 and is_lost_between(leaves[before[0]], leaves[after[0]]):
+            losses.append(f"after record {before[0]} comes {after[0]}, where records were recorded as lost")
+        elif after[0] != skip(before[0] + 1):
             faults.append(f"after record {before[0]} comes {after[0]}: some are missing, out of order or duplicated")
     first, last = seen[0], seen[-1]
     if first[1] >= since:  # otherwise this entry precedes the time range and proves that its start is complete
         pruned = base64.b64decode(head.get("pruned", ""))  # the pruned entry that the first one links to
         is_pruned = secret and sha256(b"\0", pruned) == first[4] and PREIMAGE.unpack(pruned)[4] <= gone_until_ms
-        if first[0] != (1 if secret else part["start"]) and not is_pruned:
+        if first[0] > 1 and not is_pruned and is_lost_between(-1, leaves[first[0]]):
+            losses.append(f"the first record is {first[0]}, after records were recorded as lost")
+        elif first[0] != skip(1 if secret else part["start"]) and not is_pruned:
             faults.append(f"records before {first[0]} are missing")
         if "leaves" not in head:
             gone = PREIMAGE.unpack(pruned)[4] if is_pruned else 0 if secret else gone_until_ms
     if last[1] < until:  # likewise for the end of the range
         proof = decoded(head.get("place_proof", []))
-        if secret and root_of_places(last[2], last[0], last[3], proof) != places or not secret and last[0] != part["end"] - 1:
+        if secret and root_of_places(last[2], last[0], last[3], proof) != places or not secret and not last[0] < part["end"] <= skip(last[0] + 1):
             faults.append("the last record is missing")
+    faults += [] if options.allow_lost else losses
     is_pruned = gone and gone >= since
     if is_pruned and not options.allow_pruned:
         faults.append(f"records up to {gone} were pruned, or were written before the log had proofs")
@@ -271,7 +293,7 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
     name = "all" if not secret else path if store == "secret" else f"{path} (mount {store})"
     about += f", numbers {first[0]} to {last[0]}" if "leaves" in head else ""
     verdict = f"complete except for those pruned up to {gone}" if is_pruned else "all there"
-    if gaps:
+    if gaps or losses:
         verdict = "unaltered, but INCOMPLETE" + (f" and pruned up to {gone}" if is_pruned else "")
     print("\n".join(faults) or f"{selected} records about {name}, {about}: {verdict}")
     return not faults
@@ -284,6 +306,7 @@ def main():
     parser.add_argument("--previous", type=argparse.FileType(), help="a checkpoint that the log must continue")
     parser.add_argument("--allow-pruned", action="store_true", help="accept that older entries were pruned")
     parser.add_argument("--allow-partial", action="store_true", help="accept an export that cannot be proven complete")
+    parser.add_argument("--allow-lost", action="store_true", help="accept that an operator recorded entries as lost")
     options = parser.parse_args()
     bundles, selections, gaps = [], {}, []
     for line in open(options.bundle, encoding="utf-8"):

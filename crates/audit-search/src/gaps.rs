@@ -6,8 +6,9 @@ use crate::{
     scan::LogSnapshot,
     selector::Selector,
 };
-use conclave_audit::{AuditEntry, PlainRecord, format_time_ms};
+use conclave_audit::{AuditEntry, PlainRecord, format_time_ms, lost_gap};
 use conclave_cluster::{
+    audit::lost_ranges,
     model::{Action, AuditRecord, OutcomeKind},
     state::{AuditFilter, RestorePoint},
 };
@@ -31,7 +32,7 @@ const AGGREGATION_DELAY_MS: u64 = 310_000;
 fn of_log(log: &LogSnapshot) -> io::Result<Vec<AuditGap>> {
     let restores = log.view.restore_points()?;
     let omitted = restores.len().saturating_sub(RESTORES_MAX);
-    let mut gaps = Vec::new();
+    let mut gaps: Vec<AuditGap> = lost_ranges(&log.view)?.iter().map(lost_gap).collect();
     for (position, restore) in restores.iter().enumerate().skip(omitted) {
         gaps.push(restore_gap(log, restore, omitted > 0 && position == omitted)?);
     }

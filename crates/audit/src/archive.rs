@@ -1,7 +1,7 @@
 //! The audit archive: a directory or S3 prefix of consecutive bundles that hold every audit entry with its proof.
 //!
-//! Invariant: from its first entry on, the directory holds each entry exactly once, despite concurrent
-//! writers and crashes. A bundle is named after the end of its predecessor. It gets that name only after it
+//! Invariant: from its first entry on, the directory holds each entry that is not lost exactly once, despite
+//! concurrent writers and crashes. A bundle is named after the end of its predecessor. It gets that name only after it
 //! is complete, synced and verified, and only if the name is free. Only then is the cluster told that it may
 //! prune those entries. Existing files are not trusted either: the last bundle is verified before another is
 //! appended.
@@ -12,6 +12,7 @@ use super::{
     signatures::VerifierKeys,
     verify::{Fault, Report, VerifyError},
 };
+use conclave_cluster::audit::LostRange;
 use conclave_object_storage::{Draft, Storage};
 use conclave_proto::bundle::{BundleHeader, ConsistencyProof, FORMAT, Hash, ProvenRecord};
 use std::{io, ops::Range, path::PathBuf};
@@ -222,7 +223,9 @@ impl Archive {
         let previous_size = previous.map(|previous| previous.roots.size);
         let made = source.checkpoint(previous_size).map_err(ArchiveError::Source)?;
         let all_keys = keys.all();
-        let Checkpoint { origin, roots, .. } = Checkpoint::open(&made.note, &all_keys)?;
+        let Checkpoint {
+            origin, roots, lost, ..
+        } = Checkpoint::open(&made.note, &all_keys)?;
         // A copy that was restored for a rehearsal has the original's configuration. If it appended to the original's
         // archive, the original could not.
         if let Some(last) = last.filter(|last| last.checkpoint.origin != origin)
@@ -239,12 +242,17 @@ impl Archive {
         if previous.is_some_and(is_other) {
             return Err(ArchiveError::Unsound(Fault::NotContinued));
         }
-        let first = present.max(roots.first);
+        // A bundle's entries are consecutive, so lost ranges lie between bundles. Progress is reported only with a bundle.
+        let unpruned = present.max(roots.first);
+        let first = Some(LostRange::skip(&lost, unpruned)).filter(|first| *first < roots.size);
+        let first = first.unwrap_or(unpruned);
+        let next_lost = lost.iter().find(|range| range.end_leaf > first);
+        let available = next_lost.map_or(roots.size, |range| range.first_leaf.min(roots.size));
         let entries_max = match self.storage.is_bucket() {
             true => BUCKET_BUNDLE_ENTRIES,
             false => BUNDLE_ENTRIES,
         };
-        let end = end_of_bundle(first, roots.size, entries_max);
+        let end = end_of_bundle(first, available, entries_max);
         if first < end {
             let beginning = BundleHeader {
                 conclave_audit_bundle: FORMAT,
@@ -287,9 +295,9 @@ impl Archive {
         Ok(Some(Step {
             archived: ArchiveProgress {
                 records: archived,
-                missing: (present < first).then_some(present..first),
+                missing: (present < unpruned).then_some(present..unpruned),
             },
-            is_all: archived >= roots.size,
+            is_all: LostRange::skip(&lost, archived) >= roots.size,
         }))
     }
 

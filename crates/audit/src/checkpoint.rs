@@ -13,6 +13,7 @@
 //! gone_until_ms 1797000000000                   entries up to then are pruned or predate the tree; 0: none
 //! backup <SHA-256, base64>                      only at the end of a backup: hash of the preceding bytes
 //! continues conclave/89abcdef…:4000             only after a restore: an earlier log and the entries in common
+//! lost 500:600:1797100000000:1797200000000      only after a recorded loss: its leaves and their times
 //!
 //! — conclave/0123456789abcdef0123456789abcdef <signature>
 //! — conclave/0123456789abcdef0123456789abcdef/node-1 <signature>
@@ -22,9 +23,12 @@
 //! The log signs first, as C2SP requires, with a key derived from the keyring. Then each node signs with its
 //! own key. Only the nodes' keys distinguish a quorum from a single unsealed node.
 
-use super::log::{ContinuedLog, Log, log_name};
+use super::{
+    log::{ContinuedLog, Log, log_name},
+    lost::{format_range, parse_range},
+};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use conclave_cluster::audit::{HASH_BYTES, SavedRoots};
+use conclave_cluster::audit::{HASH_BYTES, LostRange, SavedRoots};
 use conclave_seal::{Key, Keyring};
 use ed25519_dalek::{Signer, SigningKey};
 use signed_note::{Note, NoteError, Signature, StandardVerifier, Verifier, VerifierList};
@@ -44,6 +48,8 @@ pub struct Checkpoint {
     pub backup: Option<[u8; 32]>,
     /// The earlier logs that this log continues.
     pub continues: Vec<ContinuedLog>,
+    /// The ranges that were recorded as lost, oldest first.
+    pub lost: Vec<LostRange>,
 }
 
 /// A key that signs checkpoints.
@@ -84,6 +90,7 @@ impl Checkpoint {
             roots,
             backup: None,
             continues: log.continues.clone(),
+            lost: log.lost.clone(),
         }
     }
 
@@ -152,7 +159,7 @@ impl Checkpoint {
         let mut value = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
         let (entry, time_ms, places) = (value("entry")?, value("time_ms")?, value("places")?);
         let (first, gone_until_ms) = (value("first")?, value("gone_until_ms")?);
-        let (mut backup, mut continues) = (None, Vec::new());
+        let (mut backup, mut continues, mut lost) = (None, Vec::new(), Vec::new());
         for line in lines {
             match line.split_once(' ') {
                 Some(("backup", hash)) => backup = BASE64_STANDARD.decode(hash).ok(),
@@ -163,12 +170,14 @@ impl Checkpoint {
                         records: records.parse().ok()?,
                     });
                 }
+                Some(("lost", range)) => lost.push(parse_range(range)?),
                 _ => {}
             }
         }
         Some(Self {
             backup: backup.and_then(|hash| hash.try_into().ok()),
             continues,
+            lost,
             origin: head.origin().to_owned(),
             entry: entry.parse().ok()?,
             roots: SavedRoots {
@@ -213,6 +222,9 @@ impl Checkpoint {
         }
         for ContinuedLog { log, records } in &self.continues {
             extension += &format!("continues {log}:{records}\n");
+        }
+        for range in &self.lost {
+            extension += &format!("lost {}\n", format_range(range));
         }
         extension += lines;
         TreeHead::new(&self.origin, size, Hash(tree), &extension)
@@ -433,6 +445,7 @@ mod tests {
         let keyring = Keyring::generate();
         let first = Log::first(&keyring);
         let restored = Log {
+            lost: vec![parse_range("5:9:0:70").unwrap()],
             name: "conclave/00112233445566778899aabbccddeeff".to_owned(),
             continues: vec![ContinuedLog {
                 log: first.name.clone(),

@@ -5,7 +5,7 @@ use super::{
     plain_record::PlainRecord,
 };
 use conclave_cluster::{
-    audit::{AuditTree, preimage},
+    audit::{AuditTree, LostRange, lost_ranges, preimage},
     model::{AuditKey, AuditRecord, NameKey},
     state::{AuditFilter, StateView},
 };
@@ -24,7 +24,7 @@ pub struct AuditExport {
     pub since_ms: Option<u64>,
     /// The end in state time, in milliseconds, exclusive.
     pub until_ms: Option<u64>,
-    /// The first leaf to export.
+    /// The first leaf to export. Leaves that were recorded as lost are skipped.
     pub first: Option<u64>,
     /// Where the page starts: an [`ExportPage::next`].
     pub cursor: Option<AuditKey>,
@@ -72,7 +72,7 @@ impl AuditExport {
             ..filter.clone()
         };
         let start = match (self.cursor, self.first) {
-            (None, Some(first)) => match tree.record_of(first)? {
+            (None, Some(first)) => match tree.record_of(LostRange::skip(&lost_ranges(view)?, first))? {
                 Some(first) => Some(first),
                 // The first leaf was pruned.
                 None => {

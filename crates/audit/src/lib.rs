@@ -34,6 +34,7 @@
 //! | `bundle_gaps` | what a complete bundle still cannot show |
 //! | `incremental_tree` | a Merkle root from a stream of leaf hashes |
 //! | `archive` | a directory of consecutive bundles |
+//! | `lost` | the ranges that were recorded as lost, in checkpoints and results |
 //! | `mirror` | a copy of the Merkle tree as static files |
 //! | `tile_path` | the paths of tiles, in a mirror and in the API |
 //! | `capacity` | forecast of when the audit log is full |
@@ -64,6 +65,7 @@ mod fuzz;
 mod incremental_tree;
 mod internal_entries;
 mod log;
+mod lost;
 mod mirror;
 mod node_key;
 mod plain_record;
@@ -97,6 +99,7 @@ pub use export::{AuditExport, ExportPage};
 pub use exported_selection::ExportedSelection;
 pub use forged_records::CommitmentCache;
 pub use log::{ContinuedLog, Log, log_name};
+pub use lost::{lost_fault, lost_gap};
 pub use mirror::{Mirror, MirrorError, MirrorUpdate};
 pub use node_key::{NodeKey, SignError};
 pub use plain_record::{NewRecord, OwnedSubject, PlainRecord, Subject};

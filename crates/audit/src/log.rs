@@ -5,7 +5,10 @@
 //! a new name, and each checkpoint lists the logs that it continues and how many entries it shares with them.
 //! An old checkpoint can then still be proven to be a prefix of the new log.
 
-use conclave_cluster::state::StateView;
+use conclave_cluster::{
+    audit::{LostRange, lost_ranges},
+    state::StateView,
+};
 use conclave_seal::Keyring;
 use std::io;
 
@@ -16,6 +19,8 @@ pub struct Log {
     pub name: String,
     /// The logs that this one continues, oldest first.
     pub continues: Vec<ContinuedLog>,
+    /// The ranges that were recorded as lost. A new one always comes with a new name.
+    pub lost: Vec<LostRange>,
 }
 
 /// An earlier log that a restored or recovered log continues.
@@ -36,6 +41,7 @@ impl Log {
         Self {
             name: log_name(keyring),
             continues: Vec::new(),
+            lost: Vec::new(),
         }
     }
 
@@ -51,6 +57,7 @@ impl Log {
         }
         let excess = log.continues.len().saturating_sub(Self::CONTINUED_MAX);
         log.continues.drain(..excess);
+        log.lost = lost_ranges(view)?;
         Ok(log)
     }
 }

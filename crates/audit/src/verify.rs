@@ -10,10 +10,11 @@ use super::{
     bundle_gaps::BundleGaps,
     checkpoint::{Checkpoint, CheckpointError},
     log::ContinuedLog,
+    lost::{self, lost_fault, lost_gap},
     plain_record::commitment,
 };
 use conclave_cluster::{
-    audit::{HASH_BYTES, NameKeyLeaf, NameKeyPath, NameKeyProof, leaf_hash, parse_preimage},
+    audit::{HASH_BYTES, LostRange, NameKeyLeaf, NameKeyPath, NameKeyProof, leaf_hash, parse_preimage},
     model::{Action, AuditRecord, NameKey},
 };
 use conclave_proto::{
@@ -26,7 +27,7 @@ use conclave_types::{
 };
 use std::{
     cmp::Ordering,
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     io, mem,
     ops::{Range, RangeInclusive},
 };
@@ -39,6 +40,8 @@ pub struct Verifier {
     secret: Option<FullName>,
     /// The positions seen: leaf indexes or, in a bundle about one secret, that secret's sequence numbers.
     positions: BTreeSet<u64>,
+    /// The leaf at each of a secret's positions, if the log has lost ranges.
+    leaves: BTreeMap<u64, u64>,
     /// The first 128 bits of each commitment, which suffice to detect duplicates.
     commitments: HashSet<u128>,
     first: Option<VerifiedEntry>,
@@ -167,6 +170,14 @@ pub enum Fault {
          filter, or accept it with --allow-partial"
     )]
     Partial,
+    #[error("records {} to {} were recorded as lost; accept that with --allow-lost", .0.start(), .0.end())]
+    Lost(RangeInclusive<u64>),
+    #[error(
+        "of those about this secret, counted from its first, numbers {} to {} are skipped where records were recorded as \
+         lost; accept that with --allow-lost",
+        .0.start(), .0.end()
+    )]
+    LostAbout(RangeInclusive<u64>),
 }
 
 /// Why a bundle could not be verified at all.
@@ -232,6 +243,7 @@ impl Verifier {
             checkpoint,
             secret,
             positions: BTreeSet::new(),
+            leaves: BTreeMap::new(),
             commitments: HashSet::new(),
             first: None,
             last: None,
@@ -305,6 +317,16 @@ impl Verifier {
             }
         }
         let mut gaps = self.gaps.finish(&self.beginning);
+        // Nothing proves from which time the numbers that a secret's chain skips are.
+        if self
+            .faults
+            .iter()
+            .any(|fault| matches!(fault, Fault::LostAbout(_)))
+        {
+            gaps.extend(self.checkpoint.lost.iter().map(lost_gap));
+        } else {
+            gaps.extend(lost::in_scope(&self.checkpoint.lost, &self.beginning).map(lost_gap));
+        }
         if let Some(gone @ Fault::Gone { until_ms }) = &allowed {
             gaps.push(AuditGap::new(GapKind::Pruned, gone.to_string()).during(None, Some(*until_ms)));
         }
@@ -334,9 +356,15 @@ impl Verifier {
         }
         let positions: Vec<u64> = self.positions.iter().copied().collect();
         for neighbours in positions.windows(2) {
-            if neighbours[0] + 1 < neighbours[1] {
-                self.add_fault(self.missing(neighbours[0] + 1..=neighbours[1] - 1));
+            let next = self.next_position(neighbours[0] + 1);
+            if next < neighbours[1] {
+                self.add_fault(self.missing(next..=neighbours[1] - 1));
             }
+        }
+        if self.secret.is_none() {
+            let lost = lost::in_scope(&self.checkpoint.lost, &self.beginning);
+            let unpruned = lost.filter(|range| range.end_leaf > self.checkpoint.roots.first);
+            self.faults.extend(unpruned.map(lost_fault));
         }
         let mut allowed = None;
         match self.first.and_then(|first| self.missing_before(&first)) {
@@ -504,6 +532,9 @@ impl Verifier {
     /// Checks that positions are unique and ascending. Returns whether this one is new.
     fn check_order(&mut self, leaf: u64, seen: VerifiedEntry) -> bool {
         let is_new = self.positions.insert(seen.position);
+        if self.secret.is_some() && !self.checkpoint.lost.is_empty() {
+            self.leaves.insert(seen.position, leaf);
+        }
         if self.last.is_none_or(|last| last.position < seen.position) {
             self.last = Some(seen);
         } else {
@@ -533,7 +564,7 @@ impl Verifier {
             let is_missing = position > leaves.start;
             return is_missing.then(|| Fault::Missing(leaves.start..=position - 1));
         }
-        let lowest = if self.secret.is_some() { 1 } else { roots.first };
+        let lowest = self.next_position(if self.secret.is_some() { 1 } else { roots.first });
         if first.time_ms < since_ms {
             None
         } else if position > lowest {
@@ -558,8 +589,28 @@ impl Verifier {
     fn missing(&self, positions: RangeInclusive<u64>) -> Fault {
         match self.secret {
             None => Fault::Missing(positions),
+            Some(_) if self.may_be_lost(&positions) => Fault::LostAbout(positions),
             Some(_) => Fault::MissingAbout(positions),
         }
+    }
+
+    /// The first position from this one on that the bundle can have. A secret's lost positions are not known.
+    fn next_position(&self, position: u64) -> u64 {
+        match self.secret {
+            None => LostRange::skip(&self.checkpoint.lost, position),
+            Some(_) => position,
+        }
+    }
+
+    /// Whether a lost range lies between the secret's entries that surround these positions.
+    fn may_be_lost(&self, positions: &RangeInclusive<u64>) -> bool {
+        let before = self.leaves.range(..*positions.start()).next_back();
+        let after = self.leaves.range(*positions.end()..).next();
+        let between = before.map_or(0, |(_, leaf)| leaf + 1)..after.map_or(0, |(_, leaf)| *leaf);
+        self.checkpoint
+            .lost
+            .iter()
+            .any(|range| lost::overlaps(range, &between))
     }
 
     /// Returns the exclusive leaf index at which the bundle must end, unless that depends on a secret or an
@@ -583,7 +634,8 @@ impl Verifier {
         }
         let roots = &self.checkpoint.roots;
         let Some(place) = last.place.filter(|_| self.secret.is_some()) else {
-            return self.secret.is_none() && last.position + 1 == self.signed_end().unwrap_or(roots.size);
+            return self.secret.is_none()
+                && self.next_position(last.position + 1) >= self.signed_end().unwrap_or(roots.size);
         };
         let path = NameKeyPath::of(place);
         let proof = NameKeyProof {
@@ -643,12 +695,26 @@ impl Report {
         proven.or_else(|| self.store.is_none().then(|| format!("secret/{name}")))
     }
 
+    /// Reports the lost ranges that overlap leaves which an archive lacks.
+    pub fn add_lost(&mut self, ranges: &[LostRange], absent: &Range<u64>) {
+        for range in ranges.iter().filter(|range| lost::overlaps(range, absent)) {
+            self.faults.push(lost_fault(range));
+            lost_gap(range).add_to(&mut self.gaps);
+        }
+    }
+
     /// Merges this report on an archive bundle with the report on the next bundle.
     pub fn followed_by(mut self, next: Self) -> Self {
-        let parts = self.leaves.zip(next.leaves.clone());
+        let parts = self.leaves.clone().zip(next.leaves.clone());
+        if let Some((leaves, following)) = &parts {
+            self.add_lost(&next.checkpoint.lost, &(leaves.end..following.start));
+        }
         self.faults.extend(parts.as_ref().and_then(|(leaves, following)| {
             match leaves.end.cmp(&following.start) {
-                Ordering::Less => Some(Fault::Missing(leaves.end..=following.start - 1)),
+                Ordering::Less => {
+                    let first = LostRange::skip(&next.checkpoint.lost, leaves.end);
+                    (first < following.start).then(|| Fault::Missing(first..=following.start - 1))
+                }
                 Ordering::Equal => None,
                 Ordering::Greater => Some(Fault::Repeated {
                     leaf: following.start,

@@ -57,7 +57,7 @@ pub struct ChangeEvent {
     pub version: Option<u32>,
 }
 
-/// A range of events is missing because their audit entries were pruned.
+/// A range of events is missing because their audit entries were pruned, or were recorded as lost.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct PrunedEvent {
     /// The ID of the first missing event.

@@ -12,6 +12,7 @@ use conclave_audit::{
     Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, VerifyError, continuation_fault,
     format_time_ms, root_from_stored_bundles, verify_bundles_in,
 };
+use conclave_cluster::audit::LostRange;
 use conclave_files::text;
 use conclave_object_storage::Storage;
 use conclave_proto::{
@@ -45,6 +46,9 @@ pub struct Verify {
     /// Accept an export by identity, principal or another filter whose result cannot be proven complete
     #[arg(long)]
     allow_partial: bool,
+    /// Accept that an operator recorded entries as lost. The checkpoint states which
+    #[arg(long)]
+    allow_lost: bool,
     #[command(flatten)]
     storage: StorageOptions,
 }
@@ -126,13 +130,18 @@ impl Verify {
         }
     }
 
-    /// Applies `--mirror` and `--allow-partial`.
+    /// Applies `--mirror`, `--allow-partial` and `--allow-lost`.
     fn apply_options(&self, reports: &mut [Report]) -> Result<(), CliError> {
         // The bundles of one export share a checkpoint.
         let mut mirrored = None;
         for report in reports {
             if self.allow_partial {
                 report.faults.retain(|fault| *fault != Fault::Partial);
+            }
+            if self.allow_lost {
+                report
+                    .faults
+                    .retain(|fault| !matches!(fault, Fault::Lost(_) | Fault::LostAbout(_)));
             }
             let Some(folder) = &self.mirror else { continue };
             let roots = &report.checkpoint.roots;
@@ -193,7 +202,12 @@ impl Verify {
         if end < size {
             report.faults.push(Fault::NotArchived(end..=size - 1));
         }
-        if let Some(last) = start.checked_sub(1) {
+        let lost = report.checkpoint.lost.clone();
+        report.add_lost(&lost, &(0..start));
+        if let Some(last) = start
+            .checked_sub(1)
+            .filter(|last| LostRange::skip(&lost, 0) <= *last)
+        {
             let gone = Fault::BeforeArchive(0..=last);
             if self.allow_pruned {
                 report

@@ -134,7 +134,7 @@ fn print<const COLUMNS: usize>(
 /// Reports a range of pruned events on standard error.
 pub fn report_pruned(received: &Received) -> Result<(), CliError> {
     let PrunedEvent { first, last } = data(received)?;
-    eprintln!("Events {first} to {last} are missing because they were pruned.");
+    eprintln!("Events {first} to {last} are missing because they were pruned or lost.");
     Ok(())
 }
 

@@ -7,7 +7,10 @@ use super::{
 use crate::operations::StreamKind;
 use bytes::Bytes;
 use conclave_audit::{AuditEntry, CommitmentCache, log_name};
-use conclave_cluster::state::{AuditFilter, StateView};
+use conclave_cluster::{
+    audit::{LostRange, lost_ranges},
+    state::{AuditFilter, StateView},
+};
 use conclave_seal::Keyring;
 use conclave_types::name::FullName;
 use std::{io, ops::Range};
@@ -63,7 +66,7 @@ impl Batch {
         self.after + self.records.len() as u64
     }
 
-    /// Reads at most `most` entries after position `after`. If those were pruned, it starts at the oldest
+    /// Reads at most `most` entries after position `after`. If those were pruned or lost, it starts at the next
     /// remaining entry.
     pub(super) fn read(
         view: &StateView,
@@ -71,7 +74,8 @@ impl Batch {
         after: u64,
         most: usize,
     ) -> io::Result<Self> {
-        let tree = view.audit_tree()?;
+        let (tree, lost) = (view.audit_tree()?, lost_ranges(view)?);
+        let after = LostRange::skip(&lost, after);
         if after >= tree.size() {
             return Ok(Self::empty_at(after));
         }
@@ -85,6 +89,9 @@ impl Batch {
                 (tree.leaf_of(*oldest)?.ok_or_else(missing)?, *oldest)
             }
         };
+        // The entries of a batch are consecutive, so it ends before the next lost range.
+        let before_loss = lost.iter().find_map(|range| range.first_leaf.checked_sub(after));
+        let most = before_loss.map_or(most, |entries| entries.min(most as u64) as usize);
         let page = view.audit(&everything, Some(first), most, false)?;
         let (log, numbering) = (log_name(keyring), EventNumbering::from_state(view)?);
         let key_terms = page.records.iter().map(|(_, record)| record.sealed.key_term);

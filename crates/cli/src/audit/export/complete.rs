@@ -61,7 +61,9 @@ impl Exporter<'_> {
             match fault {
                 // An entry that cannot be decrypted is exported as it is.
                 Fault::Unopened { .. } => {}
-                // So is a forged one.
+                // The summary names the lost ranges.
+                Fault::Lost(_) | Fault::LostAbout(_) => {}
+                // A forged entry is exported as it is too.
                 Fault::Forged { .. } => {
                     eprintln!("{}. `conclave audit verify` will report this.", explain(fault))
                 }

@@ -1,0 +1,64 @@
+//! The ranges of entries that an operator recorded as lost. Every later checkpoint signs them, so a verifier can tell
+//! them from entries that were removed from a bundle.
+
+use super::verify::Fault;
+use conclave_cluster::audit::LostRange;
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    bundle::BundleHeader,
+};
+use std::ops::Range;
+
+/// Describes a lost range as a gap.
+pub fn lost_gap(range: &LostRange) -> AuditGap {
+    let (first, last) = (range.first_leaf, range.end_leaf.saturating_sub(1));
+    let since_ms = Some(range.first_ms).filter(|first_ms| *first_ms > 0);
+    let since = since_ms.map(|since_ms| format!(" from {}", super::format_time_ms(since_ms)));
+    let (since, until) = (since.unwrap_or_default(), super::format_time_ms(range.last_ms));
+    let text =
+        format!("entries {first} to {last} were recorded as lost; they were logged{since} up to {until}");
+    let gap = AuditGap::new(GapKind::Lost, text).during(since_ms, Some(range.last_ms));
+    gap.with_leaves(range.first_leaf..range.end_leaf)
+}
+
+/// The fault of a bundle that lacks a lost range.
+pub fn lost_fault(range: &LostRange) -> Fault {
+    Fault::Lost(range.first_leaf..=range.end_leaf.saturating_sub(1))
+}
+
+/// The ranges that overlap a bundle's period and leaves.
+pub(super) fn in_scope<'r>(
+    ranges: &'r [LostRange],
+    header: &'r BundleHeader,
+) -> impl Iterator<Item = &'r LostRange> {
+    ranges.iter().filter(|range| {
+        let leaves = header.leaves.as_ref();
+        leaves.is_none_or(|leaves| overlaps(range, leaves))
+            && lost_gap(range).overlaps(header.since_ms, header.until_ms)
+    })
+}
+
+/// Whether any of these leaves is in the range.
+pub(super) fn overlaps(range: &LostRange, leaves: &Range<u64>) -> bool {
+    range.first_leaf.max(leaves.start) < range.end_leaf.min(leaves.end)
+}
+
+/// The value of a checkpoint's `lost` line.
+pub(super) fn format_range(range: &LostRange) -> String {
+    format!(
+        "{}:{}:{}:{}",
+        range.first_leaf, range.end_leaf, range.first_ms, range.last_ms
+    )
+}
+
+/// The inverse of [`format_range`].
+pub(super) fn parse_range(text: &str) -> Option<LostRange> {
+    let numbers: Option<Vec<u64>> = text.split(':').map(|number| number.parse().ok()).collect();
+    let [first_leaf, end_leaf, first_ms, last_ms] = numbers?.try_into().ok()?;
+    (first_leaf < end_leaf).then_some(LostRange {
+        first_leaf,
+        end_leaf,
+        first_ms,
+        last_ms,
+    })
+}
