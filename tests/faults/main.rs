@@ -5,6 +5,7 @@
 //! May depend on the testkit and on the storage crates, whose files some tests corrupt.
 
 mod audit_files;
+mod audit_repair;
 mod clocks;
 mod corruption;
 mod disk_space;
