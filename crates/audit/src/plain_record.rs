@@ -453,6 +453,7 @@ mod tests {
                 &mut identity.method,
                 &mut identity.principal,
                 &mut identity.role,
+                &mut identity.secret_id_accessor,
                 &mut identity.user,
             ] {
                 *field = Some(text.clone());

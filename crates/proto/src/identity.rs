@@ -51,6 +51,10 @@ pub struct AuditIdentity {
     /// The role of the login, or the token role.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub role: Option<String>,
+    /// The accessor of the secret ID that the request creates or logs in with. Set only in those two entries, and
+    /// from state machine version 13.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_id_accessor: Option<String>,
     /// The tags of the device or key, each with its prefix `tag:`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tags: Vec<String>,
@@ -85,12 +89,18 @@ impl AuditIdentity {
             .issued_accessor()
             .map(|accessor| format!("accessor:{accessor}"));
         let mut keys = Vec::from_iter(issued);
+        keys.extend(self.secret_id_accessor.as_deref().map(Self::secret_id_key));
         for key in self.chain().flat_map(Self::own_keys) {
             if !keys.contains(&key) {
                 keys.push(key);
             }
         }
         keys
+    }
+
+    /// The index key of the entries that create a secret ID or log in with it.
+    pub fn secret_id_key(accessor: &str) -> String {
+        format!("secret-id:{accessor}")
     }
 
     /// The accessor of the token that the request creates.

@@ -131,6 +131,9 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         }
     }
     let who = auth_result(role_name.clone(), &role.record, presented.as_ref());
+    if let Some(presented) = &presented {
+        secret_id::record_accessor(&app, &mut caller, &presented.handle);
+    }
     // A limited-use secret ID spends its use in the same command that creates the token.
     let presented = presented.map(|secret_id| PresentedLease {
         lease: secret_id.id,

@@ -3,7 +3,12 @@
 
 use super::role::{ROLE_NAME, Role};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use conclave_service::leases::{Lease, LeaseContent};
+use conclave_api::AppState;
+use conclave_cluster::apply::RECORDED_GAPS;
+use conclave_service::{
+    leases::{Lease, LeaseContent},
+    operations::Caller,
+};
 use conclave_types::credential;
 use conclave_vault::{
     errors::{VaultError, invalid},
@@ -17,7 +22,7 @@ use conclave_vault::{
 };
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The content of a secret ID's lease. Fields added later need a default.
 #[derive(Serialize, Deserialize)]
@@ -34,6 +39,14 @@ pub(super) struct SecretId {
 
 impl LeaseContent for SecretId {
     const KIND: &'static str = "secret-id";
+}
+
+/// Makes the caller's audit entries name the secret ID that it creates or logs in with. A node that knows the secret ID
+/// has applied the state machine version of its creation, so if that entry names it, every login does.
+pub(super) fn record_accessor(app: &AppState, caller: &mut Caller, accessor: &str) {
+    if app.cluster.view().meta().rules_version >= RECORDED_GAPS {
+        Arc::make_mut(caller.identity.get_or_insert_default()).secret_id_accessor = Some(accessor.to_owned());
+    }
 }
 
 const METADATA: &str = "metadata";

@@ -149,14 +149,9 @@ async fn issue_secret_id(
         content,
     };
     let leases = &call.app.leases;
-    let granting = leases.grant_as(
-        &call.caller,
-        Action::Grant,
-        &storage_path,
-        names,
-        new,
-        call.deadline(),
-    );
+    let mut issuer = call.caller.clone();
+    secret_id::record_accessor(&call.app, &mut issuer, &names.handle);
+    let granting = leases.grant_as(&issuer, Action::Grant, &storage_path, names, new, call.deadline());
     let granted = match granting.await {
         Err(OperationError::AlreadyExists) => {
             return Err(invalid(

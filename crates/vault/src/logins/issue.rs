@@ -68,6 +68,10 @@ pub fn issue<'a>(
             let principal = Principal::new(PrincipalKind::Token, name);
             principal.expect("sanitized names are valid principal names")
         };
+        let secret_id_accessor = caller
+            .identity
+            .as_ref()
+            .and_then(|own| own.secret_id_accessor.clone());
         let mut caller = Caller {
             principal: named(&display_name),
             identity: Some(Arc::new(audit_identity.clone())),
@@ -121,6 +125,8 @@ pub fn issue<'a>(
                 identity: caller.identity.clone(),
             },
         };
+        // Only the login's entry names the secret ID, not those of the token.
+        Arc::make_mut(caller.identity.get_or_insert_default()).secret_id_accessor = secret_id_accessor;
         let (names, home) = (token_names(&address.namespace), address.namespace_path());
         let subgroup = Subgroup::by_segment(&new.content);
         let granting =
