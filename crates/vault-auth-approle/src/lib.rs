@@ -45,7 +45,9 @@ pub static BACKEND: Backend = Backend {
     accessor_field: Some("secret_id_accessor"),
     auth: Some(AuthMethod {
         login_role: Some(login_role),
-        roles: Some(|listing| listing.with_parameters(|role: &Role| &role.parameters)),
+        roles: Some(|listing| {
+            listing.with_login_networks(|role: &Role| &role.parameters, |role: &Role| &role.bound_to)
+        }),
         ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &Role| &role.parameters))
     }),
     ..Backend::new(Engine::Approle, "approle", routes)

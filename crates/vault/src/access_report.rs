@@ -6,7 +6,7 @@
 use crate::{
     backend::Backends,
     identity::holders::{self, EntitySummary},
-    logins::RoleListing,
+    logins::{RoleListing, RolePolicies},
     policies::{acl_for_token, describe_policy, policy_names, separate},
 };
 use conclave_api::{
@@ -168,6 +168,15 @@ struct TemplatedPolicies {
     names: BTreeSet<String>,
 }
 
+/// The policies of a namespace, each evaluated alone.
+#[derive(Default)]
+struct SinglePolicies {
+    /// What each allows, if anything.
+    allowed: BTreeMap<String, Vec<AllowedAccess>>,
+    /// Those with identity templates.
+    templated: BTreeSet<String>,
+}
+
 /// Evaluates the holders of one namespace. Every method blocks.
 struct Evaluator<'a> {
     app: &'a AppState,
@@ -181,20 +190,23 @@ impl Evaluator<'_> {
         let (app, namespace) = (self.app, self.namespace);
         let records = app.operations.registry().records(&namespace.home, app.deadline());
         let records = self.runtime.block_on(records)?;
-        let mut templated = BTreeSet::new();
+        let mut policies = SinglePolicies::default();
         for (name, is_templated) in separate::policy_names(app, namespace, &records)? {
             let allowed = self.allowed_with(vec![name.clone()], None)?;
+            if !allowed.is_empty() {
+                policies.allowed.insert(name.clone(), allowed.clone());
+            }
             visit(access_rows(
                 HolderKind::Policy,
                 &format!("policy:{name}"),
                 &self.describe(""),
                 allowed,
             ))?;
-            templated.extend(is_templated.then_some(name));
+            policies.templated.extend(is_templated.then_some(name));
         }
         let mut by_accessor = BTreeMap::new();
         for mounted in self.runtime.block_on(app.mounts.all(namespace, app.deadline()))? {
-            let names = self.visit_roles(backends, &mounted, &templated, visit)?;
+            let names = self.visit_roles(backends, &mounted, &policies, visit)?;
             let mount_path = namespace.path_of(&mounted.path);
             by_accessor.insert(
                 mounted.mount.accessor.clone(),
@@ -214,13 +226,13 @@ impl Evaluator<'_> {
         self.visit_tokens(visit)
     }
 
-    /// Visits a mount's users or roles. Returns those of the `templated` policies that a role has, because
+    /// Visits a mount's users or roles. Returns the templated policies that a role can give, because
     /// what they allow depends on who logs in.
     fn visit_roles(
         &self,
         backends: Backends,
         mounted: &LocatedMount,
-        templated: &BTreeSet<String>,
+        policies: &SinglePolicies,
         visit: &mut AccessVisitor<'_>,
     ) -> Result<BTreeSet<String>, OperationError> {
         let (app, home, engine) = (self.app, &self.namespace.home, mounted.mount.engine);
@@ -245,15 +257,13 @@ impl Evaluator<'_> {
                     let entity = holders::entity_of_alias(app, home, accessor, &role.name);
                     ("user", self.runtime.block_on(entity)?)
                 } else {
-                    used.extend(
-                        role.policies
-                            .iter()
-                            .filter(|name| templated.contains(*name))
-                            .cloned(),
-                    );
+                    let can_give = |name: &&String| {
+                        role.policies.contains(name) || role.can_select.as_ref().is_some_and(|can| can(name))
+                    };
+                    used.extend(policies.templated.iter().filter(can_give).cloned());
                     ("role", None)
                 };
-                let allowed = self.allowed_with(role.policies, entity)?;
+                let allowed = self.allowed_for_role(&role, entity, policies)?;
                 visit(access_rows(
                     HolderKind::Role,
                     &format!("{kind}:{}", role.name),
@@ -265,6 +275,34 @@ impl Evaluator<'_> {
                 return Ok(used);
             }
         }
+    }
+
+    /// What a role's tokens may do. One policy can deny what another allows, so each that a request can select also
+    /// counts alone.
+    fn allowed_for_role(
+        &self,
+        role: &RolePolicies,
+        entity: Option<String>,
+        policies: &SinglePolicies,
+    ) -> Result<Vec<AllowedAccess>, OperationError> {
+        let by_default = self.allowed_with(role.policies.clone(), entity)?;
+        let mut allowed = by_default.clone();
+        for (name, alone) in &policies.allowed {
+            if role
+                .can_select
+                .as_ref()
+                .is_some_and(|can_select| can_select(name))
+            {
+                let mut added = alone.clone();
+                added.retain(|access| !by_default.iter().any(|known| is_same_permission(known, access)));
+                allowed.extend(with_condition(
+                    added,
+                    &format!("with a token that is created with policy {name}"),
+                ));
+            }
+        }
+        let conditions = role.conditions.iter();
+        Ok(conditions.fold(allowed, |allowed, condition| with_condition(allowed, condition)))
     }
 
     fn visit_entities(
@@ -284,7 +322,7 @@ impl Evaluator<'_> {
                 visit(access_rows(
                     HolderKind::Entity,
                     &who,
-                    &self.describe(&entity.name),
+                    &self.describe(&describe_entity(entity, by_accessor)),
                     allowed,
                 ))?;
             }
@@ -304,9 +342,9 @@ impl Evaluator<'_> {
         let own = self.allowed_with(Vec::new(), Some(entity.id.clone()))?;
         let mut allowed = own.clone();
         for mount in entity
-            .mount_accessors
+            .aliases
             .iter()
-            .filter_map(|accessor| by_accessor.get(accessor))
+            .filter_map(|alias| by_accessor.get(&alias.mount_accessor))
         {
             for name in &mount.names {
                 let mut added = self.allowed_with(vec![name.clone()], Some(entity.id.clone()))?;
@@ -316,7 +354,7 @@ impl Evaluator<'_> {
                 let for_anyone = self.allowed_with(vec![name.clone()], None)?;
                 added.retain(|access| {
                     let mut known = own.iter().chain(&for_anyone);
-                    !known.any(|known| known.path == access.path && known.permission == access.permission)
+                    !known.any(|known| is_same_permission(known, access))
                 });
                 let condition = format!(
                     "after a login at {} with a role that has this policy",
@@ -425,5 +463,21 @@ impl Evaluator<'_> {
         }
         let description = format!("{holder} in namespace {}", self.namespace.path.as_str());
         description.trim_start().to_owned()
+    }
+}
+
+fn is_same_permission(one: &AllowedAccess, other: &AllowedAccess) -> bool {
+    one.path == other.path && one.permission == other.permission
+}
+
+/// An entity's name and its aliases. A login generates the name, so only the aliases tell who it is.
+fn describe_entity(entity: &EntitySummary, by_accessor: &BTreeMap<String, TemplatedPolicies>) -> String {
+    let aliases = entity.aliases.iter().filter_map(|alias| {
+        let mount = by_accessor.get(&alias.mount_accessor)?;
+        Some(format!("{} at {}", alias.name, mount.mount_path))
+    });
+    match aliases.collect::<Vec<_>>().as_slice() {
+        [] => entity.name.clone(),
+        aliases => format!("{}: {}", entity.name, aliases.join(", ")),
     }
 }

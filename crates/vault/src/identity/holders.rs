@@ -1,7 +1,7 @@
-//! Lists entities and groups for the `access` report. Alias names are left out, because one can be a role ID.
+//! Lists entities and groups for the `access` report. The names of AppRole aliases are redacted, because they are role IDs.
 
 use super::{
-    entity::{self, Entity, EntityKey},
+    entity::{self, Entity, EntityKey, audit_alias},
     group::Groups,
 };
 use conclave_api::AppState;
@@ -16,7 +16,13 @@ const PAGE_SIZE: usize = 256;
 pub(crate) struct EntitySummary {
     pub(crate) id: String,
     pub(crate) name: String,
-    pub(crate) mount_accessors: Vec<String>,
+    pub(crate) aliases: Vec<AliasSummary>,
+}
+
+/// An entity's name at one auth mount.
+pub(crate) struct AliasSummary {
+    pub(crate) mount_accessor: String,
+    pub(crate) name: String,
 }
 
 /// One page of a namespace's entities, after the one with the ID `after`.
@@ -26,11 +32,14 @@ pub(crate) async fn entity_page(
     after: Option<&str>,
 ) -> Result<Page<EntitySummary>, OperationError> {
     let summarize = |entity: Arc<Entity>| {
-        let aliases = entity.aliases.iter();
+        let aliases = entity.aliases.iter().map(|alias| AliasSummary {
+            mount_accessor: alias.mount_accessor.clone(),
+            name: audit_alias(&alias.mount_accessor, &alias.name).to_owned(),
+        });
         Some(EntitySummary {
             id: entity.id.clone(),
             name: entity.name.clone(),
-            mount_accessors: aliases.map(|alias| alias.mount_accessor.clone()).collect(),
+            aliases: aliases.collect(),
         })
     };
     entity::page(app, home, after, PAGE_SIZE, summarize, app.deadline()).await

@@ -9,6 +9,7 @@
 //! | `policies` | the policies of a new token |
 //! | `lifetime`, `mount_ttls` | TTLs, and the limits of an auth mount |
 //! | `role`, `roles` | token roles and their handlers |
+//! | `role_access` | a token role in the `access` report |
 //! | `target_token` | the token or accessor that a request names |
 //! | `any_token` | a service token or a wrapping token |
 //! | `views` | tokens in responses |
@@ -25,6 +26,7 @@ mod policies;
 pub(super) mod renew;
 pub(super) mod revoke;
 mod role;
+mod role_access;
 mod roles;
 mod target_token;
 mod views;
@@ -48,7 +50,7 @@ use role::TokenRole;
 pub static BACKEND: Backend = Backend {
     auth: Some(AuthMethod {
         login_prefix: "",
-        roles: Some(|listing| listing.with_policies(|role: &TokenRole| role.allowed.names.clone())),
+        roles: Some(|listing| listing.with_policies(role_access::describe)),
         ..AuthMethod::new(|renewal| renewal.parameters_of(|role: &TokenRole| &role.parameters))
     }),
     ..Backend::new(Engine::Token, "token", routes)
