@@ -27,6 +27,8 @@ impl FindingCounts {
             // Otherwise a typo in the interval would turn the alert off.
             Finding::RotationOverdue { .. } | Finding::InvalidRotateEvery => &mut self.overdue,
             Finding::Expiring { .. } => &mut self.expiring,
+            // A rotation cannot clear it if older versions are always destroyed, so it must not raise the alert.
+            Finding::RotationUnknown => return,
         };
         *count = count.saturating_add(1);
     }
@@ -62,7 +64,7 @@ pub(crate) fn register() {
     describe_gauge!(
         OVERDUE,
         Unit::Count,
-        "Secrets whose active version is older than their rotate_every metadata, or whose rotate_every is \
+        "Secrets whose active value is older than their rotate_every metadata, or whose rotate_every is \
          invalid"
     );
     describe_gauge!(

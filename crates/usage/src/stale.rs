@@ -3,6 +3,7 @@
 use crate::{DAY_MS, SecretUsage, UsageError, UsageSnapshot, end_of_day_ms};
 use conclave_catalog::metadata::SecretMetadata;
 use conclave_cluster::{
+    command::VersionView,
     model::{NameHmac, NameKey, SecretDescription, SecretId, VersionState},
     state::VersionCursor,
 };
@@ -11,7 +12,7 @@ use conclave_types::name::{FullName, StorePath};
 use jiff::{Span, SpanRelativeTo};
 use std::{collections::HashSet, io};
 
-/// The key in a secret's custom metadata that says how often it must get a new version. APIs without custom metadata
+/// The key in a secret's custom metadata that says how often it must get a new value. APIs without custom metadata
 /// set it as the tag `rotate_every=DURATION`.
 const ROTATE_EVERY: &str = "rotate_every";
 /// The number of secrets that one page examines.
@@ -49,8 +50,10 @@ pub enum Finding {
     Unused,
     /// No use in the period is recorded, but usage does not cover all of it.
     Unknown,
-    /// Its active version is older than its `rotate_every`.
+    /// Its active value is older than its `rotate_every`.
     RotationOverdue { version: u32, due_ms: u64 },
+    /// Its active value may be older than that, because the versions that would tell are destroyed.
+    RotationUnknown,
     /// Its `rotate_every` is not a duration.
     InvalidRotateEvery,
     /// An enabled version expires soon.
@@ -137,28 +140,28 @@ impl UsageSnapshot {
         let since_ms = self.unused_since_ms(criteria.older_than_ms);
         let mut findings = Vec::from_iter(usage_finding(&usage, secret.made_ms, since_ms));
 
-        let mut versions = cursor.versions_at(&id, now_ms)?;
-        versions.retain(|version| version.state == VersionState::Enabled);
+        let versions = cursor.versions_at(&id, now_ms)?;
+        let enabled = || {
+            versions
+                .iter()
+                .filter(|version| version.state == VersionState::Enabled)
+        };
         if let Some(encrypted) = &secret.metadata {
             let json = SecretMetadata::open(keyring, id, encrypted).map_err(decrypt_error)?;
             // Metadata in a newer format must not fail the whole report.
             let metadata = SecretMetadata::read(&json).unwrap_or_default();
-            let active = versions
-                .iter()
-                .find(|version| Some(version.version) == secret.active);
+            let active = enabled().find(|version| Some(version.version) == secret.active);
             match (rotate_every(&metadata).map(parse_interval_ms), active) {
                 (Some(None), _) => findings.push(Finding::InvalidRotateEvery),
                 (Some(Some(interval_ms)), Some(active)) => {
-                    let (version, due_ms) =
-                        (active.version.get(), active.made_ms.saturating_add(interval_ms));
-                    findings
-                        .extend((due_ms <= now_ms).then_some(Finding::RotationOverdue { version, due_ms }));
+                    let written = self.first_written(id, secret, active, &versions)?;
+                    findings.extend(written.finding(active.version.get(), interval_ms, now_ms));
                 }
                 _ => {}
             }
         }
         let soon_ms = now_ms.saturating_add(criteria.expires_within_ms);
-        findings.extend(versions.iter().filter_map(|version| {
+        findings.extend(enabled().filter_map(|version| {
             Some(Finding::Expiring {
                 version: version.version.get(),
                 expires_ms: version.expires_ms.filter(|expires_ms| *expires_ms <= soon_ms)?,
@@ -174,6 +177,54 @@ impl UsageSnapshot {
             covered_since_ms: usage.covered_since_ms,
             findings,
         }))
+    }
+
+    /// When the active value was first written. Writing it again is no rotation.
+    fn first_written(
+        &self,
+        id: SecretId,
+        secret: &SecretDescription,
+        active: &VersionView,
+        versions: &[VersionView],
+    ) -> io::Result<FirstWritten> {
+        let digest_of = |version: &VersionView| {
+            let record = self.storage.view.version(&id, version.version)?;
+            io::Result::Ok(record.and_then(|record| record.digest))
+        };
+        let active_digest = digest_of(active)?;
+        let (mut oldest, mut follows_other_value) = (active, false);
+        for version in versions.iter().filter(|version| version.version < active.version) {
+            match digest_of(version)?.zip(active_digest) {
+                Some((digest, active)) if digest == active => {
+                    oldest = version;
+                    break;
+                }
+                // Digests under different keys cannot be compared.
+                Some((digest, active)) => follows_other_value |= digest.key == active.key,
+                None => {}
+            }
+        }
+        let is_exact = follows_other_value || oldest.version.get() == 1;
+        Ok(FirstWritten {
+            earliest_ms: if is_exact { oldest.made_ms } else { secret.made_ms },
+            latest_ms: oldest.made_ms,
+        })
+    }
+}
+
+/// The period in which a value was first written, in state time.
+struct FirstWritten {
+    earliest_ms: u64,
+    latest_ms: u64,
+}
+
+impl FirstWritten {
+    fn finding(&self, version: u32, interval_ms: u64, now_ms: u64) -> Option<Finding> {
+        let due_ms = self.latest_ms.saturating_add(interval_ms);
+        if due_ms <= now_ms {
+            return Some(Finding::RotationOverdue { version, due_ms });
+        }
+        (self.earliest_ms.saturating_add(interval_ms) <= now_ms).then_some(Finding::RotationUnknown)
     }
 }
 

@@ -38,6 +38,7 @@ const FINDINGS = new Map<string, [label: string, tone: Tone]>([
   ["rotation_overdue", ["Rotation overdue", "danger"]],
   ["expiring", ["Expiring", "warning"]],
   ["invalid_rotate_every", ["Invalid rotate_every", "warning"]],
+  ["rotation_unknown", ["Rotation unknown", "neutral"]],
   ["unused", ["Unused", "accent"]],
   ["unknown", ["Usage unknown", "neutral"]],
 ]);

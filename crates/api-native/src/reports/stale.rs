@@ -126,6 +126,7 @@ fn row(path: &str, secret: &StaleSecret, finding: Finding) -> StaleRow {
     (row.finding, row.version, row.due_ms) = match finding {
         Finding::Unused => (StaleFinding::Unused, active, None),
         Finding::Unknown => (StaleFinding::Unknown, active, None),
+        Finding::RotationUnknown => (StaleFinding::RotationUnknown, active, None),
         Finding::InvalidRotateEvery => (StaleFinding::InvalidRotateEvery, active, None),
         Finding::RotationOverdue { version, due_ms } => {
             (StaleFinding::RotationOverdue, Some(version), Some(due_ms))

@@ -29,8 +29,10 @@ pub struct StaleRow {
 pub enum StaleFinding {
     /// It was neither read nor polled in the period.
     Unused,
-    /// Its active version is older than its `rotate_every` metadata.
+    /// Its active value is older than its `rotate_every` metadata.
     RotationOverdue,
+    /// Its active value may be older than that, because the versions that would tell are destroyed.
+    RotationUnknown,
     /// Its `rotate_every` metadata is not a duration.
     InvalidRotateEvery,
     /// An enabled version expires soon.
@@ -48,6 +50,7 @@ impl StaleFinding {
         match self {
             Self::Unused => "unused",
             Self::RotationOverdue => "rotation_overdue",
+            Self::RotationUnknown => "rotation_unknown",
             Self::InvalidRotateEvery => "invalid_rotate_every",
             Self::Expiring => "expiring",
             Self::Unknown => "unknown",
