@@ -23,6 +23,7 @@ use futures::future::BoxFuture;
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, btree_map::Entry},
+    mem,
     net::SocketAddr,
     sync::Arc,
 };
@@ -45,14 +46,27 @@ struct Readers {
     by_secret: BTreeMap<FullName, SecretReaders>,
     /// The current or last name of each secret that was read or is selected.
     names: BTreeMap<SecretId, FullName>,
+    /// The last read of each token or other principal, until it is added to its row.
+    by_replica: BTreeMap<Replica, LastUse>,
+    /// Whether `by_replica` was emptied before the end, to bound memory.
+    has_forgotten_replicas: bool,
     /// The number of rows with audited reads.
     rows: usize,
     /// The number of secrets that could not be matched, because their names cannot be decrypted.
     unreadable_names: u64,
 }
 
-/// The readers of one secret, each with one entry per address.
-type SecretReaders = BTreeMap<Consumer, BTreeMap<Option<String>, LastUse>>;
+/// The readers of one secret, each with one entry per address and version.
+type SecretReaders = BTreeMap<Consumer, BTreeMap<(Option<String>, u32), LastUse>>;
+
+/// One reader of one secret. Replicas behind a load balancer share an address, and differ only in their tokens.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Replica {
+    secret: FullName,
+    consumer: Consumer,
+    address: String,
+    principal: String,
+}
 
 /// A consumer's name, and the auth mount that tells users or roles of one name apart.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -139,10 +153,11 @@ impl Consumers {
             0..900,
             &mut |found, details, _| readers.add(&self.snapshot, found, details),
         )?;
+        readers.merge_replicas()?;
         self.add_selected_secrets(&mut readers, output)?;
         let has_secret = !readers.names.is_empty();
         // A destroyed secret may have been read before the period, or in pruned entries.
-        let has_seen_all = self.since_ms == 0 && self.usage.is_some() && coverage.pruned.is_empty();
+        let has_seen_all = self.since_ms == 0 && self.usage.is_some() && !coverage.has_gaps();
         if !has_secret && has_seen_all && self.reads.exact_secrets().is_some() {
             return Err(OperationError::NotFound.into());
         }
@@ -158,6 +173,11 @@ impl Consumers {
             true => self.notices(&polls),
             false => vec!["No existing secret matches, and no read in the covered period.".to_owned()],
         };
+        if readers.has_forgotten_replicas {
+            summary.notices.push(format!(
+                "More than {READERS_MAX} tokens match, so one may also be listed with a version that it had earlier."
+            ));
+        }
         if readers.unreadable_names > 0 {
             summary.notices.push(format!(
                 "INCOMPLETE: the names of {} secrets cannot be decrypted, so their polls are left out.",
@@ -239,7 +259,7 @@ impl Consumers {
         let current = CurrentSecret::by_name(&self.snapshot, name)?;
         let active_version = current.and_then(|secret| secret.active_version());
         for (consumer, by_address) in readers {
-            for (address, used) in by_address {
+            for ((address, _), used) in by_address {
                 let mut row = ConsumerRow::default();
                 row.path = self.reads.mounts().path_of(name);
                 row.consumer.clone_from(&consumer.name);
@@ -303,20 +323,40 @@ impl Readers {
         let consumer = Consumer::new(&details.principal, details.identity.as_deref());
         let address = details.remote.parse::<SocketAddr>();
         let address = address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string());
-        let by_address = self
-            .by_secret
-            .entry(name)
-            .or_default()
-            .entry(consumer)
-            .or_default();
-        let used = by_address.entry(Some(address)).or_default();
-        self.rows += usize::from(used.last_read_ms.is_none());
-        used.principal.clone_from(&details.principal);
+        let replica = Replica {
+            secret: name,
+            consumer,
+            address,
+            principal: details.principal.clone(),
+        };
+        let used = self.by_replica.entry(replica).or_default();
         used.identity.clone_from(&details.identity);
         used.version = version.get();
         used.reads += u64::from(found.entry.attempts);
         used.last_read_ms = Some(found.entry.time_ms);
         used.last_used_ms = found.entry.time_ms;
+        if self.by_replica.len() > READERS_MAX {
+            self.has_forgotten_replicas = true;
+            self.merge_replicas()?;
+        }
+        self.check_size()
+    }
+
+    /// Adds each replica to the row of its consumer, address and last version.
+    fn merge_replicas(&mut self) -> Result<(), ReportError> {
+        for (replica, mut used) in mem::take(&mut self.by_replica) {
+            let of_secret = self.by_secret.entry(replica.secret).or_default();
+            let by_address = of_secret.entry(replica.consumer).or_default();
+            let row = by_address
+                .entry((Some(replica.address), used.version))
+                .or_default();
+            self.rows += usize::from(row.last_read_ms.is_none());
+            row.reads += used.reads;
+            if used.last_read_ms >= row.last_read_ms {
+                (used.reads, used.principal) = (row.reads, replica.principal);
+                *row = used;
+            }
+        }
         self.check_size()
     }
 
@@ -369,7 +409,7 @@ fn add_usage(readers: &mut SecretReaders, mut uses: Vec<VersionUse>, since_ms: u
         if !is_known && is_newest {
             let last_used_ms = last_ms(&used);
             by_address.insert(
-                None,
+                (None, used.version),
                 LastUse {
                     principal: used.principal,
                     identity: used.identity.map(Arc::new),

@@ -12,7 +12,7 @@ pub struct ConsumerRow {
     /// The secret's full path: the current one if it was renamed.
     pub path: String,
     /// Who reads it: the user, role, device or key behind a credential, or otherwise the principal. All tokens
-    /// of one identity share a row.
+    /// of one identity that have the same version share a row.
     pub consumer: String,
     /// The IP address of its reads. Replicas that share an identity have a row each. `None` for a consumer
     /// that is known only from usage, because it only polled or its entries were pruned.
