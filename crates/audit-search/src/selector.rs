@@ -203,6 +203,17 @@ impl Selector {
         }
     }
 
+    /// Replaces all filters on the caller with a set of identity index keys. `None` selects every caller.
+    pub fn with_index_keys(&self, keys: Option<Vec<String>>) -> Self {
+        let principal = None;
+        Self {
+            identity: keys.map(|keys| IdentityFilter::Indexed { keys, principal }),
+            principal: None,
+            auth_mounts: None,
+            ..self.clone()
+        }
+    }
+
     /// Replaces the actions. Empty selects all.
     pub fn with_actions(&self, actions: &[Action]) -> Self {
         Self {

@@ -45,12 +45,15 @@ enum ReportCommand {
 
 /// List what an identity or token read and changed, and which secrets must be rotated
 ///
-/// Includes the tokens that it created, and the backups and audit exports that it took. Covers all mounts and
-/// namespaces unless you select some.
+/// Includes the credentials that it created or unwrapped, and the backups and audit exports that it took. Covers all
+/// mounts and namespaces unless you select some.
+///
+/// A version counts as replaced only if none of its fields is still in use. That comparison needs permission to read
+/// the secret, and is audited; without it, the status is unknown.
 #[derive(Args, Debug)]
 #[command(mut_arg("identity", |arg| arg.hide(true)), mut_arg("outcome", |arg| arg.hide(true)))]
 struct Exposure {
-    /// A token's accessor, a principal, or user:NAME, role:NAME, entity:NAME, entity:ID, device:NAME, key:NAME or
+    /// The accessor of a token, wrapping token or secret ID, a principal, or user:NAME, role:NAME, entity:NAME, entity:ID, device:NAME, key:NAME or
     /// tag:NAME
     #[arg(value_name = "IDENTITY", conflicts_with = "identity")]
     who: String,

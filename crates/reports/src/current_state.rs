@@ -1,9 +1,8 @@
-//! Looks up what a secret and its versions are like today, from their records and digests only.
+//! Looks up what a secret and its versions are like today, from their records only.
 
 use crate::ReportError;
 use conclave_audit_search::LogSnapshot;
-use conclave_cluster::model::{Ciphertext, SecretId, Version, VersionRecord};
-use conclave_proto::reports::ValueStatus;
+use conclave_cluster::model::{Ciphertext, SecretId, Version, VersionState};
 use conclave_service::operations::OperationError;
 use conclave_types::name::FullName;
 
@@ -12,9 +11,12 @@ pub(crate) struct CurrentSecret {
     pub id: SecretId,
     /// Its name, or the name that it had when it was deleted.
     pub name: FullName,
-    is_deleted: bool,
-    /// The active version, if it can be read.
-    active: Option<(Version, VersionRecord)>,
+    pub is_deleted: bool,
+    /// Its encrypted metadata.
+    pub metadata: Option<Ciphertext>,
+    /// The active version, even if it cannot be read.
+    active: Option<Version>,
+    is_active_available: bool,
 }
 
 impl CurrentSecret {
@@ -26,14 +28,16 @@ impl CurrentSecret {
         };
         let is_deleted = record.deleted.is_some();
         let active = match record.active.filter(|_| !is_deleted) {
-            Some(number) => view.version(&id, number)?.map(|version| (number, version)),
+            Some(number) => view.version(&id, number)?,
             None => None,
         };
         Ok(Some(Self {
             id,
             name: decrypt_name(snapshot, id, &record.name)?,
             is_deleted,
-            active: active.filter(|(_, version)| version.is_available(view.time_ms())),
+            metadata: record.metadata,
+            active: record.active,
+            is_active_available: active.is_some_and(|version| version.is_available(view.time_ms())),
         }))
     }
 
@@ -48,38 +52,17 @@ impl CurrentSecret {
 
     /// The active version, if it can be read.
     pub fn active_version(&self) -> Option<Version> {
-        self.active.as_ref().map(|(number, _)| *number)
+        self.active.filter(|_| self.is_active_available)
     }
 
-    /// What became of the value of a version.
-    pub fn status_of(&self, snapshot: &LogSnapshot, number: Version) -> Result<ValueStatus, ReportError> {
-        if self.active_version() == Some(number) {
-            return Ok(ValueStatus::Active);
-        }
+    /// The active version, and then the staged ones: those above it that can be read. One that was rolled back
+    /// counts as staged, because some APIs serve it as the latest.
+    pub fn versions_in_use(&self, snapshot: &LogSnapshot) -> Result<Vec<Version>, ReportError> {
         let view = snapshot.view();
-        let version = view.version(&self.id, number)?;
-        let Some(version) = version.filter(VersionRecord::has_value) else {
-            return Ok(ValueStatus::Destroyed);
-        };
-        let active_digest = self.active.as_ref().and_then(|(_, active)| active.digest);
-        Ok(match active_digest.zip(version.digest) {
-            Some((active, read)) if active == read => ValueStatus::SameValue,
-            // Digests under different keys cannot be compared.
-            Some((active, read)) if active.key != read.key => ValueStatus::Unknown,
-            _ if !self.is_deleted && version.is_available(view.time_ms()) => ValueStatus::Inactive,
-            _ => ValueStatus::Recoverable,
-        })
-    }
-
-    /// Whether the active value may be that of any version that existed at `time_ms`.
-    pub fn may_have_value_from(&self, snapshot: &LogSnapshot, time_ms: u64) -> Result<bool, ReportError> {
-        let view = snapshot.view();
-        for version in view.versions_at(&self.id, view.time_ms())? {
-            if version.made_ms <= time_ms && self.status_of(snapshot, version.version)?.must_rotate() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
+        let versions = view.versions_at(&self.id, view.time_ms())?.into_iter();
+        let enabled = versions.filter(|version| version.state == VersionState::Enabled);
+        let numbers = enabled.map(|version| version.version);
+        Ok(numbers.filter(|number| Some(*number) >= self.active).collect())
     }
 }
 

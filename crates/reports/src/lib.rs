@@ -1,5 +1,5 @@
-//! Reports that answer an auditor's questions from the audit log and the current state. A report never reads
-//! a secret's value.
+//! Reports that answer an auditor's questions from the audit log and the current state. A report never returns
+//! a secret's value. Only `exposure` decrypts values, to compare them, and each such secret is audited first.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -24,5 +24,5 @@ mod output;
 
 pub use consumers::prepare_consumers;
 pub use error::ReportError;
-pub use exposure::prepare_exposure;
+pub use exposure::{ValueAccess, prepare_exposure, prepare_exposure_with};
 pub use output::{ReportJob, ReportOutput, stream_report};

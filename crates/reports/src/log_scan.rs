@@ -3,7 +3,10 @@
 use crate::{ReportError, ReportOutput};
 use conclave_audit::PlainRecord;
 use conclave_audit_search::{FoundEntry, LogSnapshot, ScanOptions, ScanProgress, Selector};
-use conclave_proto::audit_search::AuditCoverage;
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    audit_search::AuditCoverage,
+};
 use std::{
     cell::RefCell,
     ops::{ControlFlow, Range},
@@ -13,8 +16,8 @@ use std::{
 pub(crate) const PROGRESS_TOTAL: u64 = 1000;
 
 /// Receives an entry and its decrypted details.
-pub(crate) type Visitor<'a> =
-    dyn FnMut(&FoundEntry, &PlainRecord, &mut ReportOutput) -> Result<(), ReportError> + 'a;
+pub(crate) type Visitor<'a, Flow = ()> =
+    dyn FnMut(&FoundEntry, &PlainRecord, &mut ReportOutput) -> Result<Flow, ReportError> + 'a;
 
 /// Visits the selected entries, oldest first. Entries whose caller is unknown or forged are left out, and the
 /// coverage says so.
@@ -25,9 +28,29 @@ pub(crate) fn scan_log(
     progress: Range<u64>,
     visit: &mut Visitor<'_>,
 ) -> Result<AuditCoverage, ReportError> {
+    let options = ScanOptions::default();
+    scan_log_until(
+        snapshot,
+        selector,
+        options,
+        output,
+        progress,
+        &mut |found, details, output| visit(found, details, output).map(ControlFlow::Continue),
+    )
+}
+
+/// Like [`scan_log`], in either direction, and until the visitor stops it.
+pub(crate) fn scan_log_until(
+    snapshot: &LogSnapshot,
+    selector: &Selector,
+    options: ScanOptions,
+    output: &mut ReportOutput,
+    progress: Range<u64>,
+    visit: &mut Visitor<'_, ControlFlow<()>>,
+) -> Result<AuditCoverage, ReportError> {
     let (output, failure) = (RefCell::new(output), RefCell::new(None));
-    let stop_on_error = |result: Result<(), ReportError>| match result {
-        Ok(()) => ControlFlow::Continue(()),
+    let stop_on_error = |result: Result<ControlFlow<()>, ReportError>| match result {
+        Ok(flow) => flow,
         Err(error) => {
             failure.replace(Some(error));
             ControlFlow::Break(())
@@ -46,18 +69,24 @@ pub(crate) fn scan_log(
     let mut on_progress = |scanned: ScanProgress| {
         let share = scanned.fraction.clamp(0.0, 1.0) * (progress.end - progress.start) as f64;
         let done = progress.start + share as u64;
-        stop_on_error(output.borrow_mut().progress(done, PROGRESS_TOTAL))
+        stop_on_error(
+            output
+                .borrow_mut()
+                .progress(done, PROGRESS_TOTAL)
+                .map(ControlFlow::Continue),
+        )
     };
-    let scanned = snapshot.scan(selector, ScanOptions::default(), &mut on_entry, &mut on_progress)?;
+    let scanned = snapshot.scan(selector, options, &mut on_entry, &mut on_progress)?;
     if let Some(error) = failure.take() {
         return Err(error);
     }
     let mut coverage = scanned.coverage;
     if unattributed > 0 {
-        coverage.add_notice(format!(
-            "{unattributed} matching entries are forged or have no readable caller, and are left out. \
-             `conclave audit list` shows them."
-        ));
+        let text = format!(
+            "{unattributed} matching entries are forged or have no readable caller, and are left out; \
+             `conclave audit list` shows them"
+        );
+        coverage.add_gap(AuditGap::new(GapKind::Unattributed, text));
     }
     Ok(coverage)
 }

@@ -28,3 +28,5 @@ pub const KEY_TRACE: &str = "trace of API key";
 pub const BACKUP: &str = "backup";
 /// The start of the detail of every export of the audit log.
 pub const AUDIT_EXPORT: &str = "audit export";
+/// The `exposure` report decrypted versions of a secret to compare their fields.
+pub const FIELD_COMPARISON: &str = "report exposure compared the fields of its versions";

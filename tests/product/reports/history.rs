@@ -98,6 +98,18 @@ impl History {
         (version["destroyed"] == false && version["deletion_time"] == "").then_some(active)
     }
 
+    /// A secret's versions above the active one that can be read.
+    pub async fn staged_versions(&self, name: &str) -> Vec<u32> {
+        let info = body(self.administrator.json("info", json!({ "Name": name })).await);
+        let active = info.and_then(|info| number(&info["ActiveVersion"]));
+        let metadata = self.metadata(name).await.unwrap_or_default();
+        let versions = metadata["versions"].as_object().into_iter().flatten();
+        let readable =
+            versions.filter(|(_, state)| state["destroyed"] == false && state["deletion_time"] == "");
+        let numbers = readable.map(|(number, _)| number.parse::<u32>().expect("a version"));
+        numbers.filter(|number| Some(*number) > active).collect()
+    }
+
     /// A random number below `bound`, from a linear congruential generator.
     fn below(&mut self, bound: usize) -> usize {
         self.random_state = self

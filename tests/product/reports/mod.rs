@@ -1,30 +1,41 @@
 //! The reports: `examples` tests `exposure`, `consumers` and the CLI case by case, and `random_history` compares
-//! all four with a naive scan.
+//! all four with a naive scan. `rotation` tests when a value counts as replaced, `credentials` which credentials are
+//! followed, and `holders` the roles, people and replicas in `access` and `consumers`.
 
+mod credentials;
 mod examples;
 mod history;
+mod holders;
 mod random_history;
+mod rotation;
 
-use conclave_proto::reports::{ReportLine, ReportRequest, ReportRow};
+use conclave_client::Client;
+use conclave_proto::reports::{ReportLine, ReportRequest, ReportRow, ReportSummary};
 use conclave_testkit::{TestCluster, vault::Vault};
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// Runs a report as the administrator, and returns its rows.
 async fn rows<Row: ReportRow>(cluster: &TestCluster, request: &ReportRequest) -> Vec<Row> {
-    let mut report = cluster
-        .client()
-        .report::<Row>(request)
-        .await
-        .expect("the report starts");
-    let mut rows = Vec::new();
+    report(&cluster.client(), request).await.0
+}
+
+async fn report<Row: ReportRow>(client: &Client, request: &ReportRequest) -> (Vec<Row>, ReportSummary) {
+    let mut report = client.report::<Row>(request).await.expect("the report starts");
+    let (mut rows, mut summary) = (Vec::new(), None);
     while let Some(line) = report.next().await.expect("the report completes") {
         match line {
             ReportLine::Row(row) => rows.push(row),
-            ReportLine::Summary(summary) => assert_eq!(summary.rows, rows.len() as u64),
+            ReportLine::Summary(last) => summary = Some(*last),
             _ => {}
         }
     }
-    rows
+    let summary = summary.expect("a summary");
+    assert_eq!(summary.rows, rows.len() as u64);
+    (rows, summary)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().expect("a string")
 }
 
 fn about_identity(identity: &str) -> ReportRequest {

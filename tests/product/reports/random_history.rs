@@ -93,12 +93,18 @@ async fn check_exposure(history: &History, log: &[AuditEntry]) {
         }
         let mut reported = BTreeMap::new();
         for row in rows::<ExposureRow>(&history.cluster, &about_identity(&identity)).await {
-            let Some(path) = row.path else { continue };
+            // Earlier reports compared fields, which is audited under the secret.
+            let Some(path) = row.path.filter(|_| row.kind != ExposureKind::AuditRead) else {
+                continue;
+            };
             if row.kind == ExposureKind::Read {
                 let status = statuses[&(path.clone(), row.version.expect("a version"))];
                 assert_eq!(row.status, Some(status), "{identity}: {path} {:?}", row.version);
-                let is_in_use = matches!(status, ValueStatus::Active | ValueStatus::SameValue);
-                assert_eq!(row.must_rotate, is_in_use);
+                let may_be_in_use = matches!(
+                    status,
+                    ValueStatus::Active | ValueStatus::SameValue | ValueStatus::Unknown
+                );
+                assert_eq!(row.must_rotate, may_be_in_use);
             }
             // A secret that was destroyed and created again has a row for each of its lives.
             let (count, last_ms) = reported.entry((path, row.action, row.version)).or_insert((0, 0));
@@ -124,12 +130,18 @@ async fn naive_status(history: &History, name: &str, version: u32) -> ValueStatu
     let state = &metadata["versions"][version.to_string()];
     let active = history.active_version(name).await;
     let value_of = |version: u32| history.values[&(name.to_owned(), version)];
+    let staged = history.staged_versions(name).await;
     if state["destroyed"] != false {
-        ValueStatus::Destroyed
+        match active.is_some() || !staged.is_empty() {
+            true => ValueStatus::Unknown,
+            false => ValueStatus::Destroyed,
+        }
     } else if active == Some(version) {
         ValueStatus::Active
     } else if active.map(value_of) == Some(value_of(version)) {
         ValueStatus::SameValue
+    } else if staged.iter().any(|staged| value_of(*staged) == value_of(version)) {
+        ValueStatus::Unknown
     } else if state["deletion_time"] == "" {
         ValueStatus::Inactive
     } else {
@@ -143,21 +155,28 @@ async fn check_consumers(history: &History, log: &[AuditEntry]) {
         Some(at) if history.tokens[at].parent.is_none() => "ada".to_owned(),
         _ => principal.to_owned(),
     };
-    let mut expected = BTreeMap::new();
+    let mut by_token = BTreeMap::new();
     for entry in log.iter().filter(|entry| entry.action == "get") {
-        let key = (format!("secret/{}", name(entry)), consumer(principal(entry)));
-        let reads = expected.get(&key).map_or(0, |(_, reads, _)| *reads);
-        expected.insert(key, (entry.version, reads + 1, Some(entry.time_ms)));
+        let key = (format!("secret/{}", name(entry)), principal(entry));
+        let reads = by_token.get(&key).map_or(0, |(_, reads, _)| *reads);
+        by_token.insert(key, (entry.version, reads + 1, Some(entry.time_ms)));
+    }
+    let mut expected = BTreeMap::new();
+    for ((path, principal), (version, reads, last_ms)) in by_token {
+        let row = expected
+            .entry((path, consumer(principal), version))
+            .or_insert((0, None));
+        *row = (row.0 + reads, row.1.max(last_ms));
     }
     for (name, version) in &history.polls {
-        let key = (format!("secret/{name}"), POLLER.to_owned());
-        expected.insert(key, (Some(*version), 0, None));
+        let key = (format!("secret/{name}"), POLLER.to_owned(), Some(*version));
+        expected.insert(key, (0, None));
     }
     let all = rows::<ConsumerRow>(&history.cluster, &about_secret("s*")).await;
     assert_eq!(all.len(), expected.len(), "{all:?}");
     for row in &all {
-        let key = (row.path.clone(), consumer(&row.principal));
-        let reported = (Some(row.version), row.reads, row.last_read_ms);
+        let key = (row.path.clone(), consumer(&row.principal), Some(row.version));
+        let reported = (row.reads, row.last_read_ms);
         assert_eq!(expected.get(&key), Some(&reported), "{row:?}");
     }
     for name in NAMES {

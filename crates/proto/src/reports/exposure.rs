@@ -20,8 +20,23 @@ pub struct ExposureRow {
     pub version: Option<u32>,
     /// For a read, what became of the value.
     pub status: Option<ValueStatus>,
-    /// Whether the value that was read is or may be the active one, so that the secret must be rotated.
+    /// Whether a field that was read is or may be in use, so that the secret must be rotated.
     pub must_rotate: bool,
+    /// Why a read has its status, if the status alone does not tell. Released clients reject a new status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<StatusReason>,
+    /// The fields of the active or a staged version that have a value which was read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub exposed_fields: Vec<String>,
+    /// The fields that are unchanged too, but that the secret's metadata marks as not secret.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub non_secret_fields: Vec<String>,
+    /// For a credential, whether it can still be used. A row of several is valid if any of them is.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credential_status: Option<CredentialStatus>,
+    /// The reason and the fields, or the number of valid logins, as text for the user.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub explanation: Option<String>,
     /// The number of requests.
     pub count: u64,
     /// The time of the first request, in Unix milliseconds.
@@ -44,7 +59,7 @@ pub enum ExposureKind {
     Read,
     /// It changed a secret or the configuration.
     Change,
-    /// It created a token, key or other credential.
+    /// It created or unwrapped a token, key or other credential.
     Credential,
     /// It took a backup.
     Backup,
@@ -65,14 +80,68 @@ pub enum ValueStatus {
     Active,
     /// Another version is active, but it has the same value.
     SameValue,
-    /// The version can be read, but is not active.
+    /// The version can be read, but none of its secret fields is in use.
     Inactive,
-    /// The version is disabled, expired or deleted, or its secret is deleted. It can be restored.
+    /// The same, but the version is disabled, expired or deleted, or its secret is deleted. It can be restored.
     Recoverable,
-    /// The version or its secret is destroyed.
+    /// The version or its secret is destroyed, and no other version is in use.
     Destroyed,
-    /// The value may be the active one: the entry names no version, or the digests cannot be compared.
+    /// A field that was read is or may be in use. [`ExposureRow::reason`] has the detail.
     Unknown,
+}
+
+/// Why a read has its [`ValueStatus`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum StatusReason {
+    /// The active version still has the values of some fields.
+    UnchangedFields,
+    /// The version is staged, or a staged version has the values of some fields.
+    Staged,
+    /// The version is destroyed, so it cannot be compared with the versions in use.
+    VersionDestroyed,
+    /// The audit entry, which is that of an unwrapped response, names no version.
+    VersionNotRecorded,
+    /// The caller of the report may not read the versions, so they were not compared.
+    NotPermitted,
+    /// The comparison failed or was over a limit.
+    NotCompared,
+    /// Nothing replaced the version: the secret has no active one.
+    NoActiveVersion,
+    /// A reason that a later release added.
+    #[serde(other)]
+    Other,
+}
+
+/// Whether a credential can still be used.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum CredentialStatus {
+    /// It is valid, and must be revoked.
+    Valid,
+    /// It is revoked, expired or used up.
+    Invalid,
+    /// Its audit entry does not identify it. A status that this client does not know is read as this one too.
+    #[serde(other)]
+    Unknown,
+}
+
+impl CredentialStatus {
+    /// Whether the credential is or may be valid.
+    pub fn must_revoke(self) -> bool {
+        self != Self::Invalid
+    }
+
+    /// Its name in JSON and tables.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Valid => "valid",
+            Self::Invalid => "invalid",
+            Self::Unknown => "unknown",
+        }
+    }
 }
 
 impl ExposureKind {
@@ -126,15 +195,23 @@ impl ReportRow for ExposureRow {
 
     fn cells(&self) -> Vec<String> {
         let renamed = self.current_path.as_ref().map(|path| format!("now {path}"));
-        let details: Vec<_> = renamed.into_iter().chain(self.detail.clone()).collect();
-        let must_rotate = if self.must_rotate { "yes" } else { "no" };
+        let details = [renamed, self.detail.clone(), self.explanation.clone()];
+        let details: Vec<_> = details.into_iter().flatten().collect();
+        let (status, rotate) = match (self.status, self.credential_status) {
+            (Some(status), _) => (status.as_str(), if self.must_rotate { "yes" } else { "no" }),
+            (None, Some(status)) => (
+                status.as_str(),
+                if status.must_revoke() { "revoke" } else { "no" },
+            ),
+            (None, None) => ("", ""),
+        };
         vec![
             self.kind.as_str().to_owned(),
             self.action.clone(),
             optional_cell(self.path.as_ref()),
             optional_cell(self.version),
-            optional_cell(self.status.map(ValueStatus::as_str)),
-            optional_cell(self.status.map(|_| must_rotate)),
+            status.to_owned(),
+            rotate.to_owned(),
             self.count.to_string(),
             time_cell(self.last_ms),
             self.principal.clone(),

@@ -10,7 +10,7 @@ mod stale;
 
 pub use access::*;
 pub use consumers::ConsumerRow;
-pub use exposure::{ExposureKind, ExposureRow, ValueStatus};
+pub use exposure::{CredentialStatus, ExposureKind, ExposureRow, StatusReason, ValueStatus};
 pub use stale::*;
 
 use crate::{

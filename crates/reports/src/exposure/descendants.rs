@@ -1,93 +1,255 @@
-//! Finds the tokens and keys that an identity created, those that they created, and so on.
+//! Finds the credentials that an identity created or unwrapped, those that they created or unwrapped, and so on.
 //!
 //! The search ignores the start of the report's period, because an older token can be used within it.
 
-use super::Exposure;
+use super::{
+    Exposure,
+    credential_entries::{
+        created_secret_id, created_wrapping_token, credential_name, is_own_creation, issued_principal,
+        recorded_secret_id, spent_wrapping_token,
+    },
+    unfollowed::Unfollowed,
+    wrapping::WrappingTokens,
+};
 use crate::{ReportError, ReportOutput, log_scan::scan_log};
 use conclave_audit::{PlainRecord, format_time_ms};
+use conclave_audit_search::{FoundEntry, Selector};
 use conclave_cluster::model::Action;
-use conclave_proto::audit_search::AuditCoverage;
+use conclave_proto::{
+    audit_gap::{AuditGap, GapKind},
+    audit_search::AuditCoverage,
+    identity::AuditIdentity,
+};
 use conclave_types::grants::Principal;
-use std::{collections::BTreeSet, ops::Range};
+use std::{collections::BTreeSet, iter, mem, ops::Range};
 
 /// The credentials that descend from an identity.
 #[derive(Default)]
 pub(super) struct Descendants {
     principals: BTreeSet<String>,
-    /// The number of tokens whose entry is too old to name their principal.
-    unnamed: u64,
+    /// The accessors of the secret IDs.
+    secret_ids: BTreeSet<String>,
+    pub wrapping: WrappingTokens,
+    /// Whether the identity is the accessor of a wrapping token or a secret ID, which are no callers.
+    pub is_root_indirect: bool,
+    /// The credentials whose requests are still to be scanned.
+    next: Generation,
+    unfollowed: Unfollowed,
     is_truncated: bool,
     /// The end of the last pruned period, in Unix milliseconds.
     pruned_until_ms: Option<u64>,
 }
 
+#[derive(Default, PartialEq)]
+struct Generation {
+    principals: Vec<Principal>,
+    secret_ids: BTreeSet<String>,
+    /// The wrapping tokens that were unwrapped or rewrapped.
+    spent: BTreeSet<String>,
+    /// The wrapping tokens that rewrapping gave. They can be unwrapped without a token.
+    rewrapped: BTreeSet<String>,
+}
+
+/// The progress of the scans after the first, whose number is not known in advance.
+pub(super) const SEARCH_PROGRESS: Range<u64> = 200..200;
 /// The maximum number of credentials to follow.
 const DESCENDANTS_MAX: usize = 100_000;
-/// The maximum length of a chain of credentials. Each generation takes one scan.
+/// The maximum length of a chain of credentials. Each generation takes a few scans.
 const GENERATIONS_MAX: usize = 64;
-/// The actions of the entries that create a credential.
-const CREATING_ACTIONS: [Action; 3] = [Action::Grant, Action::Login, Action::Operate];
+/// The number of index keys that one scan selects.
+const INDEX_KEYS_PER_SCAN: usize = 1_000;
+/// The actions of the entries that create or unwrap a credential.
+const CREATING_ACTIONS: [Action; 4] = [Action::Grant, Action::Login, Action::Operate, Action::Redeem];
 
 impl Descendants {
-    pub fn find(
-        exposure: &Exposure,
-        output: &mut ReportOutput,
-        progress: Range<u64>,
-    ) -> Result<Self, ReportError> {
+    pub fn find(exposure: &Exposure, output: &mut ReportOutput) -> Result<Self, ReportError> {
         let mut all = Self::default();
-        let mut creators = exposure.history.clone();
-        for generation in 0..GENERATIONS_MAX {
-            let mut children = Vec::new();
-            let start = if generation == 0 {
-                progress.start
-            } else {
-                progress.end
-            };
-            let coverage = scan_log(
-                &exposure.snapshot,
-                &creators.with_actions(&CREATING_ACTIONS),
-                output,
-                start..progress.end,
-                &mut |found, details, _| {
-                    // The token of a login has the identity of that login, so it is found without its
-                    // principal. A role can have millions of them.
-                    let has_same_identity = generation == 0
-                        && found.entry.action == Action::Login
-                        && details.principal != exposure.identity;
-                    if !has_same_identity && !is_own_creation(&exposure.identity, details) {
-                        children.extend(all.add(details));
-                    }
-                    Ok(())
-                },
-            )?;
-            let pruned = coverage.pruned.iter().map(|period| period.until_ms);
-            all.pruned_until_ms = all.pruned_until_ms.max(pruned.max());
-            if children.is_empty() {
-                return Ok(all);
-            }
-            creators = exposure.history.with_principals(children);
+        let is_token = all.scan_callers(exposure, None, output)?;
+        if let Some(accessor) = exposure.accessor().filter(|_| !is_token) {
+            all.add_indirect_root(exposure, accessor, output)?;
         }
-        all.is_truncated = true;
+        for _ in 1..GENERATIONS_MAX {
+            let generation = mem::take(&mut all.next);
+            if generation == Generation::default() {
+                break;
+            }
+            all.scan_generation(exposure, generation, output)?;
+        }
+        all.is_truncated |= all.next != Generation::default();
         Ok(all)
     }
 
-    /// Adds the credential that an entry created, and returns it if it is new.
-    fn add(&mut self, details: &PlainRecord) -> Option<Principal> {
-        let Some(issued) = issued_principal(details) else {
-            let detail = details.detail.as_deref().unwrap_or_default();
-            self.unnamed += u64::from(details.identity.is_none() && detail.starts_with("token "));
-            return None;
-        };
-        if self.principals.len() >= DESCENDANTS_MAX {
-            self.is_truncated = true;
-            return None;
+    fn scan_generation(
+        &mut self,
+        exposure: &Exposure,
+        mut generation: Generation,
+        output: &mut ReportOutput,
+    ) -> Result<(), ReportError> {
+        let principals = generation.principals.iter().map(Principal::as_str);
+        let exchanges = exchange_selectors(&exposure.history, &generation.secret_ids, principals);
+        if !generation.principals.is_empty() {
+            self.scan_callers(exposure, Some(generation.principals), output)?;
         }
-        let principal = issued.parse().ok()?;
-        self.principals.insert(issued.to_owned()).then_some(principal)
+        for selector in exchanges {
+            let selector = selector.with_actions(&[Action::Grant, Action::Login]);
+            scan_log(
+                &exposure.snapshot,
+                &selector,
+                output,
+                SEARCH_PROGRESS,
+                &mut |found, details, _| {
+                    self.add_created(found, details);
+                    Ok(())
+                },
+            )?;
+        }
+        if !generation.rewrapped.is_empty() {
+            let spent = self.wrapping.find_uses(exposure, generation.rewrapped, output)?;
+            generation.spent.extend(spent);
+        }
+        let mut wrapping = mem::take(&mut self.wrapping);
+        let mut follow = |found: &FoundEntry, details: &PlainRecord| self.add_created(found, details);
+        wrapping.find_contents(exposure, generation.spent, output, &mut follow)?;
+        self.wrapping = wrapping;
+        Ok(())
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.principals.is_empty()
+    /// Scans the requests of these principals, or with `None` of the identity. Returns whether an entry creates the
+    /// token whose accessor the identity is.
+    fn scan_callers(
+        &mut self,
+        exposure: &Exposure,
+        principals: Option<Vec<Principal>>,
+        output: &mut ReportOutput,
+    ) -> Result<bool, ReportError> {
+        let is_identity = principals.is_none();
+        let (callers, progress) = match principals {
+            Some(principals) => (exposure.history.with_principals(principals), SEARCH_PROGRESS),
+            None => (exposure.history.clone(), 0..SEARCH_PROGRESS.end),
+        };
+        let callers = callers.with_actions(&[&CREATING_ACTIONS[..], &Unfollowed::ACTIONS[..]].concat());
+        let mut is_token = false;
+        let coverage = scan_log(
+            &exposure.snapshot,
+            &callers,
+            output,
+            progress,
+            &mut |found, details, _| {
+                // The token of a login has the identity of that login, so it is found without its principal. A role can
+                // have millions of them.
+                let has_same_identity = is_identity
+                    && found.entry.action == Action::Login
+                    && details.principal != exposure.identity;
+                if is_own_creation(&exposure.identity, details) {
+                    is_token = true;
+                } else if !has_same_identity {
+                    self.add_request(found, details);
+                }
+                Ok(())
+            },
+        )?;
+        let pruned = coverage.pruned.iter().map(|period| period.until_ms);
+        self.pruned_until_ms = self.pruned_until_ms.max(pruned.max());
+        Ok(is_token)
+    }
+
+    /// Follows the identity as a secret ID or a wrapping token, if it is one.
+    fn add_indirect_root(
+        &mut self,
+        exposure: &Exposure,
+        accessor: &str,
+        output: &mut ReportOutput,
+    ) -> Result<(), ReportError> {
+        let accessors = BTreeSet::from([accessor.to_owned()]);
+        let (mut is_secret_id, mut has_creation) = (false, false);
+        for selector in exchange_selectors(&exposure.history, &accessors, iter::empty()) {
+            let selector = selector.with_actions(&[Action::Grant, Action::Login]);
+            scan_log(
+                &exposure.snapshot,
+                &selector,
+                output,
+                SEARCH_PROGRESS,
+                &mut |found, _, _| {
+                    is_secret_id = true;
+                    has_creation |= found.entry.action == Action::Grant;
+                    Ok(())
+                },
+            )?;
+        }
+        if is_secret_id {
+            self.add_secret_id(accessor);
+            if !has_creation {
+                self.unfollowed.secret_ids.add(format!("secret-id {accessor}"));
+            }
+        } else {
+            let spent = self.wrapping.find_uses(exposure, accessors, output)?;
+            self.next.spent.extend(spent);
+        }
+        self.is_root_indirect = is_secret_id || !self.wrapping.command_times_ms().is_empty();
+        Ok(())
+    }
+
+    /// Adds what a request of the identity or a descendant gave it.
+    fn add_request(&mut self, found: &FoundEntry, details: &PlainRecord) {
+        let is_rewrap = || {
+            let asked = details.asked.as_ref();
+            asked.is_some_and(|asked| {
+                asked.path.starts_with("sys/wrapping/") && asked.path != "sys/wrapping/wrap"
+            })
+        };
+        let (accessors, accessor) = match (
+            spent_wrapping_token(found, details),
+            created_wrapping_token(found, details),
+        ) {
+            (Some(accessor), _) => (&mut self.next.spent, accessor),
+            (_, Some(accessor)) if is_rewrap() => (&mut self.next.rewrapped, accessor),
+            _ if Unfollowed::ACTIONS.contains(&found.entry.action) => {
+                return self.unfollowed.add_auth_request(found, details);
+            }
+            _ => return self.add_created(found, details),
+        };
+        if accessors.len() < DESCENDANTS_MAX {
+            accessors.insert(accessor.to_owned());
+        } else {
+            self.is_truncated = true;
+        }
+    }
+
+    /// Adds the credential that an entry creates.
+    fn add_created(&mut self, found: &FoundEntry, details: &PlainRecord) {
+        if let Some(accessor) = created_secret_id(found, details) {
+            self.add_secret_id(accessor);
+            if recorded_secret_id(details).is_none() {
+                let name = credential_name(found, details).unwrap_or_default();
+                self.unfollowed.secret_ids.add(name);
+            }
+        } else if let Some(issued) = issued_principal(details) {
+            if let Ok(principal) = issued.parse()
+                && self.has_capacity()
+                && self.principals.insert(issued.to_owned())
+            {
+                self.next.principals.push(principal);
+            }
+        } else if details.identity.is_none() && found.entry.action != Action::Redeem {
+            let detail = details.detail.as_deref().unwrap_or_default();
+            self.unfollowed.unnamed_tokens += u64::from(detail.starts_with("token "));
+        }
+    }
+
+    fn add_secret_id(&mut self, accessor: &str) {
+        if self.has_capacity() && self.secret_ids.insert(accessor.to_owned()) {
+            self.next.secret_ids.insert(accessor.to_owned());
+        }
+    }
+
+    fn has_capacity(&mut self) -> bool {
+        let has_capacity = self.principals.len() + self.secret_ids.len() < DESCENDANTS_MAX;
+        self.is_truncated |= !has_capacity;
+        has_capacity
+    }
+
+    pub fn principal_count(&self) -> usize {
+        self.principals.len()
     }
 
     pub fn contains(&self, principal: &str) -> bool {
@@ -98,47 +260,62 @@ impl Descendants {
         self.principals.iter().filter_map(|text| text.parse().ok())
     }
 
-    /// What was followed and what could not be. `coverage` is that of the report's own period.
-    pub fn notices(&self, coverage: &AuditCoverage) -> Vec<String> {
-        let mut notices = Vec::new();
-        if !self.is_empty() {
-            let count = self.principals.len();
-            notices.push(format!(
-                "Tokens and keys that it created, and that are included: {count}."
-            ));
+    pub fn secret_ids(&self) -> &BTreeSet<String> {
+        &self.secret_ids
+    }
+
+    /// Narrows a selector to the entries in which a descendant is exchanged for another credential.
+    pub fn exchanges(&self, selector: &Selector) -> Vec<Selector> {
+        exchange_selectors(
+            selector,
+            &self.secret_ids,
+            self.principals.iter().map(String::as_str),
+        )
+    }
+
+    /// Adds a gap for everything that was not followed. `coverage` is that of the report's own period.
+    pub fn add_gaps(&self, coverage: &mut AuditCoverage) {
+        let mut warnings = self.unfollowed.warnings();
+        if self.is_truncated || self.wrapping.is_truncated {
+            warnings.push(
+                "it created or unwrapped more credentials than one report follows; run the report for those in the \
+                 credential rows"
+                    .to_owned(),
+            );
         }
-        if self.is_truncated {
-            notices.push(format!(
-                "INCOMPLETE: at most {DESCENDANTS_MAX} created credentials in {GENERATIONS_MAX} generations are \
-                 followed. Run the report for those in the credential rows."
-            ));
-        }
-        if self.unnamed > 0 {
-            notices.push(format!(
-                "INCOMPLETE: {} tokens were created before audit entries recorded identities, and are not \
-                 followed. Run the report for the accessors in the credential rows.",
-                self.unnamed
+        if self.wrapping.untraced > 0 {
+            warnings.push(format!(
+                "the creation of {} wrapping tokens that it used is not in the audit log, so credentials in them are \
+                 not followed",
+                self.wrapping.untraced
             ));
         }
         if let Some(until_ms) = self.pruned_until_ms.filter(|_| coverage.pruned.is_empty()) {
-            notices.push(format!(
-                "Tokens that it created before {} may be missing, because those entries were pruned.",
+            warnings.push(format!(
+                "credentials that it created before {} are not followed, because those entries were pruned",
                 format_time_ms(until_ms)
             ));
         }
-        notices
+        for text in warnings {
+            coverage.add_gap(AuditGap::new(GapKind::CredentialNotFollowed, text));
+        }
     }
 }
 
-/// The principal of the credential that an entry creates.
-pub(super) fn issued_principal(details: &PlainRecord) -> Option<&str> {
-    details.identity.as_ref()?.issued.as_deref()
-}
-
-/// Whether the entry creates the token whose accessor is `identity`. A search finds it, but it is the work of the
-/// token's creator.
-pub(super) fn is_own_creation(identity: &str, details: &PlainRecord) -> bool {
-    let accessor = identity.strip_prefix("accessor:").unwrap_or(identity);
-    let creator = details.identity.as_deref();
-    creator.and_then(|creator| creator.issued_accessor()) == Some(accessor)
+/// Selectors that together find the logins with these secret IDs, and the enrollments with the auth keys among these
+/// principals. Neither is the principal of those entries, but both are index keys of them.
+fn exchange_selectors<'a>(
+    selector: &Selector,
+    secret_ids: &BTreeSet<String>,
+    principals: impl Iterator<Item = &'a str>,
+) -> Vec<Selector> {
+    let secret_ids = secret_ids
+        .iter()
+        .map(|accessor| AuditIdentity::secret_id_key(accessor));
+    let auth_keys = principals.filter(|principal| principal.starts_with("key:"));
+    let keys: Vec<String> = secret_ids.chain(auth_keys.map(str::to_owned)).collect();
+    let chunks = keys.chunks(INDEX_KEYS_PER_SCAN);
+    chunks
+        .map(|keys| selector.with_index_keys(Some(keys.to_vec())))
+        .collect()
 }

@@ -3,15 +3,32 @@
 //! It finds those credentials first, then adds up the entries of the identity and of the credentials, and looks
 //! up what became of each value that was read. All of that uses one snapshot.
 
+mod comparison;
+mod credential_entries;
 mod descendants;
+mod fields;
+mod rotation;
 mod tally;
+mod unfollowed;
+mod wrapping;
+
+pub use comparison::ValueAccess;
 
 use crate::{ReportError, ReportJob, ReportOutput, log_scan::scan_log};
-use conclave_audit_search::{AuditSearch, LogSnapshot, Selector};
-use conclave_proto::{audit_search::AuditSelection, reports::ReportSummary};
+use comparison::FieldReader;
+use conclave_audit::PlainRecord;
+use conclave_audit_search::{AuditSearch, FoundEntry, LogSnapshot, Selector};
+use conclave_cluster::model::Action;
+use conclave_proto::{
+    audit_search::{AuditCoverage, AuditSelection},
+    reports::ReportSummary,
+};
 use conclave_service::operations::Caller;
-use descendants::{Descendants, is_own_creation};
+use credential_entries::{enrolling_key, is_own_creation, recorded_secret_id, without_prefix};
+use descendants::Descendants;
 use futures::future::BoxFuture;
+use rotation::Assessor;
+use std::ops::Range;
 use tally::Tally;
 use tokio::time::Instant;
 
@@ -24,15 +41,40 @@ struct Exposure {
     history: Selector,
     /// The identity's successful requests that the user's filters select.
     activity: Selector,
+    /// The period of those filters, in Unix milliseconds.
+    period_ms: Range<u64>,
     /// Whether those filters can exclude the entries of backups.
     hides_backups: bool,
+    access: Option<Box<dyn ValueAccess>>,
 }
 
-/// Validates the filters and prepares the report. The caller must already be authorized.
+/// How an entry belongs to a report. Several scans can find it, and only one counts it.
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    Identity,
+    Descendant,
+    /// It exchanges a secret ID or an auth key for a credential, or creates the secret ID that the report is about.
+    Exchange,
+    WrappingToken,
+}
+
+/// Like [`prepare_exposure_with`], for a report that compares no fields.
 pub fn prepare_exposure<'a>(
     search: &'a AuditSearch,
     caller: &'a Caller,
+    selection: AuditSelection,
+    deadline: Instant,
+) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
+    prepare_exposure_with(search, caller, selection, None, deadline)
+}
+
+/// Validates the filters and prepares the report. The caller must already be authorized. `access` tells which secrets'
+/// fields the report may compare.
+pub fn prepare_exposure_with<'a>(
+    search: &'a AuditSearch,
+    caller: &'a Caller,
     mut selection: AuditSelection,
+    access: Option<Box<dyn ValueAccess>>,
     deadline: Instant,
 ) -> BoxFuture<'a, Result<ReportJob, ReportError>> {
     Box::pin(async move {
@@ -45,6 +87,7 @@ pub fn prepare_exposure<'a>(
             ));
         }
         let activity = search.resolve(&selection, deadline).await?;
+        let period_ms = selection.since_ms.unwrap_or(0)..selection.until_ms.unwrap_or(u64::MAX);
 
         let mut history = AuditSelection::default();
         history.outcome = selection.outcome.take();
@@ -58,6 +101,8 @@ pub fn prepare_exposure<'a>(
             identity,
             history: search.resolve(&history, deadline).await?,
             activity,
+            period_ms,
+            access,
             hides_backups: selection != AuditSelection::default(),
             snapshot: search.snapshot(caller, deadline).await?,
         };
@@ -68,34 +113,30 @@ pub fn prepare_exposure<'a>(
 
 impl Exposure {
     fn run(&self, output: &mut ReportOutput) -> Result<ReportSummary, ReportError> {
-        let descendants = Descendants::find(self, output, 0..200)?;
-        let mut tally = Tally::new(&self.snapshot, self.activity.mounts());
-        let mut coverage = scan_log(
-            &self.snapshot,
-            &self.activity,
-            output,
-            200..800,
-            &mut |found, details, output| {
-                // A child token also matches its creator's identity, and the next scan counts it.
-                if descendants.contains(&details.principal) || is_own_creation(&self.identity, details) {
-                    return Ok(());
-                }
-                tally.add(found, details, output)
-            },
-        )?;
-        if !descendants.is_empty() {
-            coverage.merge(scan_log(
-                &self.snapshot,
-                &self.activity.with_principals(descendants.principals()),
-                output,
-                800..1000,
-                &mut |found, details, output| tally.add(found, details, output),
-            )?);
-        }
+        let descendants = Descendants::find(self, output)?;
+        let (snapshot, mounts) = (&self.snapshot, self.activity.mounts());
+        let assessor = Assessor::new(
+            snapshot,
+            FieldReader::new(snapshot, mounts, self.access.as_deref()),
+        );
+        let mut tally = Tally::new(snapshot, mounts, &descendants.wrapping, assessor);
+        let mut coverage = self.add_activity(&descendants, &mut tally, output)?;
+        descendants.add_gaps(&mut coverage);
+
         let mut summary = ReportSummary::default();
-        summary.time_ms = self.snapshot.view().time_ms();
-        summary.notices = tally.finish(output)?;
-        summary.notices.extend(descendants.notices(&coverage));
+        summary.time_ms = snapshot.view().time_ms();
+        summary.notices = tally.finish(&coverage, output)?;
+        let count = descendants.principal_count();
+        if count > 0 {
+            let notice =
+                format!("Tokens and keys that it created or obtained, and that are included: {count}.");
+            summary.notices.push(notice);
+        }
+        if count + descendants.secret_ids().len() > 0 && self.period_ms.start > 0 {
+            let notice =
+                "Credentials from before the period are followed but not listed, and may still be valid.";
+            summary.notices.push(notice.to_owned());
+        }
         if self.hides_backups {
             let notice =
                 "The filters can hide backups, exports and created credentials, which belong to no mount.";
@@ -103,5 +144,75 @@ impl Exposure {
         }
         summary.coverage = Some(coverage);
         Ok(summary)
+    }
+
+    /// Counts the selected entries of the identity and its descendants.
+    fn add_activity(
+        &self,
+        descendants: &Descendants,
+        tally: &mut Tally<'_>,
+        output: &mut ReportOutput,
+    ) -> Result<AuditCoverage, ReportError> {
+        let mut scan = |source: Source, selector: &Selector, progress: Range<u64>| {
+            scan_log(
+                &self.snapshot,
+                selector,
+                output,
+                progress,
+                &mut |found, details, output| {
+                    if self.source_of(descendants, found, details) == Some(source) {
+                        tally.add(found, details, output)?;
+                    }
+                    Ok(())
+                },
+            )
+        };
+        // A search for the accessor of anything but a token would warn that it is unknown.
+        let by_descendants = self.activity.with_principals(descendants.principals());
+        let mut coverage = if descendants.is_root_indirect {
+            scan(Source::Descendant, &by_descendants, 200..1000)?
+        } else {
+            scan(Source::Identity, &self.activity, 200..800)?
+        };
+        if !descendants.is_root_indirect && descendants.principal_count() > 0 {
+            coverage.merge(scan(Source::Descendant, &by_descendants, 800..1000)?);
+        }
+        for selector in descendants.exchanges(&self.activity) {
+            scan(Source::Exchange, &selector, 1000..1000)?;
+        }
+        let by_anyone = self.activity.with_index_keys(None);
+        for time_ms in descendants.wrapping.command_times_ms() {
+            if self.period_ms.contains(&time_ms) {
+                let selector = by_anyone.with_period(Some(time_ms), Some(time_ms + 1));
+                scan(Source::WrappingToken, &selector, 1000..1000)?;
+            }
+        }
+        Ok(coverage)
+    }
+
+    fn source_of(
+        &self,
+        descendants: &Descendants,
+        found: &FoundEntry,
+        details: &PlainRecord,
+    ) -> Option<Source> {
+        let is_of_secret_id = recorded_secret_id(details).is_some_and(|accessor| {
+            let is_login = found.entry.action == Action::Login;
+            descendants.secret_ids().contains(accessor) && (is_login || self.accessor() == Some(accessor))
+        });
+        if descendants.wrapping.includes(found) {
+            Some(Source::WrappingToken)
+        } else if is_of_secret_id || enrolling_key(details).is_some_and(|key| descendants.contains(key)) {
+            Some(Source::Exchange)
+        } else if descendants.contains(&details.principal) {
+            Some(Source::Descendant)
+        } else {
+            (!is_own_creation(&self.identity, details)).then_some(Source::Identity)
+        }
+    }
+
+    /// The identity, if it is an accessor. Every other kind has a prefix.
+    fn accessor(&self) -> Option<&str> {
+        Some(without_prefix(&self.identity)).filter(|text| !text.contains(':'))
     }
 }

@@ -1,13 +1,18 @@
 //! Adds up audit entries to the rows of the `exposure` report.
 
-use super::descendants::issued_principal;
+use super::{
+    credential_entries::{credential_name, issued_principal, spent_wrapping_token},
+    rotation::Assessor,
+    wrapping::WrappingTokens,
+};
 use crate::{ReportError, ReportOutput, current_state::CurrentSecret};
 use conclave_audit::{PlainRecord, action_name};
 use conclave_audit_search::{FoundEntry, LogSnapshot, MountDirectory};
-use conclave_cluster::model::{Action, SecretId, Version};
+use conclave_cluster::model::{Action, LeaseId, SecretId, Version};
 use conclave_proto::{
+    audit_search::AuditCoverage,
     bundle::ExportReceipt,
-    reports::{ExposureKind, ExposureRow, ValueStatus},
+    reports::{CredentialStatus, ExposureKind, ExposureRow, StatusReason},
 };
 use conclave_types::{audit_details, name::FullName};
 use std::{collections::BTreeMap, mem};
@@ -16,13 +21,24 @@ use std::{collections::BTreeMap, mem};
 pub(super) struct Tally<'a> {
     snapshot: &'a LogSnapshot,
     mounts: &'a MountDirectory,
+    wrapping: &'a WrappingTokens,
+    assessor: Assessor<'a>,
     rows: BTreeMap<RowKey, Requests>,
     /// The number of times that rows were written early, to bound memory.
     early_batches: u64,
+    totals: Totals,
+}
+
+#[derive(Default)]
+struct Totals {
     reads: u64,
     reads_to_rotate: u64,
+    reads_not_permitted: u64,
+    reads_destroyed: u64,
+    /// The reads that count as replaced only because their unchanged fields are marked as not secret.
+    reads_cleared_by_marks: u64,
+    credentials_to_revoke: u64,
     has_backup: bool,
-    has_destroyed_read: bool,
 }
 
 /// What the entries of one row have in common. The order of the fields is the order of the rows.
@@ -45,22 +61,33 @@ struct Requests {
     /// The caller and the detail of the last request.
     principal: String,
     detail: Option<String>,
+    /// For credentials: the number of entries whose lease is still valid, and whether one names no lease.
+    valid_leases: u64,
+    has_unknown_lease: bool,
 }
 
 /// The maximum number of rows in memory.
 const BATCH_ROWS_MAX: usize = 200_000;
+/// The detail of a write to a cubbyhole. Its entries are leases, so a first write is audited as `grant`.
+const CUBBYHOLE_ENTRY: &str = "cubbyhole entry";
+/// How the details of the records that accompany an API key start.
+const KEY_BOOKKEEPING: [&str; 2] = [audit_details::KEY_TRACE, "reminder of API key"];
 
 impl<'a> Tally<'a> {
-    pub fn new(snapshot: &'a LogSnapshot, mounts: &'a MountDirectory) -> Self {
+    pub fn new(
+        snapshot: &'a LogSnapshot,
+        mounts: &'a MountDirectory,
+        wrapping: &'a WrappingTokens,
+        assessor: Assessor<'a>,
+    ) -> Self {
         Self {
             snapshot,
             mounts,
+            wrapping,
+            assessor,
             rows: BTreeMap::new(),
             early_batches: 0,
-            reads: 0,
-            reads_to_rotate: 0,
-            has_backup: false,
-            has_destroyed_read: false,
+            totals: Totals::default(),
         }
     }
 
@@ -76,26 +103,30 @@ impl<'a> Tally<'a> {
         let receipt = details.detail.as_deref().and_then(ExportReceipt::from_detail);
         let receipt = receipt.filter(|_| entry.action == Action::AuditRead);
         let name = details.full_name().filter(|_| receipt.is_none());
-        let issued = issued_principal(details);
-        let Some(kind) = kind_of(entry.action, details.detail.as_deref(), issued.is_some()) else {
+        let wrapping = self.wrapping;
+        let spent = spent_wrapping_token(found, details);
+        let unwrapped = spent.and_then(|accessor| wrapping.credential_in(accessor));
+        let (credential, lease) = match unwrapped {
+            Some(unwrapped) => (Some(unwrapped.name.clone()), unwrapped.lease),
+            None => (credential_name(found, details), entry.lease),
+        };
+        let kind = match (spent, unwrapped) {
+            (_, Some(_)) => Some(ExposureKind::Credential),
+            (Some(_), None) => Some(ExposureKind::Change),
+            (None, None) => kind_of(entry.action, details.detail.as_deref(), credential.is_some()),
+        };
+        let Some(kind) = kind.filter(|_| !is_bookkeeping(found, details)) else {
             return Ok(());
         };
-        let may_be_bookkeeping = name.is_none()
-            && issued.is_none()
-            && matches!(kind, ExposureKind::Change | ExposureKind::Credential);
-        // Creating a key also stores its trace, in a second entry that names the same key.
-        let is_key_trace = details
-            .detail
-            .as_deref()
-            .is_some_and(|detail| detail.starts_with(audit_details::KEY_TRACE));
-        if (is_key_trace && name.is_none()) || (may_be_bookkeeping && entry.is_internal()) {
-            return Ok(());
-        }
+        let is_valid = match kind {
+            ExposureKind::Credential => self.is_valid(lease)?,
+            _ => None,
+        };
         let detail = match (entry.action, &receipt) {
             // All logins share a row.
             (Action::Login, _) => None,
             (_, Some(receipt)) => Some(receipt.selection.description.as_str()),
-            (_, None) => issued.or(details.detail.as_deref()),
+            (_, None) => credential.as_deref().or(details.detail.as_deref()),
         };
         // A change of several versions lists them in its detail.
         let is_named_by_detail = name.is_none() || (kind == ExposureKind::Change && entry.version.is_none());
@@ -119,7 +150,11 @@ impl<'a> Tally<'a> {
             last_ms: 0,
             principal: String::new(),
             detail: None,
+            valid_leases: 0,
+            has_unknown_lease: false,
         });
+        requests.valid_leases += u64::from(is_valid == Some(true));
+        requests.has_unknown_lease |= is_valid.is_none();
         requests.count += u64::from(entry.attempts);
         requests.first_ms = requests.first_ms.min(entry.time_ms);
         if entry.time_ms >= requests.last_ms {
@@ -135,28 +170,25 @@ impl<'a> Tally<'a> {
     }
 
     /// Writes the remaining rows, and returns the notices of the summary.
-    pub fn finish(mut self, output: &mut ReportOutput) -> Result<Vec<String>, ReportError> {
+    pub fn finish(
+        mut self,
+        coverage: &AuditCoverage,
+        output: &mut ReportOutput,
+    ) -> Result<Vec<String>, ReportError> {
         if self.rows.is_empty() && self.early_batches == 0 {
             // A misspelled name must not look like a harmless identity.
-            let notice = "No read, change or login matches. Check the identity's spelling and the period.";
+            let notice = match coverage.has_gaps() {
+                true => "What the identity did is unknown: nothing matches, but the result is incomplete.",
+                false => "No read, change or login matches. Check the identity's spelling and the period.",
+            };
             return Ok(vec![notice.to_owned()]);
         }
         self.write_rows(output)?;
-        let mut notices = vec![format!(
-            "Versions read: {}. Still active, so that they must be rotated: {}.",
-            self.reads, self.reads_to_rotate
-        )];
-        if self.has_backup {
-            notices.push(
-                "It took a backup. Together with the seal key, that discloses every secret of that time."
-                    .to_owned(),
-            );
-        }
-        if self.has_destroyed_read {
-            notices.push(
-                "Destroyed versions cannot be compared with the active one, which may have the same value."
-                    .to_owned(),
-            );
+        let mut notices = self.totals.notices(coverage.has_gaps());
+        if let Some(reason) = self.assessor.stop_reason() {
+            notices.push(format!(
+                "Some secrets were not compared, and count as not replaced: {reason}."
+            ));
         }
         if self.early_batches > 0 {
             notices.push(format!(
@@ -167,39 +199,53 @@ impl<'a> Tally<'a> {
         Ok(notices)
     }
 
+    /// Whether a lease is valid now. `None` if the entry names none.
+    fn is_valid(&self, lease: Option<LeaseId>) -> Result<Option<bool>, ReportError> {
+        let view = self.snapshot.view();
+        let current = lease.map(|lease| view.lease(lease, view.time_ms())).transpose()?;
+        Ok(current.map(|current| current.is_some_and(|current| current.is_living)))
+    }
+
     fn write_rows(&mut self, output: &mut ReportOutput) -> Result<(), ReportError> {
         for (key, requests) in mem::take(&mut self.rows) {
-            let row = self.row(key, requests)?;
-            self.reads += u64::from(row.kind == ExposureKind::Read);
-            self.reads_to_rotate += u64::from(row.must_rotate);
-            self.has_backup |= row.kind == ExposureKind::Backup;
+            let row = self.row(key, requests, output)?;
+            self.totals.add(&row);
             output.row(&row)?;
             output.keep_alive()?;
         }
         Ok(())
     }
 
-    fn row(&mut self, key: RowKey, requests: Requests) -> Result<ExposureRow, ReportError> {
+    fn row(
+        &mut self,
+        key: RowKey,
+        requests: Requests,
+        output: &mut ReportOutput,
+    ) -> Result<ExposureRow, ReportError> {
         let current = match (key.secret, &requests.name) {
             (Some(id), _) => CurrentSecret::by_id(self.snapshot, id)?,
             (None, Some(name)) => CurrentSecret::by_name(self.snapshot, name)?,
             (None, None) => None,
         };
         let mut row = ExposureRow::default();
-        if key.kind == ExposureKind::Read && requests.name.is_some() {
-            let status = match (&current, key.version) {
-                (None, _) => ValueStatus::Destroyed,
-                (Some(secret), Some(version)) => secret.status_of(self.snapshot, version)?,
-                // The entry of an unwrapped response names no version.
-                (Some(secret), None) if secret.may_have_value_from(self.snapshot, requests.last_ms)? => {
-                    ValueStatus::Unknown
-                }
-                (Some(_), None) => ValueStatus::Inactive,
-            };
-            let has_active = current.as_ref().and_then(CurrentSecret::active_version).is_some();
-            self.has_destroyed_read |= status == ValueStatus::Destroyed && has_active;
-            row.status = Some(status);
-            row.must_rotate = status.must_rotate();
+        match (key.kind, &requests.name, key.version) {
+            (ExposureKind::Read, Some(name), Some(version)) => {
+                let assessment = self.assessor.version(name, current.as_ref(), version, output)?;
+                assessment.write_to(&mut row);
+            }
+            (ExposureKind::Read, Some(_), None) => {
+                let assessment = self
+                    .assessor
+                    .unwrapped(current.as_ref(), requests.last_ms, output)?;
+                assessment.write_to(&mut row);
+            }
+            (ExposureKind::Credential, ..) => {
+                row.credential_status = Some(requests.credential_status());
+                let has_valid_logins = key.action == Action::Login && requests.valid_leases > 0;
+                row.explanation =
+                    has_valid_logins.then(|| format!("tokens still valid: {}", requests.valid_leases));
+            }
+            _ => {}
         }
         let renamed = current.filter(|secret| Some(&secret.name) != requests.name.as_ref());
         row.current_path = renamed.map(|secret| self.mounts.path_of(&secret.name));
@@ -216,10 +262,82 @@ impl<'a> Tally<'a> {
     }
 }
 
+impl Requests {
+    fn credential_status(&self) -> CredentialStatus {
+        match (self.valid_leases, self.has_unknown_lease) {
+            (0, false) => CredentialStatus::Invalid,
+            (0, true) => CredentialStatus::Unknown,
+            _ => CredentialStatus::Valid,
+        }
+    }
+}
+
+impl Totals {
+    fn add(&mut self, row: &ExposureRow) {
+        self.reads += u64::from(row.kind == ExposureKind::Read);
+        self.reads_to_rotate += u64::from(row.must_rotate);
+        self.reads_not_permitted += u64::from(row.reason == Some(StatusReason::NotPermitted));
+        self.reads_destroyed += u64::from(row.reason == Some(StatusReason::VersionDestroyed));
+        self.reads_cleared_by_marks += u64::from(!row.must_rotate && !row.non_secret_fields.is_empty());
+        self.credentials_to_revoke +=
+            u64::from(row.credential_status.is_some_and(CredentialStatus::must_revoke));
+        self.has_backup |= row.kind == ExposureKind::Backup;
+    }
+
+    fn notices(&self, has_gaps: bool) -> Vec<String> {
+        let count = |count: u64| match count {
+            0 if has_gaps => "unknown".to_owned(),
+            _ if has_gaps => format!("at least {count}"),
+            _ => count.to_string(),
+        };
+        let mut notices = vec![format!(
+            "Versions read: {}. Not known to be replaced, so that they must be rotated: {}.",
+            count(self.reads),
+            count(self.reads_to_rotate)
+        )];
+        let counted = [
+            (
+                self.reads_not_permitted,
+                "Versions that were not compared, because you may not read them",
+            ),
+            (
+                self.reads_destroyed,
+                "Versions that cannot be compared, because they are destroyed",
+            ),
+            (
+                self.reads_cleared_by_marks,
+                "Versions that count as replaced because their unchanged fields are marked not secret",
+            ),
+            (
+                self.credentials_to_revoke,
+                "Rows of credentials that must be revoked",
+            ),
+        ];
+        let counted = counted.into_iter().filter(|(count, _)| *count > 0);
+        notices.extend(counted.map(|(count, text)| format!("{text}: {count}.")));
+        if self.has_backup {
+            let notice =
+                "It took a backup. Together with the seal key, that discloses every secret of that time.";
+            notices.push(notice.to_owned());
+        }
+        notices
+    }
+}
+
+/// Whether an entry only accompanies another one that describes the request.
+fn is_bookkeeping(found: &FoundEntry, details: &PlainRecord) -> bool {
+    let detail = details.detail.as_deref().filter(|_| details.name.is_none());
+    let is_of_key =
+        detail.is_some_and(|detail| KEY_BOOKKEEPING.iter().any(|start| detail.starts_with(start)));
+    let may_be_internal = found.entry.action != Action::AuditRead && issued_principal(details).is_none();
+    is_of_key || (may_be_internal && found.entry.is_internal())
+}
+
 /// The kind of row for an entry. `None` for a request that neither discloses a value nor changes anything.
 fn kind_of(action: Action, detail: Option<&str>, creates_credential: bool) -> Option<ExposureKind> {
     Some(match action {
         Action::Get => ExposureKind::Read,
+        Action::Grant if detail == Some(CUBBYHOLE_ENTRY) => ExposureKind::Change,
         Action::Grant | Action::Login => ExposureKind::Credential,
         Action::Operate if creates_credential => ExposureKind::Credential,
         Action::Operate if detail == Some(audit_details::BACKUP) => ExposureKind::Backup,

@@ -61,7 +61,7 @@ pub use limits::{OperationLimits, Permit};
 pub use list::{Listing, NamePage, PageQuery};
 pub use operate::AuditMode;
 pub use records::ChangeRecordFn;
-pub use report::ReportPermit;
+pub use report::{ComparisonPermit, ReportPermit};
 pub use results::{
     FetchedVersion, PollResult, PutVersion, SecretDetails, SecretFacts, SecretInfo, SecretValue,
     UnavailableReason, VersionFacts, WriteResult,
