@@ -18,7 +18,7 @@ test("the exposure checklist checks off a secret once it is rotated", async ({ p
     await cluster.put(name, "old");
     await cluster.native("store/get", { secrets: [{ name }] }, { token });
   }
-  await logIn(page, cluster, "grace", "/reports");
+  await logIn(page, cluster, "ada", "/reports");
   await page.getByLabel("Identity").fill(token);
   await page.keyboard.press("Enter");
   await expect(page.getByText("This looks like a credential")).toBeVisible();
@@ -39,6 +39,32 @@ test("the exposure checklist checks off a secret once it is rotated", async ({ p
   expect(await downloadCsv(page)).toBe(await cluster.shell(`conclave report exposure ${accessor} --format csv`));
   await checklist.first().getByRole("link").click();
   await expect(page).toHaveURL(/\/ui\/secrets\/secret\/exposed\/a$/);
+});
+
+test("the checklist keeps a secret open while an exposed field is unchanged", async ({ page, cluster }) => {
+  const { token, accessor } = await cluster.createToken('path "secret/data/partly/*" { capabilities = ["read"] }');
+  const put = (host: string, password: string) => cluster.put("partly/db", JSON.stringify({ host, password }));
+  await put("a", "hunter2");
+  await cluster.native("store/get", { secrets: [{ name: "partly/db" }] }, { token });
+  await put("b", "hunter2");
+  await logIn(page, cluster, "ada", `/reports/exposure?identity=${accessor}`);
+  const checklist = rows(page, "Rotation checklist");
+  await expect(checklist).toHaveText([/To rotate:secret\/partly\/dbPartly replacedpassword/]);
+  await expect(page.getByText("0 of 1 done")).toBeVisible();
+  expect(await downloadCsv(page)).toBe(await cluster.shell(`conclave report exposure ${accessor} --format csv`));
+
+  await put("b", "new");
+  await page.getByRole("button", { name: "Run again" }).click();
+  await expect(checklist).toHaveText([/Done:secret\/partly\/dbReplaced/]);
+});
+
+test("an auditor who may not read a secret cannot check it off", async ({ page, cluster }) => {
+  const { token, accessor } = await cluster.createToken('path "secret/data/unread/*" { capabilities = ["read"] }');
+  await cluster.put("unread/db", "old");
+  await cluster.native("store/get", { secrets: [{ name: "unread/db" }] }, { token });
+  await cluster.put("unread/db", "new");
+  await logIn(page, cluster, "grace", `/reports/exposure?identity=${accessor}`);
+  await expect(rows(page, "Rotation checklist")).toHaveText([/To rotate:secret\/unread\/dbUnknown: no read access/]);
 });
 
 test("a report without its summary is shown as an error, not as a result", async ({ page, cluster }) => {

@@ -1,8 +1,19 @@
 // What an identity read and changed, as a checklist of the secrets to rotate.
 
-import { Circle, CircleCheck, Eye, KeyRound, ListFilter, Pencil, Radar, RefreshCw, ShieldCheck } from "lucide";
+import {
+  Circle,
+  CircleCheck,
+  CircleHelp,
+  Eye,
+  KeyRound,
+  ListFilter,
+  Pencil,
+  Radar,
+  RefreshCw,
+  ShieldCheck,
+} from "lucide";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
-import { type RunningReport, useReport } from "../../api/reports";
+import { type ReportSummary, type RunningReport, useReport } from "../../api/reports";
 import {
   Badge,
   Banner,
@@ -21,23 +32,49 @@ import {
   type Tone,
 } from "../../components";
 import { formatNumber, plural } from "../../lib/format";
+import { visibleText } from "../../lib/invisible";
 import { href, setQuery, useRoute } from "../../lib/router";
 import { command, option } from "../../lib/shell";
 import { ActionBadge, Holder, shortPrincipal } from "../audit/cells";
+import type { Coverage } from "../audit/entry";
 import { PERIODS, withValue } from "../audit/FilterBar";
 import { ALL_TIME, CREDENTIAL_ERROR, looksLikeCredential, toSelection } from "../audit/filters";
 import { secretHref } from "../secrets/paths";
 import { type ChecklistItem, type ExposureRow, toChecklist } from "./checklist";
 import { Meter, Path, ReportActions, ReportView, timeCell } from "./ReportView";
 
-const STATUSES: Record<string, [label: string, tone: Tone]> = {
+const STATES: Record<string, [label: string, tone: Tone]> = {
   active: ["Still active", "danger"],
   "same-value": ["Same value is active", "danger"],
+  "unchanged-fields": ["Partly replaced", "danger"],
+  staged: ["In a staged version", "danger"],
+  "not-permitted": ["Unknown: no read access", "warning"],
+  "version-destroyed": ["Unknown: version destroyed", "warning"],
   unknown: ["May still be active", "warning"],
+  "no-active-version": ["No active version", "neutral"],
   inactive: ["Replaced", "success"],
   recoverable: ["Deleted, can be restored", "neutral"],
   destroyed: ["Destroyed", "neutral"],
 };
+
+const CREDENTIAL_STATUSES: Record<string, [label: string, tone: Tone]> = {
+  valid: ["Still valid", "danger"],
+  invalid: ["No longer valid", "neutral"],
+  unknown: ["May be valid", "warning"],
+};
+
+const mustRevoke = ({ credential_status: status }: ExposureRow) => status !== undefined && status !== "invalid";
+
+function describeFields({ exposedFields, nonSecretFields }: ChecklistItem): string {
+  const marked = nonSecretFields.map((field) => `${field} (marked not secret)`);
+  return [...exposedFields, ...marked].join(", ");
+}
+
+/** Whether the audit log may lack requests of the identity, so that an empty result proves nothing. */
+function hasGaps({ coverage }: ReportSummary): boolean {
+  const { gaps = [], pruned = [], identities_since_ms }: Partial<Coverage> & { gaps?: unknown[] } = coverage ?? {};
+  return gaps.length > 0 || pruned.length > 0 || identities_since_ms !== undefined;
+}
 
 const CHECKLIST_COLUMNS: Column<ChecklistItem>[] = [
   {
@@ -55,10 +92,18 @@ const CHECKLIST_COLUMNS: Column<ChecklistItem>[] = [
   {
     header: "Exposed value",
     width: "var(--status-width)",
-    cell: ({ status }) => (
-      <Badge tone={STATUSES[status]?.[1]} dot>
-        {STATUSES[status]?.[0] ?? status}
+    cell: ({ state }) => (
+      <Badge tone={STATES[state]?.[1]} dot>
+        {STATES[state]?.[0] ?? state}
       </Badge>
+    ),
+  },
+  {
+    header: "Unchanged fields",
+    cell: (item) => (
+      <span class="truncate" title={visibleText(describeFields(item))}>
+        <SafeText text={describeFields(item)} />
+      </span>
     ),
   },
   {
@@ -108,6 +153,18 @@ const ACTIVITY_COLUMNS: Column<ExposureRow>[] = [
         )}
       </span>
     ),
+  },
+  {
+    header: "Status",
+    width: "150px",
+    cell: ({ credential_status: status, explanation }) =>
+      status && (
+        <span title={explanation}>
+          <Badge tone={CREDENTIAL_STATUSES[status]?.[1]} dot>
+            {CREDENTIAL_STATUSES[status]?.[0] ?? status}
+          </Badge>
+        </span>
+      ),
   },
   {
     header: "Times",
@@ -201,9 +258,15 @@ function Result({ identity, since }: { identity: string; since: string | undefin
   const entriesHref = href("/audit", { identity, since: since ?? ALL_TIME });
   return (
     <ReportView report={report}>
-      {({ rows }) =>
-        rows.length > 0 ? (
-          <Findings rows={rows} report={report} entriesHref={entriesHref} />
+      {(data) =>
+        data.rows.length > 0 ? (
+          <Findings rows={data.rows} isIncomplete={hasGaps(data)} report={report} entriesHref={entriesHref} />
+        ) : hasGaps(data) ? (
+          <Card flush>
+            <EmptyState icon={CircleHelp} title="Activity unknown">
+              No request of this identity was found, but the report is incomplete.
+            </EmptyState>
+          </Card>
         ) : (
           <Card flush>
             <EmptyState icon={Radar} title="No activity found">
@@ -222,10 +285,12 @@ function Result({ identity, since }: { identity: string; since: string | undefin
 
 function Findings({
   rows,
+  isIncomplete,
   report,
   entriesHref,
 }: {
   rows: ExposureRow[];
+  isIncomplete: boolean;
   report: RunningReport<ExposureRow>;
   entriesHref: string;
 }) {
@@ -234,14 +299,28 @@ function Findings({
     () =>
       rows
         .filter(({ kind }) => kind !== "read")
-        .sort((a, b) => Number(b.kind === "credential") - Number(a.kind === "credential")),
+        .sort(
+          (a, b) =>
+            Number(mustRevoke(b)) - Number(mustRevoke(a)) ||
+            Number(b.kind === "credential") - Number(a.kind === "credential"),
+        ),
     [rows],
   );
   const openCount = checklist.filter((item) => item.mustRotate).length;
   const doneCount = checklist.length - openCount;
   const countOf = (kind: string) => others.reduce((sum, row) => sum + (row.kind === kind ? row.count : 0), 0);
+  const formatCount = (count: number) => {
+    if (!isIncomplete) return formatNumber(count);
+    return count > 0 ? `${formatNumber(count)}+` : "Unknown";
+  };
+  const doneTone = isIncomplete ? "warning" : "success";
   return (
     <>
+      {others.some(mustRevoke) && (
+        <Banner tone="warning" title="Some of its credentials are still valid">
+          Revoke those that are marked under Other activity.
+        </Banner>
+      )}
       {countOf("backup") > 0 && (
         <Banner tone="danger" title={`This identity took ${plural(countOf("backup"), "backup")}`}>
           Together with a seal key, a backup discloses every secret.
@@ -251,17 +330,17 @@ function Findings({
         <Stat
           label="To rotate"
           icon={RefreshCw}
-          value={formatNumber(openCount)}
-          tone={openCount > 0 ? "danger" : "success"}
+          value={formatCount(openCount)}
+          tone={openCount > 0 ? "danger" : doneTone}
         />
-        <Stat label="Secrets read" icon={Eye} value={formatNumber(checklist.length)} />
-        <Stat label="Changes" icon={Pencil} value={formatNumber(countOf("change"))} />
-        <Stat label="Credentials created" icon={KeyRound} value={formatNumber(countOf("credential"))} />
+        <Stat label="Secrets read" icon={Eye} value={formatCount(checklist.length)} />
+        <Stat label="Changes" icon={Pencil} value={formatCount(countOf("change"))} />
+        <Stat label="Credentials created" icon={KeyRound} value={formatCount(countOf("credential"))} />
       </div>
       <Card
         flush
         title="Rotation checklist"
-        description="Checked off once the exposed value is not active. Also revoke it where it was valid."
+        description="Checked off once no exposed field is in use. Also revoke the old values where they were valid."
         actions={
           <>
             {checklist.length > 0 && (
@@ -288,9 +367,15 @@ function Findings({
           rowHref={({ path }) => secretHref(path)}
           windowed
           empty={
-            <EmptyState icon={ShieldCheck} tone="success" title="Nothing to rotate">
-              This identity read no secret in the period.
-            </EmptyState>
+            isIncomplete ? (
+              <EmptyState icon={CircleHelp} title="Reads unknown">
+                No read was found, but the report is incomplete.
+              </EmptyState>
+            ) : (
+              <EmptyState icon={ShieldCheck} tone="success" title="Nothing to rotate">
+                This identity read no secret in the period.
+              </EmptyState>
+            )
           }
         />
       </Card>
@@ -318,15 +403,18 @@ function Findings({
 }
 
 function csvCells(row: ExposureRow) {
-  const detail = [row.current_path && `now ${row.current_path}`, row.detail].filter(Boolean).join("; ");
-  const mustRotate = row.status && (row.must_rotate ? "yes" : "no");
+  const detail = [row.current_path && `now ${row.current_path}`, row.detail, row.explanation]
+    .filter(Boolean)
+    .join("; ");
+  const status = row.status ?? row.credential_status;
+  const remedy = row.must_rotate ? "yes" : mustRevoke(row) ? "revoke" : "no";
   return [
     row.kind,
     row.action,
     row.path,
     row.version,
-    row.status,
-    mustRotate,
+    status,
+    status && remedy,
     row.count,
     timeCell(row.last_ms),
     row.principal,

@@ -9,6 +9,12 @@ export interface ExposureRow {
   version: number | null;
   status: string | null;
   must_rotate: boolean;
+  /** Why a read has its status. */
+  reason?: string;
+  exposed_fields?: string[];
+  non_secret_fields?: string[];
+  credential_status?: string;
+  explanation?: string;
   count: number;
   last_ms: number;
   principal: string;
@@ -18,23 +24,55 @@ export interface ExposureRow {
 export interface ChecklistItem {
   path: string;
   versions: number[];
-  /** The most urgent status of those versions. */
-  status: string;
+  /** The most urgent state of those versions: a row's reason, or otherwise its status. */
+  state: string;
   mustRotate: boolean;
+  /** The fields that still have an exposed value. */
+  exposedFields: string[];
+  /** The unchanged fields that are marked as not secret. */
+  nonSecretFields: string[];
   reads: number;
   lastMs: number;
 }
 
-const BY_URGENCY = ["active", "same-value", "unknown", "inactive", "recoverable", "destroyed"];
+const BY_URGENCY = [
+  "active",
+  "same-value",
+  "unchanged-fields",
+  "staged",
+  "not-permitted",
+  "version-destroyed",
+  "unknown",
+  "no-active-version",
+  "inactive",
+  "recoverable",
+  "destroyed",
+];
+
+const stateOf = ({ reason, status }: ExposureRow): string =>
+  reason && BY_URGENCY.includes(reason) ? reason : (status ?? "unknown");
+
+const union = (known: string[], added: string[] = []): string[] => [...new Set([...known, ...added])];
 
 /** The secrets to rotate come first. */
 export function toChecklist(rows: readonly ExposureRow[]): ChecklistItem[] {
   const items = new Map<string, ChecklistItem>();
   for (const row of rows.filter(({ kind }) => kind === "read")) {
-    const [path, status] = [row.current_path ?? row.path ?? row.detail ?? "", row.status ?? "unknown"];
-    const item = items.get(path) ?? { path, versions: [], status, mustRotate: false, reads: 0, lastMs: 0 };
+    const [path, state] = [row.current_path ?? row.path ?? row.detail ?? "", stateOf(row)];
+    const item = items.get(path) ?? {
+      path,
+      versions: [],
+      state,
+      mustRotate: false,
+      exposedFields: [],
+      nonSecretFields: [],
+      reads: 0,
+      lastMs: 0,
+    };
     if (row.version !== null && !item.versions.includes(row.version)) item.versions.push(row.version);
-    if (BY_URGENCY.indexOf(status) < BY_URGENCY.indexOf(item.status)) item.status = status;
+    if (BY_URGENCY.indexOf(state) < BY_URGENCY.indexOf(item.state)) item.state = state;
+    item.exposedFields = union(item.exposedFields, row.exposed_fields);
+    item.nonSecretFields = union(item.nonSecretFields, row.non_secret_fields);
     item.mustRotate ||= row.must_rotate;
     item.reads += row.count;
     item.lastMs = Math.max(item.lastMs, row.last_ms);
