@@ -23,11 +23,14 @@ pub struct ListDirectory {
 #[derive(Clone, Default, Deserialize, Serialize)]
 #[non_exhaustive]
 pub struct DirectoryPage {
-    /// The subdirectories that hold a secret which the caller can list, each with a trailing slash.
+    /// The subdirectories that the caller sees, each with a trailing slash.
     pub directories: Vec<String>,
     pub secrets: Vec<DirectorySecret>,
     /// `None` on the last page.
     pub next: Option<String>,
+    /// Whether the page is empty because the token may not list this directory, and its policies name no subdirectory.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_list_denied: bool,
 }
 
 /// A secret in a directory.
@@ -43,6 +46,9 @@ pub struct DirectorySecret {
     pub description: String,
     pub tags: Vec<String>,
     pub is_protected: bool,
+    /// Whether the token may list the name but not read its metadata. The fields after `name` are then empty, and unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_metadata_hidden: bool,
 }
 
 /// The response of `store/permissions`.

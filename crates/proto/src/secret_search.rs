@@ -43,4 +43,7 @@ pub struct SecretMatch {
     pub active: Option<u32>,
     /// The matched parts of `path`: each a start and an exclusive end, in Unicode code points.
     pub ranges: Vec<[usize; 2]>,
+    /// Whether the token may list the name but not read its metadata. `active` is then `None`, and unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_metadata_hidden: bool,
 }

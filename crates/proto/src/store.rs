@@ -86,6 +86,13 @@ pub struct SecretPage {
     pub secrets: Vec<SecretSummary>,
     /// The `after` of the next page. `None` on the last page.
     pub next: Option<String>,
+    /// Whether the token may not list the directory of the prefix. The page can still have secrets from subdirectories that
+    /// its policies name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_list_denied: bool,
+    /// The directories that the token sees but may not list, each with a trailing slash. They count toward the page size.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub denied_directories: Vec<String>,
 }
 
 /// A secret in a listing.
@@ -98,6 +105,9 @@ pub struct SecretSummary {
     pub active: Option<u32>,
     /// The versions that are neither deleted nor destroyed, in ascending order.
     pub versions: Vec<u32>,
+    /// Whether the token may list the name but not read its metadata. `active` and `versions` are then empty, and unknown.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_metadata_hidden: bool,
 }
 
 /// The request of `store/info` and `store/delete`.
@@ -342,7 +352,21 @@ pub struct VersionWritten {
     pub is_new: bool,
 }
 
-/// The request of `store/activate` and `store/destroy-version`.
+/// The request of `store/activate`.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ActivateVersion {
+    #[serde(default)]
+    pub location: Location,
+    pub secret: String,
+    pub version: u32,
+    /// Check-and-set: the version that must be active, or 0 for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cas: Option<u32>,
+}
+
+/// The request of `store/destroy-version`, and of `store/activate` without check-and-set.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

@@ -37,7 +37,7 @@ pub(crate) async fn directory(call: Call) -> Result<Json<DirectoryPage>, NativeE
         .await
         .map_err(|error| mount.error(error, &pattern))?;
     let query = FolderQuery {
-        folder: request.directory,
+        folder: request.directory.clone(),
         depth: Depth::Folder,
         after: request.after,
         limit,
@@ -48,15 +48,24 @@ pub(crate) async fn directory(call: Call) -> Result<Json<DirectoryPage>, NativeE
         .list_directory(&caller, &mount.store, query, app.deadline())
         .await;
     let listing = listed.map_err(|error| mount.error(error, &pattern))?;
-    let mut page = DirectoryPage::default();
-    page.secrets = listing.secrets.into_iter().map(to_directory_secret).collect();
+    let (grants, mut page) = (caller.current_grants(), DirectoryPage::default());
+    for secret in listing.secrets {
+        let has_info = grants.allows(Right::Info, &mount.store.secret(secret.name.clone()));
+        page.secrets.push(to_directory_secret(secret, has_info));
+    }
+    page.is_list_denied =
+        listing.directories.is_empty() && grants.denies_list(&mount.store, &request.directory);
     (page.directories, page.next) = (listing.directories, listing.next);
     Ok(Json(page))
 }
 
-fn to_directory_secret(secret: DescribedSecret) -> DirectorySecret {
+fn to_directory_secret(secret: DescribedSecret, has_info: bool) -> DirectorySecret {
     let mut shown = DirectorySecret::default();
     shown.name = secret.name.as_str().to_owned();
+    if !has_info {
+        shown.is_metadata_hidden = true;
+        return shown;
+    }
     shown.active = secret.versions.active().map(Version::get);
     shown.latest = secret.versions.numbers().map(Version::get).max();
     (shown.description, shown.tags) = (secret.description, secret.tags);

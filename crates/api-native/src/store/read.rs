@@ -24,7 +24,7 @@ use conclave_service::operations::{
     BatchRead, ListedSecret, OperationError, SearchQuery, SecretDetails, UnavailableReason, VersionFacts,
     WantedVersion,
 };
-use conclave_types::{name::SecretName, plaintext};
+use conclave_types::{grants::Action as Right, name::SecretName, plaintext};
 use hyper::StatusCode;
 
 pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
@@ -39,8 +39,9 @@ pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
         .lister()
         .await
         .map_err(|error| mount.error(error, &pattern))?;
+    let directory = &request.prefix[..request.prefix.rfind('/').map_or(0, |slash| slash + 1)];
     let search = SearchQuery {
-        prefix: request.prefix,
+        prefix: request.prefix.clone(),
         piece: request.contains,
         after: request.after,
         limit,
@@ -48,11 +49,16 @@ pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
     let app = &call.app;
     let listed = app
         .operations
-        .search_with_versions(&caller, &mount.store, search, app.deadline())
+        .walk_prefix(&caller, &mount.store, search, app.deadline())
         .await;
-    let (listing, next) = listed.map_err(|error| mount.error(error, &pattern))?;
-    let mut page = SecretPage::default();
-    (page.secrets, page.next) = (listing.iter().map(to_summary).collect(), next);
+    let listing = listed.map_err(|error| mount.error(error, &pattern))?;
+    let (grants, mut page) = (caller.current_grants(), SecretPage::default());
+    for secret in &listing.secrets {
+        let has_info = grants.allows(Right::Info, &mount.store.secret(secret.name.clone()));
+        page.secrets.push(to_summary(secret, has_info));
+    }
+    (page.denied_directories, page.next) = (listing.denied_directories, listing.next);
+    page.is_list_denied = grants.denies_list(&mount.store, directory);
     Ok(Json(page))
 }
 
@@ -156,11 +162,14 @@ fn parse_selector(selector: &SecretSelector) -> Result<(SecretName, WantedVersio
     Ok((parse_name(&selector.name)?, wanted))
 }
 
-fn to_summary(secret: &ListedSecret) -> SecretSummary {
+fn to_summary(secret: &ListedSecret, has_info: bool) -> SecretSummary {
     let mut summary = SecretSummary::default();
     summary.name = secret.name.as_str().to_owned();
-    summary.active = secret.versions.active().map(Version::get);
-    summary.versions = secret.versions.numbers().map(Version::get).collect();
+    summary.is_metadata_hidden = !has_info;
+    if has_info {
+        summary.active = secret.versions.active().map(Version::get);
+        summary.versions = secret.versions.numbers().map(Version::get).collect();
+    }
     summary
 }
 

@@ -13,7 +13,7 @@ use conclave_service::{
     mounts::{Engine, LocatedMount, Namespace},
     operations::OperationError,
 };
-use conclave_types::grants::Grants;
+use conclave_types::grants::{Action as Right, Grants};
 use std::sync::Arc;
 
 pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeError> {
@@ -47,14 +47,16 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
         .operations
         .search_stores(&caller, stores.collect(), query.clone(), limit, app.deadline())
         .await?;
-    let mut found = SecretMatches::default();
+    let (grants, mut found) = (caller.current_grants(), SecretMatches::default());
     found.has_more = page.has_more;
     for (position, secret) in page.secrets {
         let (mounted, mut shown) = (&mounts[position], SecretMatch::default());
         (shown.namespace, shown.mount) = (mounted.namespace.path.as_str().to_owned(), mounted.path.clone());
         shown.name = secret.name.as_str().to_owned();
         shown.path = format!("{}{}", full_path(mounted), shown.name);
-        shown.active = secret.versions.active().map(Version::get);
+        let has_info = grants.allows(Right::Info, &mounted.store().secret(secret.name));
+        shown.active = secret.versions.active().filter(|_| has_info).map(Version::get);
+        shown.is_metadata_hidden = !has_info;
         shown.ranges = query.matched_ranges(&shown.path);
         found.matches.push(shown);
     }

@@ -16,6 +16,7 @@
 //! | `selection_queries` | the result pages of a selection |
 //! | `fuzzy_query`, `fuzzy_search` | ranks the names of several stores by a typed query |
 //! | `versions` | the cache of listed secrets' versions |
+//! | `walk` | listings by a token's list rules |
 //!
 //! Each query first applies the changes that the cluster has reported, so the index is never behind the state
 //! that the caller waited for. The index is rebuilt if notifications were missed, a snapshot replaced the
@@ -42,6 +43,7 @@ mod store_index;
 mod table;
 mod version_ranges;
 mod versions;
+mod walk;
 
 pub use fuzzy_query::FuzzyQuery;
 pub use fuzzy_search::{FuzzyPage, SearchedStore};
@@ -51,6 +53,7 @@ pub use selection::{Kind, Pagination, Selection};
 pub use selection_queries::{FolderPage, SelectedSecret, SelectionPage};
 pub use version_ranges::VersionRanges;
 pub use versions::{DescribedSecret, DirectoryListing, VersionedPage};
+pub use walk::WalkedPage;
 
 use conclave_cluster::node::Cluster;
 use conclave_seal::{SealedReason, Sealer};

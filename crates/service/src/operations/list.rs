@@ -9,7 +9,7 @@ use super::{
 use conclave_audit::Subject;
 use conclave_catalog::index::{
     DirectoryListing, FolderPage, FolderQuery, FuzzyPage, FuzzyQuery, IndexError, ListedSecret, ListingPage,
-    NameIndex, QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, VersionedPage,
+    NameIndex, QueryResult, SearchQuery, SearchedStore, Selection, SelectionPage, VersionedPage, WalkedPage,
 };
 use conclave_cluster::{command::MetadataRead, model::Action};
 use conclave_process::telemetry::in_current_span;
@@ -68,7 +68,7 @@ impl Operations {
     ) -> Result<Listing, OperationError> {
         let asked = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.list(&asked, |name| grants.allows(Right::Info, name), now_ms)
+            index.list(&asked, |name| grants.lists_with_metadata(name), now_ms)
         };
         let (secrets, _turn) = self.read_names(caller, store, deadline, read).await?;
         Ok(Listing { secrets, _turn })
@@ -143,7 +143,25 @@ impl Operations {
         Ok((Listing { secrets, _turn }, next))
     }
 
-    /// Like [`Self::page`], with each secret's versions and metadata.
+    /// Like [`Self::search_with_versions`], but by the caller's list rules, which can show a name without `info`. The API
+    /// must then withhold its versions.
+    pub async fn walk_prefix(
+        &self,
+        caller: &Caller,
+        store: &StorePath,
+        search: SearchQuery,
+        deadline: Instant,
+    ) -> Result<WalkedPage, OperationError> {
+        let store_path = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, now_ms| {
+            index.walk_prefix(&store_path, &search, grants, now_ms)
+        };
+        let (page, _) = self.read_names(caller, store, deadline, read).await?;
+        Ok(page)
+    }
+
+    /// Like [`Self::page`], with each secret's versions and metadata. List rules can show a name without `info`, and the API
+    /// must then withhold both.
     pub async fn list_directory(
         &self,
         caller: &Caller,
@@ -153,7 +171,8 @@ impl Operations {
     ) -> Result<DirectoryListing, OperationError> {
         let asked = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.directory(&asked, &section, |name| grants.allows(Right::Info, name), now_ms)
+            let is_shown = |name: &FullName| grants.walk(name, section.folder.len()).shows_anything;
+            index.directory(&asked, &section, is_shown, now_ms)
         };
         let (listing, _) = self.read_names(caller, store, deadline, read).await?;
         Ok(listing)
@@ -208,8 +227,8 @@ impl Operations {
         Ok(tags)
     }
 
-    /// Finds the `limit` best matches in several stores, among the secrets on which the caller has `info`. The audit entry
-    /// does not record the query.
+    /// Finds the `limit` best matches in several stores, among the names that listings show to the caller. The API must
+    /// withhold the versions of those without `info`. The audit entry does not record the query.
     pub async fn search_stores(
         &self,
         caller: &Caller,
@@ -234,7 +253,7 @@ impl Operations {
                 &stores,
                 &query,
                 limit,
-                |name| grants.allows(Right::Info, name),
+                |name| grants.walk(name, 0).shows_secret,
                 now_ms,
             )
         };

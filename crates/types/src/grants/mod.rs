@@ -9,6 +9,7 @@ mod capability;
 mod configured;
 #[cfg(test)]
 mod fuzz;
+mod listing;
 mod lockout;
 mod principal;
 mod redact;
@@ -19,6 +20,7 @@ mod written;
 pub use action::Action;
 pub use capability::InvalidRuleError;
 pub use configured::{ConfiguredGrants, GrantsStatus, GrantsTable, GrantsTableError};
+pub use listing::{ListRules, ListWalk};
 pub use principal::{Principal, PrincipalError, PrincipalKind};
 pub use redact::redact_quoted;
 pub use rules::{Grant, Grants, SecretCoverage};

@@ -11,6 +11,7 @@
 use super::{
     Action,
     capability::{self, InvalidRuleError},
+    listing::{ListRules, ListWalk},
     scope::{MountPath, RuleScope, names_store},
     written::{GrantError, ITEMS_MAX, WrittenGrant},
 };
@@ -33,6 +34,8 @@ pub struct Grants {
     mounts: BTreeMap<MountPath, StorePath>,
     /// Further secrets on which `info` is allowed.
     visible: Option<SecretFilter>,
+    /// What listings show. `None`: the secrets on which `info` is allowed.
+    listing: Option<SharedListRules>,
 }
 
 /// A set of secrets that patterns cannot express. Two filters are equal only if they are clones.
@@ -50,6 +53,24 @@ impl Eq for SecretFilter {}
 impl fmt::Debug for SecretFilter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("SecretFilter")
+    }
+}
+
+/// List rules that are equal only to their clones.
+#[derive(Clone)]
+struct SharedListRules(Arc<dyn ListRules>);
+
+impl PartialEq for SharedListRules {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for SharedListRules {}
+
+impl fmt::Debug for SharedListRules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SharedListRules")
     }
 }
 
@@ -87,6 +108,14 @@ impl Grants {
         Self {
             visible: Some(SecretFilter(Arc::new(is_visible))),
             ..Self::default()
+        }
+    }
+
+    /// These grants, with rules that decide which names a listing shows, with or without `info`.
+    pub fn with_list_rules(self, rules: Arc<dyn ListRules>) -> Self {
+        Self {
+            listing: Some(SharedListRules(rules)),
+            ..self
         }
     }
 
@@ -163,6 +192,26 @@ impl Grants {
             return true;
         }
         self.deciding_rule(action, name).is_some()
+    }
+
+    /// What a listing shows of a secret's name, if it starts at the directory that the first `start_bytes` name.
+    pub fn walk(&self, name: &FullName, start_bytes: usize) -> ListWalk {
+        match &self.listing {
+            Some(rules) => rules.0.walk(name, start_bytes),
+            None => ListWalk::all_or_nothing(self.allows(Action::Info, name)),
+        }
+    }
+
+    /// Whether a listing of the whole store shows this secret with its metadata.
+    pub fn lists_with_metadata(&self, name: &FullName) -> bool {
+        let mut rules = self.listing.iter();
+        self.allows(Action::Info, name) && rules.all(|rules| rules.0.walk(name, 0).shows_secret)
+    }
+
+    /// Whether list rules deny listing a directory. Rules of patterns never do: they only filter the names.
+    pub fn denies_list(&self, store: &StorePath, directory: &str) -> bool {
+        let mut rules = self.listing.iter();
+        rules.any(|rules| !rules.0.allows_list(store, directory))
     }
 
     /// The 1-based position and the matching pattern of the first rule that allows an action on this secret.
@@ -291,6 +340,7 @@ impl Grants {
             rules: self.rules.clone(),
             mounts,
             visible: self.visible.clone(),
+            listing: self.listing.clone(),
         }
     }
 

@@ -3,7 +3,7 @@
 //! The grants are derived again whenever the request is reauthorized, so the service layer sees a revocation or a policy
 //! change as it sees a change of a device's tags.
 
-use super::{AUDIT_PATH, OPERATE_PATH, is_addressable, kv_mounts, locate};
+use super::{AUDIT_PATH, OPERATE_PATH, kv_mounts, locate, visible_names::VisibleNames};
 use crate::{
     address::RequestTarget,
     authorize::{
@@ -16,19 +16,16 @@ use conclave_cluster::model::Action;
 use conclave_identity::{Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, PreconditionGranularity};
 use conclave_service::{
     leases::{Lease, Token},
-    mounts::{Engine, LocatedMount, Namespace},
+    mounts::Namespace,
     operations::{Caller, OperationError},
 };
 use conclave_types::{
-    grants::{Action as Right, Grants},
+    grants::{Action as Right, Grants, ListRules},
     name::{FullName, StorePath},
 };
-use conclave_vault_policy::{Acl, Operation, Parameters, Request};
+use conclave_vault_policy::{Acl, Operation};
 use futures::future::BoxFuture;
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
 
 /// Gives `caller` the grants of its token. `held` is `None` for the root token of a development cluster. `listed` is the
@@ -163,7 +160,7 @@ impl GrantRules {
         Grants::cluster_wide(&rights)
     }
 
-    /// `info` on the visible secrets. No grants at all if the token has no capability in any mount concerned.
+    /// The listed names, and `info` on those whose metadata is readable. No grants at all if the token has no capability in any mount concerned.
     async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
         let mut mounts = Vec::new();
         if self.scope == TokenScope::Listing {
@@ -179,49 +176,17 @@ impl GrantRules {
         if mounts.is_empty() {
             return Ok(Grants::none());
         }
-        let by_store = mounts.into_iter().map(|mounted| (mounted.store(), mounted));
-        let (by_store, acl): (BTreeMap<_, _>, _) = (by_store.collect(), acl.clone());
-        Ok(Grants::info_where(move |secret: &FullName| {
-            let store = StorePath {
-                namespace: secret.namespace.clone(),
-                store: secret.store.clone(),
-            };
-            let mounted = by_store.get(&store);
-            mounted.is_some_and(|mounted| is_visible(&acl, mounted, secret.name.as_str()))
-        }))
+        let names = Arc::new(VisibleNames::new(acl.clone(), mounts));
+        let (rules, is_stream) = (names.clone(), self.scope == TokenScope::ChangeStream);
+        // A stream has no directory to start from, so it shows only what a listing of the whole mount shows.
+        let grants = Grants::info_where(move |secret: &FullName| {
+            names.shows_metadata(secret) && (!is_stream || names.walk(secret, 0).shows_secret)
+        });
+        Ok(grants.with_list_rules(rules))
     }
 }
 
 /// Whether a root token may create credentials, none of which would inherit its limits.
 fn is_unlimited(token: &Lease<Token>) -> bool {
     token.ends_ms.is_none() && token.uses_left.is_none() && token.content.bound_to.is_empty()
-}
-
-/// Whether the token finds the secret by listing its directory, and may read its metadata.
-fn is_visible(acl: &Acl, mounted: &LocatedMount, name: &str) -> bool {
-    let route = match mounted.mount.engine {
-        Engine::KvV2 => "metadata/",
-        _ => "",
-    };
-    let path = format!("{}{route}{name}", mounted.path);
-    let (directory, key) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
-    let read = Request {
-        namespace: &mounted.namespace.path,
-        path: &path,
-        operation: Operation::Read,
-        parameters: Parameters::None,
-        wrap_for: None,
-    };
-    let list = Request {
-        path: directory,
-        operation: Operation::List,
-        ..read
-    };
-    is_addressable(name)
-        && acl.decide(&read).is_some()
-        && acl.decide(&list).is_some_and(|allowed| {
-            allowed
-                .keys
-                .is_none_or(|filter| acl.passes_keys_filter(filter, &list, key))
-        })
 }

@@ -3,12 +3,14 @@
 //! | module | purpose |
 //! |---|---|
 //! | `grants` | `audit`, `operate` and the visible secrets, as grants that follow the token's policies |
+//! | `visible_names` | the names and metadata that KV lists would show |
 //! | `kv_requests` | the KV requests that are equivalent to an operation on one secret |
 //! | `admitted` | what handlers can ask about an admitted token |
 
 mod admitted;
 mod grants;
 mod kv_requests;
+mod visible_names;
 
 use super::{address::RequestTarget, authenticate, backend::Backends, errors::VaultError};
 use admitted::NativeToken;

@@ -1,0 +1,131 @@
+//! Decides which names and metadata a token sees: those that KV requests would show it.
+//!
+//! A token finds a name by listing each directory on the way to it. It can pass through a directory that it may not list only
+//! to a subdirectory that its own policies name, as `secret/metadata/web/*` names `web/`.
+
+use super::is_addressable;
+use crate::paths::is_clean_segment;
+use conclave_service::mounts::{Engine, LocatedMount};
+use conclave_types::{
+    grants::{ListRules, ListWalk},
+    name::{FullName, StorePath},
+};
+use conclave_vault_policy::{Acl, NamedDirectories, Operation, Parameters, Request};
+use std::{collections::BTreeMap, sync::Arc};
+
+/// A token's view of some KV mounts.
+pub(super) struct VisibleNames {
+    acl: Arc<Acl>,
+    named: NamedDirectories,
+    mounts: BTreeMap<StorePath, Arc<LocatedMount>>,
+}
+
+/// What a list of a directory does with one of its keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyVisibility {
+    Shown,
+    Filtered,
+    ListDenied,
+}
+
+impl VisibleNames {
+    pub(super) fn new(acl: Arc<Acl>, mounts: Vec<Arc<LocatedMount>>) -> Self {
+        let by_store = mounts.into_iter().map(|mounted| (mounted.store(), mounted));
+        Self {
+            named: NamedDirectories::of(&acl),
+            acl,
+            mounts: by_store.collect(),
+        }
+    }
+
+    /// Whether a list of the secret's own directory shows it, and the token may read its metadata.
+    pub(super) fn shows_metadata(&self, secret: &FullName) -> bool {
+        let Some(mounted) = self.mounts.get(&secret.store_path()) else {
+            return false;
+        };
+        let path = metadata_path(mounted, secret.name.as_str());
+        let (directory, key) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
+        is_addressable(secret.name.as_str())
+            && self
+                .acl
+                .decide(&request(mounted, &path, Operation::Read))
+                .is_some()
+            && self.key_visibility(mounted, directory, key) == KeyVisibility::Shown
+    }
+
+    fn key_visibility(&self, mounted: &LocatedMount, directory: &str, key: &str) -> KeyVisibility {
+        let list = request(mounted, directory, Operation::List);
+        match self.acl.decide(&list).map(|allowed| allowed.keys) {
+            None => KeyVisibility::ListDenied,
+            Some(Some(filter)) if !self.acl.passes_keys_filter(filter, &list, key) => KeyVisibility::Filtered,
+            Some(_) => KeyVisibility::Shown,
+        }
+    }
+}
+
+impl ListRules for VisibleNames {
+    fn allows_list(&self, store: &StorePath, directory: &str) -> bool {
+        self.mounts.get(store).is_some_and(|mounted| {
+            let path = metadata_path(mounted, directory);
+            has_path(directory)
+                && self
+                    .acl
+                    .decide(&request(mounted, &path, Operation::List))
+                    .is_some()
+        })
+    }
+
+    fn walk(&self, secret: &FullName, start_bytes: usize) -> ListWalk {
+        let (mut walk, name) = (ListWalk::default(), secret.name.as_str());
+        let (start, rest) = name.split_at(start_bytes);
+        let Some(mounted) = self.mounts.get(&secret.store_path()).filter(|_| has_path(start)) else {
+            return walk;
+        };
+        let path = metadata_path(mounted, name);
+        let name_offset = path.len() - name.len();
+        let (mut directory_end, mut is_directory_shown) = (name_offset + start_bytes, false);
+        for key in rest.split_inclusive('/') {
+            let visibility = self.key_visibility(mounted, &path[..directory_end], key);
+            if visibility == KeyVisibility::ListDenied && is_directory_shown {
+                walk.denied_directory_bytes.push(directory_end - name_offset);
+            }
+            directory_end += key.len();
+            let is_shown = visibility == KeyVisibility::Shown;
+            let is_known = is_shown
+                || self
+                    .named
+                    .contains(&mounted.namespace.path, &path[..directory_end]);
+            if !is_known || !is_clean_segment(key.strip_suffix('/').unwrap_or(key)) {
+                break;
+            }
+            walk.shows_anything |= is_shown;
+            walk.shows_secret = is_shown && !key.ends_with('/');
+            is_directory_shown = is_shown;
+        }
+        walk
+    }
+}
+
+/// Whether a Vault path can address a directory, which is empty or ends in a slash.
+fn has_path(directory: &str) -> bool {
+    directory.strip_suffix('/').is_none_or(is_addressable)
+}
+
+/// The path at which KV lists a directory or describes a secret.
+pub(crate) fn metadata_path(mounted: &LocatedMount, name: &str) -> String {
+    let route = match mounted.mount.engine {
+        Engine::KvV2 => "metadata/",
+        _ => "",
+    };
+    format!("{}{route}{name}", mounted.path)
+}
+
+fn request<'a>(mounted: &'a LocatedMount, path: &'a str, operation: Operation) -> Request<'a> {
+    Request {
+        namespace: &mounted.namespace.path,
+        path,
+        operation,
+        parameters: Parameters::None,
+        wrap_for: None,
+    }
+}
