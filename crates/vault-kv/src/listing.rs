@@ -1,8 +1,8 @@
 //! Lists a directory's secrets, or scans all below it, optionally with their metadata.
 
 use super::{metadata::MetadataResponse, request_fields::EXCLUDE_DELETED, secret_path::SecretPath};
-use conclave_api::{ApiResponse, AppState};
-use conclave_service::operations::{Caller, Depth, FolderQuery, OperationError, PageQuery};
+use conclave_api::ApiResponse;
+use conclave_service::operations::{Depth, FolderQuery, OperationError, PageQuery};
 use conclave_types::name::SecretName;
 use conclave_vault::{
     call::Call,
@@ -28,7 +28,7 @@ struct Keys<'a> {
 #[serde(untagged)]
 enum KeyInfo {
     OfSecret(MetadataResponse),
-    /// For a directory, or a secret that was deleted in the meantime.
+    /// For a directory, a secret whose metadata has a `deny`, or one that was deleted in the meantime.
     Nothing {},
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn scan_detailed(call: Call, named: SecretPath) -> Result<ApiRe
 
 async fn detailed_response(call: &Call, named: &SecretPath, depth: Depth) -> Result<ApiResponse, VaultError> {
     let keys = keys(call, named, depth).await?;
-    let infos = key_infos(&call.app, &call.caller, named, &keys).await?;
+    let infos = key_infos(call, named, &keys).await?;
     Ok(list_response(call, &keys, Some(infos)))
 }
 
@@ -87,7 +87,8 @@ async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<Strin
         };
         let page = operations.list_page(caller, store, page_query, deadline).await?;
         after = page.entries.last().cloned().unwrap_or_default();
-        keys.extend(page.entries.iter().filter(|entry| is_addressable(entry)).cloned());
+        let is_shown = |entry: &&String| is_addressable(entry) && !is_in_denied_directory(call, named, entry);
+        keys.extend(page.entries.iter().filter(is_shown).cloned());
         if keys.len() >= limit || !page.has_more {
             break;
         }
@@ -97,6 +98,13 @@ async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<Strin
         return Err(VaultError::Nothing);
     }
     Ok(keys)
+}
+
+/// Whether a scan reached this entry through a subdirectory whose list has a `deny`.
+fn is_in_denied_directory(call: &Call, named: &SecretPath, entry: &str) -> bool {
+    let name = entry.strip_suffix('/').unwrap_or(entry);
+    let mut directories = name.match_indices('/').map(|(slash, _)| &name[..=slash]);
+    directories.any(|directory| call.bearer.has_metadata_deny(&(named.folder() + directory)))
 }
 
 /// Whether a Vault path can address this name. Other APIs can create names such as `a//b`, which none can.
@@ -109,12 +117,7 @@ fn is_addressable(entry: &str) -> bool {
 const DETAILED_KEYS_MAX: usize = 1_000;
 const CONCURRENT_LOOKUPS: usize = 32;
 
-async fn key_infos(
-    app: &AppState,
-    caller: &Caller,
-    named: &SecretPath,
-    keys: &[String],
-) -> Result<Vec<KeyInfo>, VaultError> {
+async fn key_infos(call: &Call, named: &SecretPath, keys: &[String]) -> Result<Vec<KeyInfo>, VaultError> {
     if keys.len() > DETAILED_KEYS_MAX {
         return Err(invalid(format!(
             "the list has {} keys, but a detailed list returns at most {DETAILED_KEYS_MAX}: paginate with \
@@ -124,23 +127,19 @@ async fn key_infos(
     }
     let mut infos = Vec::with_capacity(keys.len());
     for some in keys.chunks(CONCURRENT_LOOKUPS) {
-        infos.extend(try_join_all(some.iter().map(|key| read_key_info(app, caller, named, key))).await?);
+        infos.extend(try_join_all(some.iter().map(|key| read_key_info(call, named, key))).await?);
     }
     Ok(infos)
 }
 
-async fn read_key_info(
-    app: &AppState,
-    caller: &Caller,
-    named: &SecretPath,
-    key: &str,
-) -> Result<KeyInfo, VaultError> {
-    if key.ends_with('/') {
+async fn read_key_info(call: &Call, named: &SecretPath, key: &str) -> Result<KeyInfo, VaultError> {
+    let name = named.folder() + key;
+    if key.ends_with('/') || call.bearer.has_metadata_deny(&name) {
         return Ok(KeyInfo::Nothing {});
     }
-    let name = SecretName::new(named.folder() + key).map_err(|error| VaultError::field("path", error))?;
-    let name = named.store.secret(name);
-    match app.operations.describe(caller, &name, app.deadline()).await {
+    let name = SecretName::new(name).map_err(|error| VaultError::field("path", error))?;
+    let (app, name) = (&call.app, named.store.secret(name));
+    match app.operations.describe(&call.caller, &name, app.deadline()).await {
         Ok(seen) => Ok(KeyInfo::OfSecret(MetadataResponse::from(&seen))),
         Err(OperationError::NotFound) => Ok(KeyInfo::Nothing {}),
         Err(error) => Err(error.into()),

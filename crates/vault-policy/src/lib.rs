@@ -45,6 +45,7 @@ mod pattern;
 mod permissions;
 mod request;
 mod rules;
+mod second_spellings;
 mod values;
 
 pub use acl::{Acl, GrantedPolicy};
@@ -57,6 +58,7 @@ pub use named_directories::NamedDirectories;
 pub use outline::RuleOutline;
 pub use parameters::{Parameters, TypedBody};
 pub use request::{AllowedRequest, Operation, Request};
+pub use second_spellings::SECOND_SPELLINGS;
 pub use {
     lexer::Number,
     parser::{Field, Node, Value},

@@ -8,7 +8,7 @@ use super::{
     body::{Body, BodyFormat, FieldTypes},
     errors::VaultError,
     fields::FieldSource,
-    paths, policies, query,
+    native_tokens, other_spellings, paths, policies, query,
     routes::RouteOptions,
     token_cache::CachedToken,
     wrapping,
@@ -119,6 +119,16 @@ impl Bearer {
     /// The compiled policies. `None` if policies do not restrict the caller.
     pub fn acl(&self) -> Option<&Acl> {
         self.acl.as_deref()
+    }
+
+    /// Whether a `deny` applies to the KV path that lists this directory, or that describes this secret, of the request's mount.
+    pub fn has_metadata_deny(&self, name: &str) -> bool {
+        let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
+            return false;
+        };
+        let path = asked.target.mounted.as_ref();
+        let path = path.map(|mounted| native_tokens::metadata_path(mounted, name));
+        path.is_some_and(|path| acl.has_deny(asked.namespace(), &path))
     }
 
     /// Removes the keys that the token's policies hide from a list response.
@@ -520,7 +530,8 @@ impl PolicyAuthorizer {
         if operation == Operation::Help {
             return Ok(self.has_any_capability(acl).then_some(ordinary));
         }
-        if options.requires_root {
+        let PolicyRequest { target, path, .. } = &*self.question;
+        if options.requires_root || other_spellings::is_denied(acl, target, path, operation) {
             return Ok(None);
         }
         if matches!(self.question.parameters, RequestParameters::Unknown)

@@ -12,6 +12,7 @@
 //! | `token_cache` | what a node derives from a token once for all its requests |
 //! | `authorize` | authorization by policies |
 //! | `native_tokens` | tokens on the native and setec APIs |
+//! | `other_spellings` | denies the routes that Vault lacks along with their equivalents |
 //! | `access_report` | whom policies give access to a secret |
 //! | `token_namespace`, `lease_id` | the namespace that owns a token or lease, and lease IDs |
 //! | `audit_path` | a path as the audit log records it |
@@ -53,6 +54,7 @@ pub mod listing;
 pub mod logins;
 pub mod native_tokens;
 pub mod openapi;
+mod other_spellings;
 pub mod paths;
 pub mod policies;
 pub mod query;

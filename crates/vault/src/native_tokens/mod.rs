@@ -31,6 +31,7 @@ use hyper::http::request::Parts;
 use kv_requests::KvFields;
 use std::sync::Arc;
 use tokio::time::Instant;
+pub(crate) use visible_names::metadata_path;
 
 /// `read` on exactly this path of the root namespace grants `audit`.
 pub const AUDIT_PATH: &str = "sys/conclave/audit";
