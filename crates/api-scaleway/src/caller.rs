@@ -24,6 +24,7 @@ use conclave_proto::Permission;
 use conclave_server::RequestContext;
 use conclave_service::{
     leases::{self, ApiKey, ExpiredKeyMarker, KeyPermissions, Lease, ProjectPermissions},
+    mounts::Namespace,
     operations::{ApiKind, Caller, OperationError},
 };
 use conclave_types::{
@@ -42,6 +43,16 @@ pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) place: Location,
+    missing_mount: Option<Box<MissingMount>>,
+}
+
+/// What it takes to create the mount of a region that has none, for a key that may write there.
+struct MissingMount {
+    namespace: Namespace,
+    path: StoreName,
+    rights: ProjectPermissions,
+    /// The caller, without the precondition that the region has no mount.
+    caller: Caller,
 }
 
 const HEADER: &str = "x-auth-token";
@@ -97,15 +108,52 @@ impl Call {
             key: key.id,
         };
         caller.basis = AuthzPreconditions::new(Arc::new(holder.clone()), holder.preconditions());
-        let may_make = is_included && rights.permission >= Permission::Write && creates_a_secret(parts);
-        if let Some(namespace) = led.free.take().filter(|_| may_make) {
-            let maker = led.bind(app, caller.clone());
-            let made =
-                location::create_mount(app, &maker, &rights, &mounted_at, &namespace, deadline).await?;
-            led = made.ok_or(AuthenticationError::Unknown)?;
-            caller.grants = rights.grants(&led.store).into();
-        }
-        Ok(Self::new(app, rights.project, region, led, caller))
+        let (project, may_write) = (
+            rights.project,
+            is_included && rights.permission >= Permission::Write,
+        );
+        let missing_mount = led.free.take().filter(|_| may_write).map(|namespace| {
+            Box::new(MissingMount {
+                namespace,
+                path: mounted_at,
+                rights,
+                caller: caller.clone(),
+            })
+        });
+        Ok(Self {
+            missing_mount,
+            ..Self::new(app, project, region, led, caller)
+        })
+    }
+
+    /// Whether [`Self::with_mount`] would create a mount.
+    pub(super) fn lacks_mount(&self) -> bool {
+        self.missing_mount.is_some()
+    }
+
+    /// Creates the region's mount if it is missing, and returns the call in that mount.
+    pub(super) async fn with_mount(mut self) -> Result<Self, AdmissionError> {
+        let Some(missing) = self.missing_mount.take() else {
+            return Ok(self);
+        };
+        let MissingMount {
+            namespace,
+            path,
+            rights,
+            mut caller,
+        } = *missing;
+        let app = &self.app;
+        let region =
+            location::create_mount(app, &self.caller, &rights, &path, &namespace, app.deadline()).await?;
+        let region = region.ok_or(AuthenticationError::Unknown)?;
+        caller.grants = rights.grants(&region.store).into();
+        Ok(Self::new(
+            app,
+            rights.project,
+            self.place.region.clone(),
+            region,
+            caller,
+        ))
     }
 
     async fn admit_to_default_project(
@@ -149,6 +197,7 @@ impl Call {
                 store: led.store,
                 organization_id: app.scaleway.default_project,
             },
+            missing_mount: None,
         }
     }
 }
@@ -248,11 +297,6 @@ fn request_action(parts: &Parts) -> Action {
         .route_labels()
         .action
         .unwrap_or_else(by_method)
-}
-
-/// Whether the request creates a secret. Only such a request creates a region's missing mount.
-fn creates_a_secret(parts: &Parts) -> bool {
-    parts.method == Method::POST && parts.uri.path().ends_with("/secrets")
 }
 
 fn key_principal(key: &Lease<ApiKey>) -> Principal {

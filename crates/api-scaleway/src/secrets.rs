@@ -16,7 +16,16 @@ use conclave_service::operations::{
 };
 use conclave_types::name::{Folder, FullName};
 
-pub(super) async fn create(call: Call, fields: ScalewayBody) -> HandlerResult {
+pub(super) async fn create(mut call: Call, fields: ScalewayBody) -> HandlerResult {
+    if call.lacks_mount() {
+        // A region's first secret creates its mount, but a request that is rejected must change nothing.
+        let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.place)?;
+        let (operations, deadline) = (&call.app.operations, call.app.deadline());
+        operations
+            .check_creation(&call.caller, &name, configuration, deadline)
+            .await?;
+        call = Box::pin(call.with_mount()).await?;
+    }
     let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.place)?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     match operations

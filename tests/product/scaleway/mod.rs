@@ -4,5 +4,6 @@ mod bad_input;
 mod clients;
 mod lists;
 mod quickstart;
+mod regions;
 mod secrets;
 mod versions;

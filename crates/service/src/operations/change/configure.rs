@@ -266,6 +266,20 @@ impl Operations {
         };
         self.read_after_change(caller, &changed, deadline).await
     }
+
+    /// Fails as [`Self::create`] would for the caller's permissions, the name or the metadata, but creates nothing.
+    pub async fn check_creation(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        configuration: SecretConfiguration,
+        deadline: Instant,
+    ) -> Result<(), OperationError> {
+        let call = Call::begin(self, caller, Action::Put, Subject::Secret(name), deadline).await?;
+        call.require(Right::Put, None).await?;
+        authorize_creation(&call, &configuration).await?;
+        creation_step(&call, name, call.keyring.name_key(name), configuration).map(drop)
+    }
 }
 
 /// Creating a secret with version settings requires the same permission as adding them later.
