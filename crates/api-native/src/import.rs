@@ -16,13 +16,13 @@ use conclave_proto::messages::{
 use conclave_service::{
     mounts::{KvMountPath, MountUnchanged},
     operations::{
-        Caller, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions, OperationError,
-        source_marker,
+        Caller, ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions,
+        OperationError, source_marker,
     },
 };
 use conclave_types::{
     grants::{Action as Right, Grants},
-    name::{SecretName, StorePath},
+    name::{FullName, SecretName, StorePath},
 };
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, sync::Arc};
@@ -49,16 +49,13 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
         versions: parse_versions(&request.versions, &source)?,
         source,
     };
+    for number in request.versions.iter().filter_map(|version| version.version) {
+        call.credential
+            .check_chosen_version(parse_version_number(number)?)?;
+    }
     let (store, caller) = resolve_mount(&call, &request.mount).await?;
-    let name = store.secret(name);
-    let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
-    let authorizing = call.credential.authorize(&caller, &name, SecretAccess::Import);
-    let caller = authorizing.await.map_err(on_secret)?;
-    let imported = app
-        .operations
-        .import(&caller, &name, &there, request.dry_run, app.deadline())
-        .await
-        .map_err(on_secret)?;
+    let imported = authorize_and_import(&call, &caller, &store.secret(name), &there, request.dry_run).await;
+    let imported = imported.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
     Ok(Json(SecretImported {
         made: numbers(imported.made),
@@ -68,6 +65,34 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
         only_numbers: numbers(imported.only_numbers),
         differences: imported.differences,
     }))
+}
+
+/// A token needs `read` only if the import compares a value with a stored one.
+async fn authorize_and_import(
+    call: &Call,
+    caller: &Caller,
+    name: &FullName,
+    secret: &ImportedSecret,
+    is_dry_run: bool,
+) -> Result<ImportProgress, OperationError> {
+    let (credential, operations, deadline) = (&call.credential, &call.app.operations, call.app.deadline());
+    if let Some(token) = credential.token()
+        && !token
+            .would_allow(name, SecretAccess::ImportAndCompare, false)
+            .await?
+    {
+        let writer = token.authorize(caller, name, SecretAccess::Import).await?;
+        let importing = operations.import_without_comparing(&writer, name, secret, is_dry_run, deadline);
+        if let Some(progress) = Box::pin(importing).await? {
+            return Ok(progress);
+        }
+    }
+    let caller = credential
+        .authorize(caller, name, SecretAccess::ImportAndCompare)
+        .await?;
+    operations
+        .import(&caller, name, secret, is_dry_run, deadline)
+        .await
 }
 
 /// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can

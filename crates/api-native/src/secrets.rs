@@ -18,6 +18,7 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
     let name = name.map_err(|error| invalid_field("secret", &error.to_string()))?;
     let version = Version::new(request.version);
     let version = version.ok_or_else(|| invalid_field("version", "must be greater than 0"))?;
+    call.credential.check_chosen_version(version)?;
     let value = base64_value::read(request.value.get());
     let value = value.ok_or_else(|| invalid_field("value", "must be a string in standard base64"))?;
     let activate = request.activate;

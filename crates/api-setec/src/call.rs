@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
-    credential: Credential,
+    pub(super) credential: Credential,
     body: Zeroizing<Vec<u8>>,
 }
 

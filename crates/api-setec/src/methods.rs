@@ -59,6 +59,7 @@ pub(super) async fn put(call: Call) -> HandlerResult {
 pub(super) async fn create_version(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, version, value) = (request.name()?, request.version()?, request.into_value());
+    call.credential.check_chosen_version(version)?;
     let caller = call.caller_for(&name, SecretAccess::Write(&value)).await?;
     let deadline = call.app.deadline();
     call.app

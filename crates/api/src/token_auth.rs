@@ -21,6 +21,10 @@ use futures::future::BoxFuture;
 use std::{borrow::Cow, sync::Arc};
 
 const TOKEN_HEADER: &str = "x-vault-token";
+/// The highest version number that a token other than a root token may choose. Numbers are never reused, even after a
+/// deletion, so the highest one would block the name permanently. This admits Unix times, and leaves millions of numbers that
+/// fit the signed 32 bits of some Vault clients.
+const CHOSEN_VERSION_MAX: u32 = 2_000_000_000;
 
 /// Authenticates Vault tokens, and derives their permissions from their policies.
 pub trait TokenAuthenticator: Send + Sync {
@@ -142,6 +146,8 @@ pub enum SecretAccess<'a> {
     Destroy,
     /// Set its versions, their states and its metadata.
     Import,
+    /// The same, and learn whether values equal those of existing versions.
+    ImportAndCompare,
 }
 
 /// Why a token was not admitted.
@@ -169,6 +175,18 @@ impl Credential {
 
     pub fn token(&self) -> Option<&dyn AdmittedToken> {
         self.0.as_deref()
+    }
+
+    /// Rejects a version number that this caller may not choose.
+    pub fn check_chosen_version(&self, version: Version) -> Result<(), OperationError> {
+        let leases = self.token().and_then(|token| token.leases());
+        if version.get() > CHOSEN_VERSION_MAX && leases.is_some_and(|leases| !leases.token.content.is_root())
+        {
+            return Err(OperationError::Invalid(format!(
+                "version: only a root token may choose a number above {CHOSEN_VERSION_MAX}"
+            )));
+        }
+        Ok(())
     }
 
     /// The caller as whom to execute `access`. Grants are checked later, by the operation itself.

@@ -14,7 +14,7 @@ use conclave_cluster::{
     model::{Action, Version},
 };
 use conclave_proto::store::{
-    CreateNumberedVersion, PutSecret, VersionRequest, VersionWritten, VersionsChanged,
+    ActivateVersion, CreateNumberedVersion, PutSecret, VersionWritten, VersionsChanged,
 };
 use conclave_service::operations::{CasCondition, NewValue, WriteRules};
 use conclave_types::grants::Action as Right;
@@ -60,11 +60,7 @@ pub(crate) async fn put(call: Call) -> Result<Json<VersionWritten>, NativeError>
 
 /// setec's rules, and outside the default mount also the mount's own settings.
 pub(super) fn write_rules(kind: MountKind, activate: bool, cas: Option<u32>) -> WriteRules {
-    let mut rules = WriteRules::setec().following(match cas.map(Version::new) {
-        None => CasCondition::Anything,
-        Some(None) => CasCondition::Nothing,
-        Some(Some(version)) => CasCondition::Version(version),
-    });
+    let mut rules = WriteRules::setec().following(cas_condition(cas));
     if activate || kind == MountKind::KvV1 {
         rules.activation = Activation::Always;
     }
@@ -76,12 +72,21 @@ pub(super) fn write_rules(kind: MountKind, activate: bool, cas: Option<u32>) -> 
     rules
 }
 
+fn cas_condition(cas: Option<u32>) -> CasCondition {
+    match cas.map(Version::new) {
+        None => CasCondition::Anything,
+        Some(None) => CasCondition::Nothing,
+        Some(Some(version)) => CasCondition::Version(version),
+    }
+}
+
 pub(crate) async fn create_version(call: Call) -> Result<Json<VersionWritten>, NativeError> {
     let request: CreateNumberedVersion = call.parse_body()?;
     let (name, version) = (
         parse_name(&request.secret)?,
         parse_version("version", request.version)?,
     );
+    call.credential.check_chosen_version(version)?;
     let mount = KvMount::resolve(&call, &request.location, Action::CreateVersion, &request.secret).await?;
     let value = request.value.0;
     let secret = mount
@@ -107,7 +112,7 @@ pub(crate) async fn create_version(call: Call) -> Result<Json<VersionWritten>, N
 }
 
 pub(crate) async fn activate(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
-    let request: VersionRequest = call.parse_body()?;
+    let request: ActivateVersion = call.parse_body()?;
     let (name, version) = (
         parse_name(&request.secret)?,
         parse_version("version", request.version)?,
@@ -116,10 +121,10 @@ pub(crate) async fn activate(call: Call) -> Result<Json<VersionsChanged>, Native
     let secret = mount
         .authorize_versioned(&name, SecretAccess::Activate(version))
         .await?;
-    let app = &call.app;
+    let (app, cas) = (&call.app, cas_condition(request.cas));
     let activated = app
         .operations
-        .activate(&secret.caller, &secret.name, version, app.deadline())
+        .activate_checked(&secret.caller, &secret.name, version, cas, app.deadline())
         .await;
     activated.map_err(|error| mount.error(error, &request.secret))?;
     Ok(super::versions_changed([version]))

@@ -180,6 +180,10 @@ impl KvFields {
     ) -> Result<Vec<KvRequest>, VaultError> {
         match mounted.mount.engine {
             Engine::KvV2 => self.v2_requests(access),
+            _ if matches!(access, SecretAccess::ImportAndCompare) => Ok(vec![
+                self.v1_request(SecretAccess::Read(None)),
+                self.v1_request(access),
+            ]),
             _ => Ok(vec![self.v1_request(access)]),
         }
     }
@@ -234,6 +238,11 @@ impl KvFields {
                 let routes = ["delete/", "undelete/", "destroy/", METADATA, DATA];
                 routes.map(|route| request(route, Update, Unknown)).into()
             }
+            SecretAccess::ImportAndCompare => {
+                let mut requests = vec![request(DATA, Read, Unknown)];
+                requests.extend(self.v2_requests(SecretAccess::Import)?);
+                requests
+            }
         })
     }
 
@@ -255,7 +264,8 @@ impl KvFields {
             | SecretAccess::Undelete(_)
             | SecretAccess::EditMetadata
             | SecretAccess::EditProtection
-            | SecretAccess::Import => (Operation::Update, RequestParameters::Unknown),
+            | SecretAccess::Import
+            | SecretAccess::ImportAndCompare => (Operation::Update, RequestParameters::Unknown),
             SecretAccess::SoftDelete(_) | SecretAccess::DestroyVersion(_) | SecretAccess::Destroy => {
                 (Operation::Delete, RequestParameters::None)
             }

@@ -1,4 +1,4 @@
-//! Deletes, undeletes, destroys and activates versions.
+//! Deletes, undeletes and destroys versions.
 
 use super::{ChangeAttempt, ChangeResult, VersionSelection, scheduled_deletion::SecretsAtName};
 use crate::operations::{
@@ -172,31 +172,6 @@ impl ChangeAttempt<'_> {
 }
 
 impl Operations {
-    /// Activates a version. Requires `activate`.
-    pub async fn activate(
-        &self,
-        caller: &Caller,
-        name: &FullName,
-        version: Version,
-        deadline: Instant,
-    ) -> Result<(), OperationError> {
-        let call = Call::begin(self, caller, Action::Activate, Subject::Secret(name), deadline).await?;
-        call.require(Right::Activate, Some(version)).await?;
-        let place = call.keyring.name_key(name);
-        let activated = call.execute(Operation::Activate {
-            at: by_name_key(place),
-            version,
-        });
-        let activated = activated.await.map(drop);
-        #[cfg(feature = "planted-faults")]
-        if conclave_raft::planted::is_planted("early-acknowledgement")
-            && let Err(OperationError::NoMajority | OperationError::OutcomeUnknown) = activated
-        {
-            return Ok(());
-        }
-        activated
-    }
-
     /// Destroys one version, which must exist and not be active. Requires `delete`.
     pub async fn delete_version(
         &self,

@@ -1,5 +1,6 @@
-//! Writes new versions of secrets.
+//! Writes new versions of secrets, and activates versions.
 
+mod activate;
 mod active_value;
 mod author;
 mod import;

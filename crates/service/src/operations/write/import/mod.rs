@@ -32,7 +32,10 @@ use conclave_cluster::{
     model::{Action, EndAction, NameKey, NumberRanges, SecretSettings, ValueDigest, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName, plaintext::Plaintext};
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering},
+};
 use steps::ImportPlan;
 use tokio::time::Instant;
 
@@ -132,6 +135,33 @@ impl Operations {
         is_trial: bool,
         deadline: Instant,
     ) -> Result<ImportProgress, OperationError> {
+        let imported = self.import_retrying(caller, name, there, is_trial, true, deadline);
+        imported.await?.ok_or(OperationError::Denied)
+    }
+
+    /// Like [`Self::import`], for a caller who may not read the secret. Returns `None`, and changes nothing, if a value would
+    /// be compared with a stored one, because the result would confirm a guess.
+    pub async fn import_without_comparing(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        there: &ImportedSecret,
+        is_trial: bool,
+        deadline: Instant,
+    ) -> Result<Option<ImportProgress>, OperationError> {
+        self.import_retrying(caller, name, there, is_trial, false, deadline)
+            .await
+    }
+
+    async fn import_retrying(
+        &self,
+        caller: &Caller,
+        name: &FullName,
+        there: &ImportedSecret,
+        is_trial: bool,
+        may_compare: bool,
+        deadline: Instant,
+    ) -> Result<Option<ImportProgress>, OperationError> {
         for (number, version) in there.versions.all() {
             if let Some(value) = &version.value
                 && let Err(error) = self.check_size(value)
@@ -142,7 +172,10 @@ impl Operations {
         }
         let mut tries = Backoff::default();
         loop {
-            match self.import_once(caller, name, there, is_trial, deadline).await {
+            match self
+                .import_once(caller, name, there, is_trial, may_compare, deadline)
+                .await
+            {
                 // A concurrent request changed the secret.
                 Err(OperationError::Changing) => tries.wait(deadline).await?,
                 imported => return imported,
@@ -156,8 +189,9 @@ impl Operations {
         name: &FullName,
         there: &ImportedSecret,
         is_trial: bool,
+        may_compare: bool,
         deadline: Instant,
-    ) -> Result<ImportProgress, OperationError> {
+    ) -> Result<Option<ImportProgress>, OperationError> {
         let subject = Subject::Secret(name);
         let mut call = Call::begin(self, caller, Action::CreateVersion, subject, deadline).await?;
         for right in [Right::Put, Right::CreateVersion, Right::Activate, Right::Delete] {
@@ -185,7 +219,9 @@ impl Operations {
         if let Some(present) = &present {
             self.load_digest_keys(&mut call, present, applied.index).await?;
         }
+        let has_compared = AtomicBool::new(false);
         let has_value = |value: &Plaintext, digest: &ValueDigest| {
+            has_compared.store(true, Ordering::Relaxed);
             let secret = present.as_ref().map(|present| present.secret);
             secret.is_some_and(|secret| {
                 let checked = call.keyring.check_digest(secret, value.as_bytes(), digest);
@@ -193,6 +229,9 @@ impl Operations {
             })
         };
         let comparison = Comparison::new(there, present.as_ref(), &buried, applied.time_ms, has_value);
+        if !may_compare && has_compared.load(Ordering::Relaxed) {
+            return Ok(None);
+        }
         let making = ImportPlan::new(there, present.as_ref(), &comparison);
         if is_trial || !comparison.differences.is_empty() || making.is_empty() {
             let would_change = is_trial && making.would_change();
@@ -201,10 +240,10 @@ impl Operations {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
             audit_comparison(&call, place).await?;
-            return Ok(ImportProgress {
+            return Ok(Some(ImportProgress {
                 is_changed: would_change,
                 ..comparison.into()
-            });
+            }));
         }
         call.detail = Some("imported".to_owned());
         let steps = making.steps(&call, name, place, applied.time_ms)?;
@@ -219,14 +258,14 @@ impl Operations {
         only_numbers.extend(&comparison.only_numbers);
         only_numbers.sort_unstable();
         let missing = comparison.missing.iter().copied();
-        Ok(ImportProgress {
+        Ok(Some(ImportProgress {
             missing: missing.filter(|missing| !made.contains(missing)).collect(),
             unsure: making.remaining_versions(),
             differences: Vec::new(),
             only_numbers,
             is_changed,
             made,
-        })
+        }))
     }
 
     /// Reads the current state of the name key. None of it is returned before the call is audited.
