@@ -133,7 +133,8 @@ export function writeValue(secret: SecretRef, bytes: Bytes, options: { activate:
   return call<VersionWritten>("put", secret, { value: toBase64(bytes), ...options });
 }
 
-export const activateVersion = (secret: SecretRef, version: number) => call("activate", secret, { version });
+export const activateVersion = (secret: SecretRef, version: number, cas: number | undefined) =>
+  call("activate", secret, { version, cas });
 export const undeleteVersion = (secret: SecretRef, version: number) =>
   call("undelete", secret, { versions: [version] });
 export const destroyVersion = (secret: SecretRef, version: number) => call("destroy-version", secret, { version });

@@ -5,11 +5,11 @@ use super::{
     connection::Connection,
     location::{LocationArgs, explain_not_found, mount_hint},
     new_file::NewFile,
+    omissions,
     output::{Format, is_terminal_control, write_bytes},
     run::is_reserved_variable,
 };
 use clap::{Args, ValueEnum};
-use conclave_client::ClientError;
 use conclave_env::{
     EnvError,
     export::Syntax,
@@ -78,7 +78,7 @@ impl Export {
             (Some(ExportFormat::Docker), _) => Syntax::Docker,
             (Some(ExportFormat::Shell), _) => Syntax::Shell,
         };
-        let variables = self.fetch().await?;
+        let variables = self.fetch(format).await?;
         names::check_collisions(&variables).map_err(invalid)?;
         self.check_reserved(&variables)?;
         let text = syntax.render(&variables).map_err(invalid)?;
@@ -104,7 +104,7 @@ impl Export {
         })
     }
 
-    async fn fetch(&self) -> Result<Vec<Variable>, CliError> {
+    async fn fetch(&self, format: Format) -> Result<Vec<Variable>, CliError> {
         let location = self.location.resolve(&self.connection)?;
         let client = self.connection.client()?;
         let store = client.store(&location);
@@ -116,9 +116,9 @@ impl Export {
         let mut variables = Vec::new();
         let prefixes = self.prefix.iter().map(|prefix| names::directory(prefix));
         for prefix in prefixes.collect::<BTreeSet<_>>() {
-            let secrets = store.get_prefix(&prefix).await?;
+            let read = store.read_prefix(&prefix).await?;
             // An empty export would replace a working file after a typo or a lost permission.
-            if secrets.is_empty() {
+            if read.values.is_empty() {
                 let hint = mount_hint(&client, &location, &prefix).await;
                 let hint = hint
                     .as_deref()
@@ -126,9 +126,10 @@ impl Export {
                 let reason = format!(
                     "there are no secrets below {location}{prefix}, or you may not list them; {hint}"
                 );
-                return Err(ClientError::NotFound(reason).into());
+                return Err(omissions::empty_prefix_error(reason, &prefix, &read.omissions).into());
             }
-            for secret in secrets {
+            omissions::report(&read.omissions, format);
+            for secret in read.values {
                 variables.extend(
                     names::variables(&prefix, &secret.name, secret.bytes(), objects).map_err(invalid)?,
                 );

@@ -36,6 +36,7 @@ mod login;
 mod manual;
 mod mount;
 mod new_file;
+mod omissions;
 pub mod output;
 mod pki;
 mod progress;

@@ -8,12 +8,13 @@ use super::{
     connection::Connection,
     fields,
     location::{self, LocationArgs, SecretTarget},
+    omissions,
     output::{Format, is_terminal_control, print_stderr, table, write_bytes, write_line},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
 use conclave_client::{
-    Client, ClientError, SecretInfo, SecretValue,
+    Client, ClientError, Omission, OmissionReason, SecretInfo, SecretValue,
     store::{Location, SecretDescription, SecretSelector, SecretSummary, VersionStatus},
 };
 use serde::Serialize;
@@ -21,6 +22,8 @@ use std::io::{self, IsTerminal};
 use zeroize::Zeroizing;
 
 /// List the secrets of a mount for which you have the `info` permission
+///
+/// With a token it shows the names that Vault's LIST shows, with `?` for versions that you may not see.
 #[derive(Args, Debug)]
 pub struct List {
     /// List only the names that start with this text, such as app/
@@ -83,6 +86,9 @@ struct SummaryRow {
     versions: Vec<u32>,
     /// 0 if no version is active.
     active_version: u32,
+    /// Whether the versions are unknown, because the token may only list the name.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_metadata_hidden: bool,
 }
 
 /// The JSON of `info --long`.
@@ -102,8 +108,10 @@ impl List {
         let client = self.connection.client()?;
         let location = self.location.resolve(&self.connection)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
-        let secrets = list(&client, &location, prefix).await;
-        let secrets = secrets.map_err(|error| self.connection.explain_denial(error, "list", None))?;
+        let has_token = self.connection.resolve()?.token.is_some();
+        let listed = list(&client, &location, prefix, has_token).await;
+        let (secrets, unlisted) =
+            listed.map_err(|error| self.connection.explain_denial(error, "list", None))?;
         format.print(&secrets, || {
             if secrets.is_empty() {
                 String::new()
@@ -117,6 +125,7 @@ impl List {
                 )
             }
         })?;
+        omissions::report(&unlisted, format);
         if format == Format::Json {
             return Ok(());
         }
@@ -134,13 +143,23 @@ impl List {
     }
 }
 
-async fn list(client: &Client, location: &Location, prefix: &str) -> Result<Vec<SummaryRow>, ClientError> {
-    Ok(if location.is_default() && prefix.is_empty() {
-        client.list().await?.into_iter().map(SummaryRow::from).collect()
-    } else {
-        let secrets = client.store(location).list(prefix).await?;
-        secrets.into_iter().map(SummaryRow::from).collect()
-    })
+/// The secrets, and the directories that a token may not list.
+async fn list(
+    client: &Client,
+    location: &Location,
+    prefix: &str,
+    has_token: bool,
+) -> Result<(Vec<SummaryRow>, Vec<Omission>), ClientError> {
+    // setec's list cannot show a name without its versions.
+    if location.is_default() && prefix.is_empty() && !has_token {
+        let secrets = client.list().await?.into_iter().map(SummaryRow::from);
+        return Ok((secrets.collect(), Vec::new()));
+    }
+    let listing = client.store(location).listing(prefix).await?;
+    let mut unlisted = Omission::in_listing(prefix, &listing);
+    unlisted.retain(|omission| omission.reason == OmissionReason::ListDenied);
+    let secrets = listing.secrets.into_iter().map(SummaryRow::from);
+    Ok((secrets.collect(), unlisted))
 }
 
 async fn mention_other_mounts(client: &Client, listed: &Location) {
@@ -252,6 +271,9 @@ fn is_text(value: &[u8]) -> bool {
 
 impl SummaryRow {
     fn cells(&self) -> [String; 3] {
+        if self.is_metadata_hidden {
+            return [self.name.clone(), "?".to_owned(), "?".to_owned()];
+        }
         let versions: Vec<String> = self.versions.iter().map(u32::to_string).collect();
         let active = match self.active_version {
             0 => "-".to_owned(),
@@ -267,6 +289,7 @@ impl From<SecretInfo> for SummaryRow {
             name: info.name,
             versions: info.versions,
             active_version: info.active_version,
+            is_metadata_hidden: false,
         }
     }
 }
@@ -277,6 +300,7 @@ impl From<SecretSummary> for SummaryRow {
             name: summary.name,
             versions: summary.versions,
             active_version: summary.active.unwrap_or(0),
+            is_metadata_hidden: summary.is_metadata_hidden,
         }
     }
 }
@@ -295,6 +319,7 @@ impl From<&SecretDescription> for SummaryRow {
                 .filter(|active| versions.contains(active))
                 .unwrap_or(0),
             versions,
+            is_metadata_hidden: false,
         }
     }
 }

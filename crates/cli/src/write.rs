@@ -41,6 +41,10 @@ pub struct Activate {
     /// The version number
     #[arg(value_name = "VERSION")]
     number: u32,
+    /// Check-and-set: fail unless this version is active; 0 means none. Default, if the secret requires one: the version
+    /// that is active now
+    #[arg(long, value_name = "N")]
+    cas: Option<u32>,
     #[command(flatten)]
     location: LocationArgs,
     #[command(flatten)]
@@ -139,9 +143,15 @@ impl CreateVersion {
 impl Activate {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
-        let activated = match target.setec() {
-            Some(client) => client.activate(&self.name, self.number).await,
-            None => target.store().activate(&self.name, self.number).await,
+        let activated = match (self.cas, target.setec()) {
+            (Some(cas), _) => {
+                target
+                    .store()
+                    .activate_checked(&self.name, self.number, cas)
+                    .await
+            }
+            (None, Some(client)) => client.activate(&self.name, self.number).await,
+            (None, None) => target.store().activate(&self.name, self.number).await,
         };
         target.explain("activate", activated).await?;
         format.print(&json!({"name": self.name, "active_version": self.number}), || {

@@ -92,6 +92,7 @@ mod import;
 mod join;
 mod keyed;
 mod native;
+mod partial_reads;
 mod report;
 mod seal_slots;
 mod setec;
@@ -112,6 +113,7 @@ pub use conclave_proto::{audit_export, audit_search, backups, events, messages, 
 pub use error::ClientError;
 pub use follow::{Followed, Follower, Received};
 pub use keyed::{KeyedAnswer, KeyedClient};
+pub use partial_reads::{Omission, OmissionReason, PartialValues};
 pub use report::Report;
 pub use setec::{SecretInfo, SecretValue};
 pub use settings::{Settings, SettingsError};

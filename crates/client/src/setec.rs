@@ -97,7 +97,8 @@ impl Client {
             .map(drop)
     }
 
-    /// Makes a version the active one. Requires `activate`.
+    /// Makes a version the active one. Requires `activate`. It meets a required check-and-set as
+    /// [`StoreClient::activate`](crate::StoreClient::activate) does.
     ///
     /// # Examples
     /// Rotate a secret while an application polls it:
@@ -123,7 +124,12 @@ impl Client {
             name,
             version: Some(version),
         });
-        self.call("activate", body, Repetition::Harmless).await.map(drop)
+        let Err(error) = self.call("activate", body, Repetition::Harmless).await else {
+            return Ok(());
+        };
+        // setec's API has no check-and-set.
+        let store = self.store(&conclave_proto::store::Location::default());
+        store.retry_activation_with_cas(name, version, error).await
     }
 
     /// Permanently destroys a version that is not active. Requires `delete`. **Not idempotent.**

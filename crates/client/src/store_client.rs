@@ -5,9 +5,10 @@ use bytes::Bytes;
 use conclave_proto::{
     messages::SecretDeleted,
     store::{
-        CreateNumberedVersion, EditMetadata, GetSecrets, ListSecrets, Location, MetadataEdit, MetadataEdited,
-        NamedValue, PutSecret, SecretDescription, SecretPage, SecretRequest, SecretSelector, SecretSummary,
-        SecretValues, VersionRequest, VersionStatus, VersionWritten, VersionsChanged, VersionsRequest,
+        ActivateVersion, CreateNumberedVersion, EditMetadata, GetSecrets, ListSecrets, Location,
+        MetadataEdit, MetadataEdited, NamedValue, PutSecret, SecretDescription, SecretPage, SecretRequest,
+        SecretSelector, SecretSummary, SecretValues, VersionRequest, VersionStatus, VersionWritten,
+        VersionsChanged, VersionsRequest,
     },
 };
 use conclave_types::plaintext::{self, Plaintext};
@@ -88,7 +89,7 @@ impl Client {
         }
     }
 
-    /// Returns one page of the secrets on which the caller has `info`.
+    /// Returns one page of [`StoreClient::listing`].
     pub async fn list_secrets(&self, request: &ListSecrets) -> Result<SecretPage, ClientError> {
         self.read_new_route("store/list", request).await
     }
@@ -117,6 +118,10 @@ impl Client {
 
 const NEEDS_NEWER_NODE: &str =
     "the node runs an older version of Conclave, which does not support this request; upgrade the nodes";
+/// How the native and setec APIs start the error for a write that lacks check-and-set.
+const CAS_REQUIRED: &str = "check-and-set is required";
+/// Part of the error for a request field that the node does not have.
+const UNKNOWN_FIELD: &str = "unknown field";
 
 /// Rewords the error for a route that the node does not have.
 pub(super) fn explain_unknown_route(error: ClientError) -> ClientError {
@@ -145,23 +150,33 @@ impl StoreClient {
         &self.location
     }
 
-    /// Lists the secrets whose names start with `prefix` and on which the caller has `info`, sorted by name. Works with
-    /// version 0.1.0.
+    /// Lists the secrets whose names start with `prefix`, sorted by name: those on which the caller has `info`, or for a token
+    /// those that Vault's LIST shows. Works with version 0.1.0.
     pub async fn list(&self, prefix: &str) -> Result<Vec<SecretSummary>, ClientError> {
+        Ok(self.listing(prefix).await?.secrets)
+    }
+
+    /// Like [`Self::list`], as one page that also names the directories which a token may not list.
+    pub async fn listing(&self, prefix: &str) -> Result<SecretPage, ClientError> {
         let mut request = ListSecrets::default();
         request.location = self.location.clone();
         prefix.clone_into(&mut request.prefix);
         request.limit = Some(ListSecrets::LIMIT_MAX);
-        let mut secrets = Vec::new();
+        let mut listing = SecretPage::default();
         loop {
             let page = match self.client.list_secrets(&request).await {
-                Err(error) if self.can_use_setec(&error) => return self.list_through_setec(prefix).await,
+                Err(error) if self.can_use_setec(&error) => {
+                    listing.secrets = self.list_through_setec(prefix).await?;
+                    return Ok(listing);
+                }
                 page => page?,
             };
-            secrets.extend(page.secrets);
+            listing.secrets.extend(page.secrets);
+            listing.denied_directories.extend(page.denied_directories);
+            listing.is_list_denied |= page.is_list_denied;
             match page.next {
                 Some(next) => request.after = next,
-                None => return Ok(secrets),
+                None => return Ok(listing),
             }
         }
     }
@@ -207,14 +222,11 @@ impl StoreClient {
         Ok(values)
     }
 
-    /// Returns the active value of every secret that [`Self::list`] shows for `prefix`, or fails. Secrets without an
-    /// active version, or whose active version is deleted, are omitted. Requires `info` and `get`. Works with version 0.1.0.
+    /// Returns the active value of every secret that [`Self::list`] shows for `prefix`, or fails. It omits secrets without an
+    /// active version, and those of which a token may see only the name; [`Self::read_prefix`] names them. Requires `info` and
+    /// `get`. Works with version 0.1.0.
     pub async fn get_prefix(&self, prefix: &str) -> Result<Vec<NamedValue>, ClientError> {
-        let mut listed = self.list(prefix).await?;
-        listed.retain(|secret| secret.active.is_some());
-        let select = |secret: &SecretSummary| SecretSelector::new(&secret.name, None);
-        let selected: Vec<SecretSelector> = listed.iter().map(select).collect();
-        self.get_many(&selected).await
+        Ok(self.read_prefix(prefix).await?.values)
     }
 
     /// Stores a value. Requires `put`, and `activate` to activate it. A value equal to the active or the latest version's
@@ -278,6 +290,8 @@ impl StoreClient {
     }
 
     /// Makes a version the active one. Requires `activate`. Works with version 0.1.0.
+    ///
+    /// If check-and-set is required, it looks up the active version and names that. This also requires `info`, or else `get`.
     pub async fn activate(&self, name: &str, version: u32) -> Result<(), ClientError> {
         let request = self.version_request(name, version);
         match self
@@ -285,15 +299,52 @@ impl StoreClient {
             .await
         {
             Err(error) if self.can_use_setec(&error) => self.client.activate(name, version).await,
+            Err(error) => self.retry_activation_with_cas(name, version, error).await,
+            Ok(_) => Ok(()),
+        }
+    }
+
+    /// Makes a version the active one if `cas` is active now; 0 stands for none. Requires `activate`. **Not idempotent.**
+    pub async fn activate_checked(&self, name: &str, version: u32, cas: u32) -> Result<(), ClientError> {
+        let mut request = ActivateVersion::default();
+        (request.location, request.secret) = (self.location.clone(), name.to_owned());
+        (request.version, request.cas) = (version, Some(cas));
+        match self
+            .change_versions("store/activate", &request, Repetition::Harmful)
+            .await
+        {
+            Err(ClientError::Invalid(reason)) if reason.contains(UNKNOWN_FIELD) => {
+                Err(ClientError::Other(NEEDS_NEWER_NODE.to_owned()))
+            }
             changed => changed.map(drop),
         }
+    }
+
+    /// Repeats an activation that failed with `error`, if that asks for check-and-set and the active version is visible.
+    pub(super) async fn retry_activation_with_cas(
+        &self,
+        name: &str,
+        version: u32,
+        error: ClientError,
+    ) -> Result<(), ClientError> {
+        if !matches!(&error, ClientError::Invalid(reason) if reason.starts_with(CAS_REQUIRED)) {
+            return Err(error);
+        }
+        let active = match self.info(name).await {
+            Err(ClientError::Denied(_)) => match self.get(name, None).await {
+                Err(ClientError::Denied(_) | ClientError::NotFound(_)) => return Err(error),
+                value => value?.version,
+            },
+            secret => secret?.active.unwrap_or(0),
+        };
+        self.activate_checked(name, version, active).await
     }
 
     /// Activates the highest readable version below the active one. Requires `info` and `activate`. **Not idempotent**: each
     /// call goes back one more version.
     ///
-    /// The cluster does not record which versions were active before, so this may be one that was only staged. The choice and
-    /// the activation are two requests, and the second overrides a concurrent activation.
+    /// The cluster does not record which versions were active before, so this may be one that was only staged. It fails if
+    /// another version is activated concurrently, except at a node that is too old for check-and-set.
     pub async fn rollback(&self, name: &str) -> Result<Rollback, ClientError> {
         let secret = self.info(name).await?;
         let readable = secret
@@ -307,7 +358,10 @@ impl StoreClient {
             let message = format!("{name:?} has no readable version before the active one");
             return Err(ClientError::Invalid(message));
         };
-        self.activate(name, to).await?;
+        match self.activate_checked(name, to, from).await {
+            Err(error) if error.needs_newer_node() => self.activate(name, to).await?,
+            activated => activated?,
+        }
         Ok(Rollback { from, to })
     }
 

@@ -5,6 +5,8 @@
 mod cli;
 mod cluster_routes;
 mod credentials;
+mod kv_rules;
+mod listings;
 mod secrets;
 mod streams;
 

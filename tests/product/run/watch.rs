@@ -165,6 +165,53 @@ async fn the_program_survives_an_outage_and_an_unusable_secret() {
     supervisor.wait_for("started two").await;
 }
 
+/// Starts a watch of `app/` with a token whose policy is `policy`, and waits for the program.
+async fn watch_with_policy(cluster: &TestCluster, policy: &str) -> Supervisor {
+    let root = Vault::root(cluster);
+    root.write_policy("app", policy).await;
+    let (reader, _) = root.create_token(json!({"policies": ["app"]})).await;
+    let script = format!(r#"echo "started $A/$DB_B."; {IDLE}"#);
+    let mut command = run_script(cluster, &format!("--prefix app/ {WATCH}"), &script);
+    command.env("CONCLAVE_TOKEN", reader.token());
+    let supervisor = Supervisor::start(cluster, command);
+    supervisor.wait_for("started one/pw.").await;
+    supervisor
+}
+
+#[tokio::test]
+async fn a_lost_permission_removes_no_variable() {
+    let cluster = cluster_with(&[("app/A", "one"), ("app/db/B", "pw")]).await;
+    let root = Vault::root(&cluster);
+    let policy = r#"path "secret/+/app/*" { capabilities = ["read", "list"] }"#;
+    let supervisor = watch_with_policy(&cluster, policy).await;
+
+    let deny = |path: &str| format!("{policy}\npath {path:?} {{ capabilities = [\"deny\"] }}");
+    root.write_policy("app", &deny("secret/+/app/db/*")).await;
+    let warning = supervisor.wait_for("keeps running with its current values").await;
+    assert!(warning.contains("app/db/B"), "{warning}");
+
+    // A secret that can be read but no longer listed is still followed.
+    root.write_policy("app", &deny("secret/metadata/app/db/*")).await;
+    supervisor.wait_for(r#"left out "app/db/""#).await;
+    rotate(&cluster, "app/db/B", "new").await;
+    supervisor.wait_for("started one/new.").await;
+    assert_eq!(supervisor.starts(), 2, "{}", supervisor.output());
+}
+
+#[tokio::test]
+async fn a_deletion_is_confirmed_without_metadata() {
+    let cluster = cluster_with(&[("app/A", "one"), ("app/db/B", "pw")]).await;
+    let policy = r#"path "secret/data/app/*" { capabilities = ["read"] }
+                    path "secret/metadata/app/*" { capabilities = ["list"] }"#;
+    let supervisor = watch_with_policy(&cluster, policy).await;
+    Vault::root(&cluster)
+        .delete("secret/data/app/db/B")
+        .await
+        .expect(204);
+    supervisor.wait_for("started one/.").await;
+    supervisor.wait_for(r#"left out "app/db/B""#).await;
+}
+
 #[tokio::test]
 async fn the_token_is_renewed() {
     let cluster = cluster_with(&[("app/A", "one")]).await;

@@ -54,7 +54,7 @@ export function activateItem(secret: OpenSecret, { version, state }: VersionInfo
         message: `Readers get version ${version} from now on. No version is created or deleted.`,
         confirmLabel: isRollback ? "Roll back" : "Activate",
         cli: secretCommand("activate", ref, { operands: [version] }),
-        action: () => activateVersion(ref, version),
+        action: () => activateVersion(ref, version, info ? (info.active ?? 0) : undefined),
       }),
   };
 }

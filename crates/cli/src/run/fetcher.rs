@@ -8,9 +8,10 @@ use crate::{
     CliError,
     connection::Connection,
     location::{self, LocationArgs},
+    omissions,
 };
 use conclave_client::{
-    Client, ClientError, KeyedClient, StoreClient,
+    Client, ClientError, KeyedClient, Omission, OmissionReason, StoreClient,
     store::{Location, NamedValue, SecretSelector},
 };
 use serde::Deserialize;
@@ -30,6 +31,10 @@ pub struct Fetcher<'a> {
     selection: Selection,
     program: &'a Program,
     secrets: BTreeMap<String, NamedValue>,
+    /// What the last listing of the prefixes left out.
+    omissions: BTreeSet<Omission>,
+    /// The omissions that [`Self::new_omissions`] has returned, and that still hold.
+    reported: BTreeSet<Omission>,
 }
 
 impl<'a> Fetcher<'a> {
@@ -49,23 +54,67 @@ impl<'a> Fetcher<'a> {
             selection,
             program,
             secrets: BTreeMap::new(),
+            omissions: BTreeSet::new(),
+            reported: BTreeSet::new(),
         })
     }
 
     /// Lists the prefixes, and reads every secret that is new or has changed. Returns whether any was added, changed or
-    /// removed.
+    /// removed. After an error, nothing has changed.
+    ///
+    /// A listing also lacks what the caller may no longer see, so a known secret is removed only if a read finds no value.
     pub async fn fetch(&mut self) -> Result<bool, ClientError> {
-        let mut names = self.selection.named_secrets();
+        let mut required = self.selection.named_secrets();
+        let (mut listed, mut omissions) = (BTreeSet::new(), BTreeSet::new());
         for prefix in &self.selection.prefixes {
-            names.extend(self.list(prefix).await?);
+            let listing = self.store().listing(prefix).await?;
+            omissions.extend(Omission::in_listing(prefix, &listing));
+            for secret in listing.secrets {
+                if secret.active.is_some() {
+                    required.insert(secret.name.clone());
+                }
+                if secret.active.is_some() || secret.is_metadata_hidden {
+                    listed.insert(secret.name);
+                }
+            }
         }
-        self.read(names).await
+        let mut names = &required | &listed;
+        names.extend(self.secrets.keys().cloned());
+        let known = &self.secrets;
+        let may_omit = |Omission { name, reason, .. }: &Omission| {
+            !required.contains(name) && (*reason == OmissionReason::NoValue || !known.contains_key(name))
+        };
+        let (store, selectors) = (self.store(), self.selectors(names.iter()));
+        let read = store.get_available(&selectors, &may_omit).await?;
+        for omission in &read.omissions {
+            names.remove(&omission.name);
+            listed.remove(&omission.name);
+        }
+        omissions
+            .retain(|omission| omission.reason != OmissionReason::NoValue || !names.contains(&omission.name));
+        omissions.extend(read.omissions);
+        self.require_secrets_under_prefixes(&listed, &omissions)?;
+        let has_changed = !read.values.is_empty() || !names.iter().eq(self.secrets.keys());
+        self.secrets.retain(|name, _| names.contains(name));
+        self.remember(read.values);
+        self.omissions = omissions;
+        Ok(has_changed)
     }
 
     /// Reads the known secrets that have changed, and returns whether there were any. If not, nothing is audited.
     pub async fn poll(&mut self) -> Result<bool, ClientError> {
-        let names = self.secrets.keys().cloned().collect();
-        self.read(names).await
+        let selectors = self.selectors(self.secrets.keys());
+        let changed = self.store().get_many(&selectors).await?;
+        let has_changed = !changed.is_empty();
+        self.remember(changed);
+        Ok(has_changed)
+    }
+
+    /// What the last fetch left out, except what an earlier call has returned.
+    pub fn new_omissions(&mut self) -> Vec<Omission> {
+        let new = self.omissions.difference(&self.reported).cloned().collect();
+        self.reported.clone_from(&self.omissions);
+        new
     }
 
     /// The program's variables and files.
@@ -125,33 +174,34 @@ impl<'a> Fetcher<'a> {
         self.client.store(&self.location)
     }
 
-    /// The names under a prefix. An empty listing is an error, because a typo or a missing permission looks the same.
-    async fn list(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
-        let listed = self.store().list(prefix).await?.into_iter();
-        let active = listed.filter(|secret| secret.active.is_some());
-        let names: Vec<String> = active.map(|secret| secret.name).collect();
-        if names.is_empty() {
-            return Err(ClientError::NotFound(format!(
-                "no secrets under {prefix:?} in the mount {}: check the prefix, --mount, and that you have `info` on \
-                 them (for a token, `list` and `read` on their metadata/ paths); for the fields of one secret, use --fields-of",
-                self.location
-            )));
-        }
-        Ok(names)
-    }
-
-    /// Makes these the known secrets. After an error, nothing has changed.
-    async fn read(&mut self, names: BTreeSet<String>) -> Result<bool, ClientError> {
+    fn selectors<'n>(&self, names: impl Iterator<Item = &'n String>) -> Vec<SecretSelector> {
         let select = |name: &String| match self.secrets.get(name) {
             Some(known) => SecretSelector::if_changed(name, known.version),
             None => SecretSelector::new(name, None),
         };
-        let selectors: Vec<SecretSelector> = names.iter().map(select).collect();
-        let changed = self.store().get_many(&selectors).await?;
-        let has_changed = !changed.is_empty() || !names.iter().eq(self.secrets.keys());
-        self.secrets.retain(|name, _| names.contains(name));
-        let changed = changed.into_iter().map(|secret| (secret.name.clone(), secret));
-        self.secrets.extend(changed);
-        Ok(has_changed)
+        names.map(select).collect()
+    }
+
+    fn remember(&mut self, values: Vec<NamedValue>) {
+        let values = values.into_iter().map(|secret| (secret.name.clone(), secret));
+        self.secrets.extend(values);
+    }
+
+    /// A prefix without any value is an error, because a typo or a missing permission looks the same.
+    fn require_secrets_under_prefixes(
+        &self,
+        names: &BTreeSet<String>,
+        omissions: &BTreeSet<Omission>,
+    ) -> Result<(), ClientError> {
+        let is_empty = |prefix: &&String| !names.iter().any(|name| name.starts_with(prefix.as_str()));
+        let Some(prefix) = self.selection.prefixes.iter().find(is_empty) else {
+            return Ok(());
+        };
+        let message = format!(
+            "no secrets under {prefix:?} in the mount {}: check the prefix, --mount, and that you have `info` on them \
+             (for a token, `list` on their metadata/ paths); for the fields of one secret, use --fields-of",
+            self.location
+        );
+        Err(omissions::empty_prefix_error(message, prefix, omissions))
     }
 }

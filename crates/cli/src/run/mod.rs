@@ -20,6 +20,7 @@ use crate::{
     connection::Connection,
     join,
     location::LocationArgs,
+    omissions,
     output::{Format, print_stderr},
     units,
 };
@@ -103,6 +104,7 @@ impl Run {
         if let Err(error) = fetcher.fetch().await {
             return Err(fetcher.explain(error).await.into());
         }
+        omissions::report(&fetcher.new_omissions(), format);
         let values = fetcher.values()?;
         report_shadowed(&values.shadowed, format);
         // Other commands renew a device's certificate when they return.

@@ -4,7 +4,10 @@
 //! values that it has.
 
 use super::{fetcher::Fetcher, values::Values};
-use crate::{CliError, output::print_stderr};
+use crate::{
+    CliError, omissions,
+    output::{Format, print_stderr},
+};
 use conclave_backoff::Backoff;
 use conclave_client::ClientError;
 use std::time::Duration;
@@ -53,6 +56,7 @@ impl<'a> Watcher<'a> {
             match self.check().await {
                 Ok(values) => {
                     backoff.reset();
+                    omissions::report(&self.fetcher.new_omissions(), Format::Text);
                     if self.failure.take().is_some() {
                         print_stderr("conclave: watching the secrets again");
                     }
@@ -99,7 +103,7 @@ impl<'a> Watcher<'a> {
             match self.fetcher.poll().await {
                 Ok(false) => return Ok(None),
                 Ok(true) => has_changed = true,
-                // A secret under a prefix may be deleted or hidden. The listing shows whether it is still selected.
+                // Only the full fetch decides whether the program can do without that secret.
                 Err(ClientError::NotFound(_) | ClientError::Denied(_)) => {}
                 Err(error) => return Err(error.into()),
             }
