@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// One mount of each type that a new server lacks.
-const MOUNTS: [(&str, &str); 6] = [
+pub const MOUNTS: [(&str, &str); 6] = [
     ("sys/mounts/kv1", "kv"),
     ("sys/auth/approle", "approle"),
     ("sys/auth/cert", "cert"),
@@ -107,7 +107,7 @@ pub async fn mount_every_type(root: &Vault) {
     }
 }
 
-async fn document(root: &Vault) -> Value {
+pub async fn document(root: &Vault) -> Value {
     mount_every_type(root).await;
     root.get(DOCUMENT).await.expect(200).json()
 }

@@ -1,10 +1,14 @@
 //! A real Vault server in development mode, on loopback.
 
 use conclave_testkit::{
-    TIMEOUT, eventually, loopback::unique_address, programs::assert_succeeded, setec::send,
+    TIMEOUT, eventually,
+    loopback::unique_address,
+    programs::assert_succeeded,
+    setec::{TestResponse, send},
+    vault::Vault,
 };
 use reqwest::{Method, RequestBuilder};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 
 /// The server's root token.
@@ -80,4 +84,25 @@ impl RealServer {
         );
         serde_json::from_slice(&response.body).unwrap_or_default()
     }
+}
+
+/// A request with a token to either server. A `null` body is not sent.
+pub async fn send_as(request: RequestBuilder, token: &str, body: &Value) -> TestResponse {
+    let request = request.header("X-Vault-Token", token);
+    send(match body {
+        Value::Null => request,
+        body => request.body(body.to_string()),
+    })
+    .await
+}
+
+/// Creates a token with this policy at both servers. Returns Vault's and Conclave's.
+pub async fn tokens_with_policy(real: &RealServer, root: &Vault, policy: &str) -> (String, Vault) {
+    real.call("PUT", "sys/policies/acl/compared", json!({"policy": policy}))
+        .await;
+    root.write_policy("compared", policy).await;
+    let parameters = json!({"policies": ["compared"]});
+    let created = real.call("POST", "auth/token/create", parameters.clone()).await;
+    let token = created["auth"]["client_token"].as_str().expect("a token");
+    (token.to_owned(), root.create_token(parameters).await.0)
 }
