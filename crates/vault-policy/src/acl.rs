@@ -8,7 +8,7 @@ use super::{
     identity::{Identity, TemplateOptions},
     keys_filter::KeysFilter,
     parameters::Parameters,
-    pattern::{Pattern, Priority, Wildcards},
+    pattern::{Pattern, Priority, Wildcards, unescape},
     permissions::Rule,
     request::{AllowedRequest, Operation, Request},
     rules::PathRule,
@@ -49,6 +49,9 @@ pub(super) struct RuleIndex {
     rendered: Vec<String>,
     /// The same rules with case-insensitive names in lowercase. `None` if that changes no rule.
     folded: Option<Box<Self>>,
+    /// These rules, and the granting ones whose templates have a forbidden value. A request must pass both sets, so such
+    /// a rule grants nothing but still overrides a broader one. `None` if there is no such rule.
+    with_forbidden_values: Option<Box<Acl>>,
 }
 
 type RulesByPath = BTreeMap<String, Rule>;
@@ -59,14 +62,14 @@ impl Acl {
         Self(AclKind::Root(namespace.clone()))
     }
 
-    /// Merges policies. Rules that have expired, or whose templates cannot be filled for this identity, are
-    /// left out.
+    /// Merges policies. Rules that have expired, or whose templates have no value for this identity, are
+    /// left out. A rule whose value has a forbidden character can only restrict access.
     pub fn from_policies<'a>(
         policies: impl IntoIterator<Item = GrantedPolicy<'a>>,
         identity: &Identity,
         now_ms: u64,
     ) -> Self {
-        let mut found = Vec::new();
+        let (mut accepted, mut forbidden) = (Vec::new(), Vec::new());
         for GrantedPolicy {
             policy,
             namespace,
@@ -77,24 +80,30 @@ impl Acl {
                 if rule.until_ms.is_some_and(|until_ms| until_ms < now_ms) {
                     continue;
                 }
-                if let Some(path) = rule.path.render(identity, namespace, filling) {
-                    let path = full_path(namespace, path.strip_prefix('/').unwrap_or(&path));
-                    found.push((path.into_owned(), rule));
+                let Some(rendered) = rule.path.render(identity, namespace, filling) else {
+                    continue;
+                };
+                let pattern = &rendered.pattern;
+                let path = full_path(namespace, pattern.strip_prefix('/').unwrap_or(pattern)).into_owned();
+                match rendered.has_forbidden_value && !matches!(rule.rule, Rule::Deny) {
+                    true => forbidden.push((path, rule)),
+                    false => accepted.push((path, rule)),
                 }
             }
         }
-        let mut rules = RuleIndex::new(found.iter().map(|(path, rule)| (path.as_str(), *rule)));
-        let templated = found.iter().filter(|(_, rule)| rule.path.is_templated());
-        rules.rendered = templated.map(|(path, _)| path.clone()).collect();
-        let folded = found
-            .iter()
-            .map(|(path, rule)| (case_folding::fold_case(path), *rule));
-        let folded: Vec<_> = folded.collect();
-        if folded.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
-            let folded = folded.iter().map(|(path, rule)| (&**path, *rule));
-            rules.folded = Some(RuleIndex::new(folded).into());
+        let mut rules = RuleIndex::with_folded_names(&accepted);
+        if !forbidden.is_empty() {
+            accepted.extend(forbidden);
+            let all = RuleIndex::with_folded_names(&accepted);
+            rules.valid_until_ms = all.valid_until_ms;
+            rules.with_forbidden_values = Some(Box::new(Self(AclKind::Ruled(all))));
         }
         Self(AclKind::Ruled(rules))
+    }
+
+    /// The ACL that must also allow a request, if there is one.
+    fn second_acl(&self) -> Option<&Self> {
+        self.rules()?.with_forbidden_values.as_deref()
     }
 
     /// `None` for the `root` policy.
@@ -120,11 +129,16 @@ impl Acl {
             (AclKind::Root(root), _) => is_within(root, namespace),
             (AclKind::Ruled(_), None) => true,
             (AclKind::Ruled(rules), Some(needed)) => {
+                let relative_path = path;
                 let (rules, path) = rules.for_path(namespace, path);
                 let rule = rules.deciding_rule(&path, operation.is_listing());
                 let second = rules.second_list_rule(&path).filter(|_| operation.is_listing());
                 let permits = |rule: &Rule| rule.capabilities().contains(needed);
-                rule.is_some_and(permits) && second.is_none_or(permits)
+                rule.is_some_and(permits)
+                    && second.is_none_or(permits)
+                    && self
+                        .second_acl()
+                        .is_none_or(|acl| acl.may_allow(namespace, relative_path, operation))
             }
         }
     }
@@ -162,7 +176,10 @@ impl Acl {
         };
         let (rules, path) = rules.for_path(request.namespace, request.path);
         let is_listing = request.operation.is_listing();
-        let allowed = rules.deciding_rule(&path, is_listing)?.decide(request)?;
+        let mut allowed = rules.deciding_rule(&path, is_listing)?.decide(request)?;
+        if let Some(acl) = self.second_acl() {
+            allowed = allowed.intersect(acl.decide(request)?);
+        }
         match rules.second_list_rule(&path).filter(|_| is_listing) {
             Some(second) => Some(allowed.intersect(second.decide(request)?)),
             None => Some(allowed),
@@ -193,6 +210,12 @@ impl Acl {
         let AclKind::Ruled(rules) = &self.0 else {
             return false;
         };
+        if self
+            .second_acl()
+            .is_some_and(|acl| acl.restricts_parameters(namespace, path))
+        {
+            return true;
+        }
         let (rules, path) = rules.for_path(namespace, path);
         rules
             .deciding_rule(&path, false)
@@ -205,8 +228,10 @@ impl Acl {
             AclKind::Root(root) if is_within(root, namespace) => vec!["root"],
             AclKind::Root(_) => vec![Rule::DENY],
             AclKind::Ruled(rules) => {
+                let limit = self.second_acl().map(|acl| acl.capabilities(namespace, path));
                 let (rules, path) = rules.for_path(namespace, path);
                 let mut granted = capability_names(rules.deciding_rule(&path, true));
+                granted.retain(|name| limit.as_ref().is_none_or(|limit| limit.contains(name)));
                 if let Some(second) = rules.second_list_rule(&path) {
                     let also = second.capabilities().names();
                     granted.retain(|name| !matches!(*name, "list" | "scan") || also.contains(name));
@@ -328,19 +353,35 @@ fn is_within(root: &NamespacePath, namespace: &NamespacePath) -> bool {
 }
 
 impl RuleIndex {
+    /// Like [`Self::new`], and also indexes the rules with case-insensitive names in lowercase.
+    fn with_folded_names(paths: &[(String, &PathRule)]) -> Self {
+        let mut rules = Self::new(paths.iter().map(|(path, rule)| (path.as_str(), *rule)));
+        let templated = paths.iter().filter(|(_, rule)| rule.path.is_templated());
+        rules.rendered = templated.map(|(path, _)| path.clone()).collect();
+        let folded = paths
+            .iter()
+            .map(|(path, rule)| (case_folding::fold_case(path), *rule));
+        let folded: Vec<_> = folded.collect();
+        if folded.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
+            let folded = folded.iter().map(|(path, rule)| (&**path, *rule));
+            rules.folded = Some(Self::new(folded).into());
+        }
+        rules
+    }
+
     /// Indexes rules by their full paths.
     fn new<'a>(paths: impl Iterator<Item = (&'a str, &'a PathRule)>) -> Self {
         let (mut rules, mut wildcards) = (Self::default(), RulesByPath::new());
         for (path, PathRule { rule, until_ms, .. }) in paths {
             let (by_path, path) = match Pattern::parse(path) {
-                Pattern::Exact(path) => (&mut rules.exact, path),
-                Pattern::Prefix(path) => (&mut rules.prefixes, path),
-                Pattern::Wildcards(path) => (&mut wildcards, path),
+                Pattern::Exact(path) => (&mut rules.exact, unescape(path)),
+                Pattern::Prefix(path) => (&mut rules.prefixes, unescape(path)),
+                Pattern::Wildcards(path) => (&mut wildcards, path.into()),
             };
-            match by_path.get_mut(path) {
+            match by_path.get_mut(&*path) {
                 Some(known) => known.merge(rule),
                 None => {
-                    by_path.insert(path.to_owned(), rule.clone());
+                    by_path.insert(path.into_owned(), rule.clone());
                 }
             }
             rules.valid_until_ms = match (rules.valid_until_ms, *until_ms) {

@@ -1,6 +1,7 @@
 //! Templated policy paths, such as `secret/data/{{identity.entity.name}}/*`, and the identity that fills
 //! them.
 
+use super::pattern::{ESCAPES, escape};
 use conclave_types::name::NamespacePath;
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -49,6 +50,14 @@ pub struct TemplateOptions {
     pub wildcards: bool,
 }
 
+/// A rule's path with its templates filled in.
+pub(super) struct RenderedPath<'a> {
+    /// A forbidden wildcard is escaped, so that it matches only itself.
+    pub(super) pattern: Cow<'a, str>,
+    /// Whether a value has a character that the policy forbids. Such a rule can restrict access, but never grants any.
+    pub(super) has_forbidden_value: bool,
+}
+
 /// A rule's path, which may contain templates.
 #[derive(Clone)]
 pub(super) struct Template {
@@ -84,27 +93,31 @@ impl Template {
         })
     }
 
-    /// Fills in the templates. Returns `None` if a value is missing or contains a forbidden character.
+    /// Fills in the templates. Returns `None` if a value is missing.
     pub(super) fn render(
         &self,
         identity: &Identity,
         namespace: &NamespacePath,
         filling: TemplateOptions,
-    ) -> Option<Cow<'_, str>> {
-        if !self.is_templated() {
-            return Some(Cow::Borrowed(&self.beginning));
-        }
-        let mut path = self.beginning.clone();
+    ) -> Option<RenderedPath<'_>> {
+        let mut path = RenderedPath {
+            pattern: Cow::Borrowed(self.beginning.as_str()),
+            has_forbidden_value: false,
+        };
         for (selector, text) in &self.gaps {
-            let known = identity.resolve(selector, namespace)?;
-            if (known.contains('/') && !filling.slashes) || (known.contains(['*', '+']) && !filling.wildcards)
-            {
-                return None;
+            let value = identity.resolve(selector, namespace)?;
+            let has_forbidden_wildcard = value.contains(['*', '+']) && !filling.wildcards;
+            path.has_forbidden_value |= has_forbidden_wildcard
+                || (value.contains('/') && !filling.slashes)
+                || value.contains(ESCAPES);
+            let pattern = path.pattern.to_mut();
+            match has_forbidden_wildcard {
+                true => pattern.push_str(&escape(value)),
+                false => pattern.push_str(value),
             }
-            path.push_str(known);
-            path.push_str(text);
+            pattern.push_str(text);
         }
-        Some(Cow::Owned(path))
+        Some(path)
     }
 }
 
@@ -197,7 +210,8 @@ mod tests {
     fn render_path(path: &str, identity: &Identity, filling: TemplateOptions) -> Option<String> {
         let template = Template::parse(path).unwrap_or_else(|| panic!("{path}"));
         let path = template.render(identity, &NamespacePath::root(), filling);
-        path.map(Cow::into_owned)
+        let path = path.filter(|path| !path.has_forbidden_value);
+        path.map(|path| path.pattern.into_owned())
     }
 
     #[test]
@@ -233,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unfillable_template_gives_no_path() {
+    fn an_unfillable_template_grants_no_path() {
         for selector in [
             "identity.entity.metadata.unknown",
             "identity.entity.metadata",

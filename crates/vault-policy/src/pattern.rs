@@ -1,6 +1,27 @@
 //! The path patterns of rules, and their priority when several match.
 
-use std::cmp::Reverse;
+use std::{borrow::Cow, cmp::Reverse};
+
+/// In a pattern, these stand for a `*` and a `+` that match only themselves. Each has the length of its character.
+pub(super) const ESCAPES: [char; 2] = ['\u{1}', '\u{2}'];
+
+/// The pattern that matches exactly this text.
+pub(super) fn escape(text: &str) -> String {
+    let escaped = text.chars().map(|character| match character {
+        '*' => ESCAPES[0],
+        '+' => ESCAPES[1],
+        other => other,
+    });
+    escaped.collect()
+}
+
+/// The text that a pattern without wildcards matches.
+pub(super) fn unescape(pattern: &str) -> Cow<'_, str> {
+    match pattern.contains(ESCAPES) {
+        true => pattern.replace(ESCAPES[0], "*").replace(ESCAPES[1], "+").into(),
+        false => pattern.into(),
+    }
+}
 
 /// The paths that a rule matches.
 pub(super) enum Pattern<'p> {
@@ -17,6 +38,8 @@ pub(super) struct Wildcards {
     weight: Priority,
     /// Without the star.
     path: String,
+    /// The same with its [`ESCAPES`] replaced.
+    text: String,
 }
 
 /// The priority of a pattern. The highest match decides: the one whose first wildcard comes last, then one
@@ -63,8 +86,11 @@ impl Wildcards {
             wildcards: Reverse(path.split('/').filter(|part| *part == "+").count()),
             length_bytes: path.len(),
         };
-        let path = path.to_owned();
-        Self { weight, path }
+        Self {
+            weight,
+            path: path.to_owned(),
+            text: unescape(path).into_owned(),
+        }
     }
 
     pub(super) fn priority(&self) -> Priority {
@@ -79,20 +105,20 @@ impl Wildcards {
     /// The pattern with its final `*`, if it has one.
     pub(super) fn as_written(&self) -> String {
         let star = if self.weight.is_whole { "" } else { "*" };
-        format!("{}{star}", self.path)
+        format!("{}{star}", self.text)
     }
 
     pub(super) fn matches(&self, path: &str) -> bool {
-        let literal = &self.path.as_bytes()[..self.weight.literal_bytes];
+        let literal = &self.text.as_bytes()[..self.weight.literal_bytes];
         if !path.as_bytes().starts_with(literal) {
             return false;
         }
         let mut parts = path.split('/');
-        let mut wanted = self.path.split('/').peekable();
-        while let Some(wanted_part) = wanted.next() {
+        let mut wanted = self.path.split('/').zip(self.text.split('/')).peekable();
+        while let Some((wanted_part, text)) = wanted.next() {
             let Some(part) = parts.next() else { return false };
             let is_open = !self.weight.is_whole && wanted.peek().is_none();
-            if !(wanted_part == "+" || wanted_part == part || (is_open && part.starts_with(wanted_part))) {
+            if !(wanted_part == "+" || text == part || (is_open && part.starts_with(text))) {
                 return false;
             }
         }

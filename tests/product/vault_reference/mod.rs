@@ -10,3 +10,4 @@ mod openapi;
 mod second_spellings;
 pub mod server;
 mod settings;
+mod templates;

@@ -99,12 +99,17 @@ impl PolicyWrite {
         })
     }
 
-    /// Replaces the policy. Fields that are not set get their defaults.
+    /// Replaces the policy. Fields that are not set get their defaults, except the template options: clients that were
+    /// written for Vault never send those.
     pub(super) fn replace(&self, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
-        let kept = self.apply_to(
-            &PolicyFields::default(),
-            present.map_or(0, |present| present.version),
-        );
+        let unexpired =
+            present.filter(|present| present.expires_ms.is_none_or(|expires_ms| now_ms() < expires_ms));
+        let defaults = PolicyFields {
+            allows_slashes: unexpired.is_some_and(|present| present.allows_slashes),
+            allows_wildcards: unexpired.is_some_and(|present| present.allows_wildcards),
+            ..PolicyFields::default()
+        };
+        let kept = self.apply_to(&defaults, present.map_or(0, |present| present.version));
         let is_required = kept.cas_required || present.is_some_and(|present| present.cas_required);
         match self.cas {
             None if is_required => Err(OperationError::CheckAndSetRequired),
