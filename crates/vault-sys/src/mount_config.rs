@@ -68,9 +68,8 @@ pub(super) const SETTINGS: Table<MountSettings> = Table::new(&[
         TOKEN_TYPE,
         OneOf<TokenType>,
         MountSettings.token_type,
-        "An auth mount's token type. `batch` and `default-batch` give service tokens and a warning."
+        "An auth mount's token type. `batch` and `default-batch` give service tokens that cannot be renewed or create tokens."
     )
-    .informational()
     .omitted_if_empty(),
     Setting::<MountSettings>::new(
         field(

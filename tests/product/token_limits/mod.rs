@@ -1,5 +1,6 @@
 //! Limits on tokens and leases are enforced.
 
+mod batch;
 mod mounts;
 mod prefixes;
 mod roles;

@@ -140,3 +140,22 @@ async fn a_lookup_shows_the_last_renewal() {
     assert_eq!(shown["data"]["num_uses"], 4);
     assert!(shown["data"]["last_renewal_time"].is_u64(), "{shown}");
 }
+
+#[tokio::test]
+async fn a_renewal_without_an_increment_repeats_the_last_one_except_after_a_login() {
+    let (_cluster, root) = start().await;
+    root.post("auth/token/roles/ci", json!({})).await.expect(204);
+    for path in ["auth/token/create", "auth/token/create/ci"] {
+        let created = root
+            .post(path, json!({"policies": ["default"], "ttl": "1h"}))
+            .await;
+        let created = created.expect(200).json();
+        for (increment, hours) in [("0", 1), ("240h", 240), ("0", 240), ("2h", 2), ("0", 2)] {
+            assert_ttl(&renew(&root, &created, increment).await, hours * HOUR_S);
+        }
+    }
+    enable_approle(&root, json!({"default_lease_ttl": "1h"})).await;
+    let login = log_in(&root).await;
+    assert_ttl(&renew(&root, &login, "240h").await, 240 * HOUR_S);
+    assert_ttl(&renew(&root, &login, "0").await, HOUR_S);
+}

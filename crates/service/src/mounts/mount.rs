@@ -305,7 +305,7 @@ pub struct MountSettings {
 }
 
 impl MountSettings {
-    /// Whether the mount asks for batch tokens, which are not supported.
+    /// Whether the mount asks for batch tokens, always or by default.
     pub fn wants_batch_tokens(&self) -> bool {
         matches!(self.token_type.as_str(), "batch" | "default-batch")
     }

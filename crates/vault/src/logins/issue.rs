@@ -7,7 +7,7 @@ use crate::{
     errors::{VaultError, invalid},
     identity::{self, LoginAlias},
     token_namespace::{namespace_for_audit, token_names},
-    tokens::{Auth, MountTtls, TtlSettings, cleaned_policies, identity_policies},
+    tokens::{Auth, MountTtls, TtlSettings, cleaned_policies, current_mount, identity_policies},
 };
 use conclave_api::{ApiResponse, AppState};
 use conclave_audit::Subject;
@@ -46,10 +46,11 @@ pub fn issue<'a>(
             return Err(invalid(reason));
         }
         let deadline = app.deadline();
-        let (mount_ttls, _) = MountTtls::current(app, &address.namespace, Some(&mount.accessor)).await?;
-        let allowed = ttl_settings(&who.parameters, mount_ttls);
+        let (current, _) = current_mount(app, &address.namespace, Some(&mount.accessor)).await?;
+        let allowed = ttl_settings(&who.parameters, MountTtls::from_config(&current.mount.config));
         let mut lifetime = allowed.for_new_token(false);
-        if who.parameters.wants_batch || mount.config.wants_batch_tokens() {
+        let is_batch = who.parameters.issues_batch_tokens(&current.mount.config);
+        if is_batch {
             lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
         }
         let ttl_ms = to_ms(lifetime.ttl.unwrap_or_default());
@@ -112,7 +113,8 @@ pub fn issue<'a>(
                 path: address.path.to_string(),
                 meta: Some(who.metadata),
                 is_orphan: true,
-                is_renewable: true,
+                is_renewable: !is_batch,
+                is_batch,
                 ttl_ms,
                 period_ms: who.parameters.period_ms,
                 explicit_max_ms: who.parameters.explicit_max_ttl_ms,

@@ -13,6 +13,7 @@ use super::{
     networks,
 };
 use conclave_cluster::apply::CHECKED_RETENTION;
+use conclave_service::mounts::MountSettings;
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -36,9 +37,9 @@ pub struct TokenParameters {
     pub no_default_policy: bool,
     /// 0 means unlimited.
     pub num_uses: u32,
-    /// Whether `token_type` was set to `service`. All tokens are service tokens either way.
+    /// Whether `token_type` was set to `service`, which overrides a mount's `default-batch`.
     pub is_service: bool,
-    /// The role asks for batch tokens. It gets service tokens, and reads back what was written.
+    /// The role asks for batch tokens. It gets service tokens that cannot be renewed or create tokens.
     pub wants_batch: bool,
     /// The custom metadata that a login sets on its entity alias, for policy templates.
     pub alias_metadata: BTreeMap<String, String>,
@@ -162,9 +163,8 @@ const SETTINGS: Table<TokenParameters> = Table::new(&[
         field(
             TYPE,
             Kind::Text,
-            "`service` or `default`. `batch` gives service tokens and a warning.",
+            "`service`, `default` or `batch`. `batch` gives service tokens that cannot be renewed or create tokens.",
         )
-        .informational()
         .with_warning(batch_warning),
         TokenParameters::update_type,
         TokenParameters::render_type,
@@ -173,8 +173,18 @@ const SETTINGS: Table<TokenParameters> = Table::new(&[
 
 impl TokenParameters {
     /// The warning for a role or a mount that asks for batch tokens.
-    pub const BATCH_WARNING: &'static str =
-        "batch tokens are not supported: service tokens are issued instead";
+    pub const BATCH_WARNING: &'static str = "batch tokens are not supported: service tokens are issued instead, which cannot be renewed or create tokens";
+
+    /// Whether a login at this mount yields the substitute for a batch token. As in Vault, the mount's type overrides the
+    /// role's unless it starts with `default-`.
+    pub(crate) fn issues_batch_tokens(&self, mount: &MountSettings) -> bool {
+        match mount.token_type.as_str() {
+            "batch" => true,
+            "service" => false,
+            "default-batch" => !self.is_service,
+            _ => self.wants_batch,
+        }
+    }
 
     /// The request fields. `known` lists the deprecated names that the auth method also accepts.
     pub fn fields(known: &[DeprecatedField]) -> Vec<Field> {
@@ -255,11 +265,6 @@ impl TokenParameters {
         }
     }
 
-    /// The warning that accompanies each token of a role that asks for batch tokens.
-    pub(crate) fn token_type_warning(&self) -> Option<String> {
-        self.wants_batch.then(|| Self::BATCH_WARNING.to_owned())
-    }
-
     fn check(&self) -> Result<(), VaultError> {
         if self.max_ttl_ms > 0 && self.ttl_ms > self.max_ttl_ms {
             let reason = "'token_ttl' cannot be greater than 'token_max_ttl'";
@@ -336,7 +341,9 @@ impl Codec for AddressesOrCidrs {
 fn batch_warning(fields: &Fields, field: &Field) -> Option<String> {
     let mut parameters = TokenParameters::default();
     parameters.update_type(fields, field.name).ok()?;
-    parameters.token_type_warning()
+    parameters
+        .wants_batch
+        .then(|| TokenParameters::BATCH_WARNING.to_owned())
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ const FIELDS: [Field; 2] = [
     field(
         SETTINGS,
         Kind::Any,
-        "An object with `policies`, `display_name`, `meta`, `entity_id`, `bound_cidrs`, `num_uses` and `renewable`, \
+        "An object with `policies`, `display_name`, `meta`, `entity_id`, `bound_cidrs`, `num_uses`, `renewable` and `batch`, \
          and in seconds from now `ttl`, `renewal_ttl`, `period` and `max_ttl`.",
     ),
 ];
@@ -53,6 +53,7 @@ struct TokenSettings {
     bound_cidrs: Vec<IpNet>,
     num_uses: u32,
     renewable: bool,
+    batch: bool,
     ttl: u32,
     renewal_ttl: u32,
     period: u32,
@@ -152,7 +153,8 @@ impl TokenSettings {
                 path: "auth/token/import".to_owned(),
                 meta: self.meta,
                 is_orphan: true,
-                is_renewable: self.renewable,
+                is_renewable: self.renewable && !self.batch,
+                is_batch: self.batch,
                 ttl_ms: ms(self.renewal_ttl.max(self.ttl)),
                 period_ms: ms(self.period),
                 explicit_max_ms: ms(self.max_ttl),

@@ -33,6 +33,7 @@ mod views;
 
 pub use any_token::{AnyToken, revoke_lease};
 pub use lifetime::TtlSettings;
+pub(super) use mount_ttls::current_mount;
 pub use mount_ttls::{MAX as MAX_TTL, MountTtls};
 pub(super) use policies::normalize_policies as cleaned_policies;
 pub(super) use views::{Auth, identity_policies};
@@ -70,7 +71,7 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
     const INCREMENT: Field = field(
         "increment",
         Kind::Duration,
-        "The requested TTL, counted from now.",
+        "The requested TTL, counted from now. Default: the last one, or for a login the role's.",
     );
     let accessors = || {
         RouteSpec::new("Lists the accessors of all tokens.")

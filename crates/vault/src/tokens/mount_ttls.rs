@@ -2,10 +2,10 @@
 
 use conclave_api::AppState;
 use conclave_service::{
-    mounts::{Engine, Mount, MountSettings, Namespace},
+    mounts::{Engine, LocatedMount, Mount, MountSettings, Namespace},
     operations::OperationError,
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// A mount's `default_lease_ttl` and `max_lease_ttl`, with the system's value where the mount sets none.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,18 +51,28 @@ impl MountTtls {
         namespace: &Namespace,
         accessor: Option<&str>,
     ) -> Result<(Self, u64), OperationError> {
-        let deadline = app.deadline();
-        let now_ms = app.cluster.read_barrier(deadline).await?.now_ms();
-        let is_wanted = |mount: &Mount| match accessor {
-            Some(accessor) => mount.accessor == accessor,
-            None => mount.engine == Engine::Token,
-        };
-        let mounted = app.mounts.first_matching(namespace, is_wanted, deadline).await?;
-        // The mount was disabled after the request was authorized. A retry gets the proper error.
-        let mounted = mounted.ok_or(OperationError::JudgedAnew)?;
-        mounted.mount.check_supported()?;
+        let (mounted, now_ms) = current_mount(app, namespace, accessor).await?;
         Ok((Self::from_config(&mounted.mount.config), now_ms))
     }
+}
+
+/// Like [`MountTtls::current`], but returns the whole mount.
+pub(crate) async fn current_mount(
+    app: &AppState,
+    namespace: &Namespace,
+    accessor: Option<&str>,
+) -> Result<(Arc<LocatedMount>, u64), OperationError> {
+    let deadline = app.deadline();
+    let now_ms = app.cluster.read_barrier(deadline).await?.now_ms();
+    let is_wanted = |mount: &Mount| match accessor {
+        Some(accessor) => mount.accessor == accessor,
+        None => mount.engine == Engine::Token,
+    };
+    let mounted = app.mounts.first_matching(namespace, is_wanted, deadline).await?;
+    // The mount was disabled after the request was authorized. A retry gets the proper error.
+    let mounted = mounted.ok_or(OperationError::JudgedAnew)?;
+    mounted.mount.check_supported()?;
+    Ok((mounted, now_ms))
 }
 
 /// The system's default and maximum TTL. They apply to a mount that sets none.

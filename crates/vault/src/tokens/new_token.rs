@@ -6,6 +6,7 @@ use super::{
         authorize::Bearer,
         errors::{VaultError, invalid},
         fields::Fields,
+        logins::TokenParameters,
         routes::{Field, Kind, field},
     },
     MountTtls,
@@ -107,9 +108,14 @@ pub(super) fn new_token(
         // Children would let it make more requests than it has uses.
         return Err(invalid("restricted use token cannot generate child tokens"));
     }
+    if creator.is_some_and(|creator| creator.content.is_batch) {
+        return Err(invalid("batch tokens cannot create more tokens"));
+    }
     let role = origin.role.as_ref().map(|(_, role)| &**role);
-    let batch_warning = role.and_then(|role| role.parameters.token_type_warning());
-    reject_unsupported(fields, batch_warning.is_some())?;
+    let requested_type = fields.string("type")?.unwrap_or_default();
+    let is_batch = role.is_some_and(|role| role.issues_batch_tokens(&requested_type));
+    reject_unsupported(fields, is_batch)?;
+    let batch_warning = is_batch.then(|| TokenParameters::BATCH_WARNING.to_owned());
     let needs_sudo = |what: &str| match bearer.has_sudo {
         true => Ok(()),
         false => Err(invalid(format!("root or sudo privileges required to {what}"))),
@@ -128,6 +134,9 @@ pub(super) fn new_token(
         needs_sudo("create periodic token")?;
     }
     let policies = policies(fields, bearer, role, origin.is_from_ancestor)?;
+    if is_batch && policies::is_root(&policies) {
+        return Err(invalid("batch tokens cannot be root tokens"));
+    }
     if let Some(role) = role {
         apply_role_limits(&mut terms, role, &mut warnings);
     }
@@ -167,7 +176,8 @@ pub(super) fn new_token(
         path: origin.path,
         meta,
         is_orphan,
-        is_renewable: is_renewable && ttl_ms.is_some(),
+        is_renewable: is_renewable && !is_batch && ttl_ms.is_some(),
+        is_batch,
         ttl_ms: ttl_ms.unwrap_or(0),
         period_ms: to_ms(terms.period),
         explicit_max_ms: to_ms(terms.explicit_max),

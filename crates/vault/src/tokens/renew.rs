@@ -17,7 +17,7 @@ use crate::{
 use conclave_api::ApiResponse;
 use conclave_service::{
     leases::{Lease, LeaseSelector, Token},
-    mounts::Namespace,
+    mounts::{Engine, Namespace},
     operations::OperationError,
 };
 use conclave_types::name::NamespacePath;
@@ -63,6 +63,9 @@ async fn renew(
 ) -> Result<ApiResponse, VaultError> {
     let (app, caller) = (&*call.app, &call.caller);
     let increment = fields.lifetime("increment")?;
+    if token.content.is_batch {
+        return Err(invalid("batch tokens cannot be renewed"));
+    }
     if !token.content.is_renewable {
         return Err(not_renewable());
     }
@@ -135,6 +138,14 @@ async fn current_ttl_settings(
                 })?
         }
     };
+    // As in Vault, a renewal without an increment repeats the last one, except that a login's role has its own TTL.
+    let is_from_login = content
+        .role
+        .as_ref()
+        .is_some_and(|role| role.method != Engine::Token.name());
+    if let Some(last_ttl_ms) = content.renewal_ttl_ms.filter(|_| !is_from_login) {
+        terms.ttl = Duration::from_millis(last_ttl_ms);
+    }
     // The state machine enforces the maximum that applied at creation, so raising a limit extends no existing token.
     if let Some(last_ms) = token.last_ms {
         let first_max = Duration::from_millis(last_ms.saturating_sub(token.made_ms));

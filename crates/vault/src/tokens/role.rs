@@ -33,7 +33,7 @@ pub(super) struct TokenRole {
     pub(super) are_renewable: bool,
     /// Appended to the creation path of its tokens.
     pub(super) path_suffix: String,
-    /// Whether `token_type` begins with `default-`. All tokens are service tokens.
+    /// Whether `token_type` begins with `default-`, so that a request can choose the type.
     pub(super) is_type_open: bool,
     pub(super) parameters: TokenParameters,
 }
@@ -195,6 +195,11 @@ impl TokenRole {
         parameters.policies.clear();
         parameters.alias_metadata.clear();
         Ok(())
+    }
+
+    /// Whether a request with this `type`, which may be empty, yields the substitute for a batch token.
+    pub(super) fn issues_batch_tokens(&self, requested_type: &str) -> bool {
+        self.parameters.wants_batch && !(self.is_type_open && requested_type == "service")
     }
 
     /// The role as a read returns it.

@@ -162,6 +162,9 @@ async fn assert_settings_apply(
         token.get("auth/token/lookup-self").await.expect(200);
         token.get("auth/token/lookup-self").await.expect(403);
     }
+    for name in served(&["token_type"]) {
+        assert_eq!(token_with(name, json!("batch")).await["auth"]["renewable"], false);
+    }
     for name in served(&["token_no_default_policy"]) {
         let token = client_with_issued_token(root, &token_with(name, json!(true)).await);
         token.get("auth/token/lookup-self").await.expect(403);
