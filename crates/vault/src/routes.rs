@@ -360,8 +360,8 @@ impl RouteSpec {
 
 impl Route {
     async fn handle(&self, request: Request, app: Arc<AppState>) -> Result<Response, VaultError> {
-        let at = &self.at;
         let (mut parts, body) = request.into_parts();
+        let at = wrapping::cubbyhole_route(&parts).unwrap_or(&self.at);
         if at.is_only_in_root
             && !RequestTarget::from_extensions(&parts.extensions)
                 .namespace

@@ -105,3 +105,25 @@ async fn a_caller_has_a_quota_of_wrapped_responses() {
     };
     eventually("unwrapping frees quota", TIMEOUT, is_accepted).await;
 }
+
+#[tokio::test]
+async fn a_wrapping_token_reads_its_response_once_from_the_cubbyhole() {
+    let (_cluster, root) = start().await;
+    let wrapped = wrap(&root).await;
+    let recipient = root.with(&text(&wrapped["token"]));
+    recipient.get("cubbyhole/other").await.expect(403);
+    let secret = recipient.get("cubbyhole/response").await.expect(200).json();
+    let response: Value = serde_json::from_str(&text(&secret["data"]["response"])).expect("JSON");
+    assert_eq!(response["data"], json!({"a": "b"}));
+    assert!(!wrapping_token_exists(&root, &wrapped).await);
+    recipient.get("cubbyhole/response").await.expect(400);
+
+    // For other tokens it is an ordinary path.
+    root.post("cubbyhole/response", json!({"own": "x"}))
+        .await
+        .expect(204);
+    assert_eq!(
+        root.get("cubbyhole/response").await.expect(200).json()["data"]["own"],
+        "x"
+    );
+}

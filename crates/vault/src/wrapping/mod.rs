@@ -18,10 +18,14 @@ pub use stored::{describe, find_in, scan};
 pub use wrap::{WrapRequest, requested_ttl};
 
 use super::{
+    address::RequestTarget,
+    authenticate,
     fields::{Field, Kind, field},
     routes::{RouteOptions, RouteSpec},
 };
 use conclave_cluster::model::Action;
+use hyper::{Method, http::request::Parts};
+use std::sync::LazyLock;
 
 /// The `sys/wrapping` routes, which the `sys/` backend serves.
 pub fn routes() -> Vec<(&'static str, RouteSpec)> {
@@ -60,6 +64,20 @@ pub fn routes() -> Vec<(&'static str, RouteSpec)> {
             .fields(&TOKEN),
         ),
     ]
+}
+
+/// The route for a wrapping token's read of `cubbyhole/response`, the deprecated way to unwrap. For any other request,
+/// that path is an ordinary cubbyhole secret.
+pub(super) fn cubbyhole_route(parts: &Parts) -> Option<&'static RouteSpec> {
+    static ROUTE: LazyLock<RouteSpec> = LazyLock::new(|| {
+        RouteSpec::new("Unwraps a response, and returns it as text.")
+            .read(Action::Redeem, unwrap::unwrap_as_text)
+            .with_options(RouteOptions::UNWRAP)
+    });
+    let is_unwrap = &*RequestTarget::from_extensions(&parts.extensions).path == "cubbyhole/response"
+        && parts.method == Method::GET
+        && authenticate::token_from_headers(&parts.headers).is_some_and(is_wrapping_token);
+    is_unwrap.then(|| &*ROUTE)
 }
 
 const TOKEN: [Field; 1] = [field(

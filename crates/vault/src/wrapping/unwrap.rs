@@ -74,7 +74,32 @@ pub(super) async fn unwrap(
     headers: HeaderMap,
     body: Body,
 ) -> Result<ApiResponse, VaultError> {
-    let found = find(&call.app, &call.caller, &presented_token(&headers, &body)?).await?;
+    redeem(&call, &presented_token(&headers, &body)?, |response| {
+        ApiResponse::json_bytes(StatusCode::OK, Zeroizing::new(response.as_bytes().to_vec()))
+    })
+    .await
+}
+
+/// Like [`unwrap`], with the original response as a string in `data.response`.
+pub(super) async fn unwrap_as_text(call: PublicCall, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
+    #[derive(Serialize)]
+    struct CubbyholeSecret<'a> {
+        response: &'a str,
+    }
+    let token = authenticate::token_from_headers(&headers).unwrap_or_default();
+    redeem(&call, token, |response| {
+        envelope::ok(&call.caller, &CubbyholeSecret { response })
+    })
+    .await
+}
+
+/// Spends a wrapping token, and passes its response to `respond`.
+async fn redeem(
+    call: &PublicCall,
+    token: &[u8],
+    respond: impl FnOnce(&str) -> ApiResponse,
+) -> Result<ApiResponse, VaultError> {
+    let found = find(&call.app, &call.caller, token).await?;
     let secret = found.content.secret();
     let taken = call
         .app
@@ -84,11 +109,7 @@ pub(super) async fn unwrap(
     let Some(taken) = taken else {
         return Err(reject_invalid_token(&call.app, &call.caller).await);
     };
-    let answer = taken.content.answer.as_str().as_bytes();
-    Ok(ApiResponse::json_bytes(
-        StatusCode::OK,
-        Zeroizing::new(answer.to_vec()),
-    ))
+    Ok(respond(taken.content.answer.as_str()))
 }
 
 /// Replaces a wrapping token with a new one that has the original TTL.
