@@ -257,3 +257,44 @@ async fn rows_read_do_not_grow_with_unrelated_data() {
     }
     assert!(too_costly.is_empty(), "{too_costly:#?}");
 }
+
+#[tokio::test]
+async fn reading_an_external_group_does_not_read_all_entities() {
+    let (cluster, root) = start().await;
+    enable_approle(&root, json!({})).await;
+    let accessor = root.get("sys/auth/approle").await.expect(200).json()["data"]["accessor"].take();
+    let group = root
+        .post("identity/group", json!({"name": "devs", "type": "external"}))
+        .await;
+    let alias = json!({"name": "Devs", "mount_accessor": accessor, "canonical_id": group.expect(200).json()["data"]["id"]});
+    root.post("identity/group-alias", alias).await.expect(200);
+    let path = "identity/group/name/devs";
+    let members = async || root.get(path).await.expect(200).json()["data"]["member_entity_ids"].take();
+    for number in 0..10 * SIZE {
+        root.post("identity/entity", json!({"name": format!("e{number}")}))
+            .await
+            .expect(200);
+    }
+    assert_eq!(members().await, Value::Null);
+
+    const ID: &str = "11111111-2222-4333-8444-555555555555";
+    let report_groups = async |groups: Value| {
+        let alias = json!({"id": ID, "name": "ada", "mount_accessor": accessor, "groups": groups});
+        let entity = json!({"entity": {"id": ID, "name": "ada", "aliases": [alias]}});
+        let response = root.post("sys/import/entity", entity).await;
+        assert!(response.status < 300, "{}", response.text());
+    };
+    let (probe, mut costs) = (Probe::Read("GET", path.to_owned()), Vec::new());
+    for (groups, expected) in [
+        (json!(["DEVS"]), json!([ID])),
+        (json!(["ops"]), Value::Null),
+        (json!(["devs"]), json!([ID])),
+    ] {
+        report_groups(groups).await;
+        costs.push(probe.measure(&cluster, &root).await.rows);
+        assert_eq!(members().await, expected);
+    }
+    assert!(costs.iter().any(|rows| *rows <= SLACK_ROWS), "{costs:?}");
+    root.delete("identity/entity/name/ada").await.expect(204);
+    assert_eq!(members().await, Value::Null);
+}

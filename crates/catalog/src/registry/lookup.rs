@@ -32,7 +32,7 @@ pub struct Page<T> {
 }
 
 /// The number of records read per batch.
-const READ_BATCH: usize = 256;
+pub(super) const READ_BATCH: usize = 256;
 /// The number of name keys that [`Registry::first`] examines.
 const FIRST_PAGE_NAME_KEYS: usize = 16;
 
@@ -197,7 +197,7 @@ fn to_lookup<R: Record>(
 
 /// Reads a batch of records of one kind and folder, in order of their name HMACs, starting after `after`. A
 /// deleted record gives `None`.
-fn read_batch(
+pub(super) fn read_batch(
     view: &StateView,
     layout: Layout<'_>,
     kind: &str,

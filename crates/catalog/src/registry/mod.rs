@@ -7,6 +7,7 @@
 //! | `stored` | the storage layout and encryption of records |
 //! | `records` | a snapshot of one namespace's in-memory records |
 //! | `lookup` | lookup by name, and paging of on-demand records |
+//! | `secondary_index` | finds on-demand records by keys in their contents |
 //! | `recent_writes` | tracks recent writes, so that only changed records are reread |
 //! | `computed` | indexes and compiled policies, cached across unrelated changes |
 //! | `draft` | transactions that change several records atomically |
@@ -31,6 +32,7 @@ mod offline;
 mod recent_writes;
 mod record;
 mod records;
+mod secondary_index;
 mod stored;
 
 pub use computed::ComputedCache;
@@ -40,6 +42,7 @@ pub use lookup::{Page, RecordLookup};
 pub use offline::stored_records;
 pub use record::{CorruptRecordError, Record};
 pub use records::Records;
+pub use secondary_index::IndexedRecord;
 
 use conclave_cluster::{model::SecretId, node::Cluster, state::StateView};
 use conclave_seal::{Keyring, SealedReason, Sealer};
@@ -69,6 +72,7 @@ pub struct Registry {
     reading: [Mutex<()>; 64],
     opened_lately: RecordCache,
     computed: ComputedCache,
+    indexes: secondary_index::SecondaryIndexes,
 }
 
 /// Why records could not be read or changed.
@@ -108,6 +112,7 @@ impl Registry {
             reading: std::array::from_fn(|_| Mutex::default()),
             opened_lately: RecordCache::default(),
             computed: ComputedCache::new(Self::COMPUTED_BYTES_MAX),
+            indexes: BoundedCache::new(secondary_index::BYTES_MAX),
             cluster,
         }
     }
@@ -147,6 +152,7 @@ impl Registry {
         self.held.clear();
         self.opened_lately.clear();
         self.computed.clear();
+        self.indexes.clear();
     }
 
     pub fn computed(&self) -> &ComputedCache {

@@ -2,7 +2,7 @@
 //! merged IDs.
 
 use conclave_api::AppState;
-use conclave_catalog::registry::{Draft, Page, Record, RecordLookup};
+use conclave_catalog::registry::{Draft, IndexedRecord, Page, Record, RecordLookup};
 use conclave_service::{
     mounts::Engine,
     operations::{OperationError, Operations},
@@ -74,6 +74,42 @@ impl Record for Entity {
     fn read(bytes: &[u8]) -> Option<Self> {
         read(bytes)
     }
+}
+
+/// Entities are indexed by the groups that their last logins reported.
+impl IndexedRecord for Entity {
+    const FOLDER: &'static str = DIRECTORY;
+
+    fn index_keys(&self) -> Vec<String> {
+        let keys = self.aliases.iter().flat_map(|alias| {
+            let groups = alias.groups.iter();
+            groups.map(move |group| reported_group_key(&alias.mount_accessor, group))
+        });
+        keys.collect()
+    }
+}
+
+fn reported_group_key(mount_accessor: &str, group: &str) -> String {
+    format!("{mount_accessor}/{}", fold_case(group))
+}
+
+/// The IDs of up to `limit` entities whose last login at a mount reported a group, in this node's applied state.
+pub(super) async fn ids_in_reported_group(
+    app: &AppState,
+    home: &NamespacePath,
+    mount_accessor: &str,
+    group: &str,
+    limit: usize,
+) -> Result<Vec<String>, OperationError> {
+    let (registry, key) = (
+        app.operations.registry(),
+        reported_group_key(mount_accessor, group),
+    );
+    let names = registry
+        .names_with_key::<Entity>(home, &key, limit, app.deadline())
+        .await?;
+    let ids = names.iter().filter_map(|name| name.split_once('/'));
+    Ok(ids.map(|(_, id)| id.to_owned()).collect())
 }
 
 /// A key by which an entity is looked up.

@@ -13,7 +13,7 @@ use super::{
         routes::{Field, Kind, RouteSpec, field},
     },
     common::ListItem,
-    entity::{EntityKey, page},
+    entity::{EntityKey, ids_in_reported_group},
     group::{Group, Groups, replace},
     validation,
     views::{MountPaths, kind},
@@ -150,25 +150,8 @@ pub(super) async fn show(
     let members = match &group.alias {
         Some(alias) if group.is_external => {
             // External membership is stored in the entities' aliases.
-            let (all, id, accessor) = (groups.clone(), group.id.clone(), alias.mount_accessor.clone());
-            let is_in = move |entity: Arc<super::entity::Entity>| {
-                let alias = entity.alias(&accessor)?;
-                let mut reported = alias
-                    .groups
-                    .iter()
-                    .filter_map(|name| all.by_alias(&accessor, name));
-                reported.any(|group| group.id == id).then(|| entity.id.clone())
-            };
-            page(
-                &call.app,
-                call.namespace_path(),
-                None,
-                SHOWN_MEMBERS_MAX,
-                is_in,
-                call.deadline(),
-            )
-            .await?
-            .picked
+            let (home, accessor) = (call.namespace_path(), &alias.mount_accessor);
+            ids_in_reported_group(&call.app, home, accessor, &alias.name, SHOWN_MEMBERS_MAX).await?
         }
         _ => Vec::new(),
     };
