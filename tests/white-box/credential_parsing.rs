@@ -160,8 +160,8 @@ async fn every_api_field_reads_every_form_of_pem() {
     let two_keys = json!({"jwt_validation_pubkeys": [signer.pem() + &Signer::new("two").pem()]});
     assert_error(
         &root.post("auth/jwt/config", two_keys).await,
-        200,
-        "only the first is used",
+        400,
+        "give each key as its own list entry",
     );
 }
 

@@ -18,19 +18,19 @@ use conclave_vault::{
         records,
     },
     paths::PathParameter,
-    routes::{RouteOptions, RouteSpec},
+    routes::RouteSpec,
 };
 use rustls_pki_types::CertificateDer;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
     let of_all = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
+    // Vault has no existence check here, so a new role needs `update`, not `create`.
     let of_one = RouteSpec::new("A role for logins with a client certificate.")
         .read(Info, read)
         .write(Put, write)
         .delete(Delete, delete)
-        .fields(&Role::fields())
-        .with_options(RouteOptions::with_existence_check(records::exists::<Role>));
+        .fields(&Role::fields());
     vec![
         ("/cert/certs", of_all()),
         ("/cert/certs/", of_all()),

@@ -19,7 +19,10 @@ use conclave_vault::{
         codec::{Codec, Flag, Text, Texts},
         field, setting,
     },
-    logins::{login_preconditions, names},
+    logins::{
+        login_preconditions::{self, LoginRecord},
+        names,
+    },
     routes::RouteSpec,
 };
 use futures::future::try_join_all;
@@ -69,7 +72,12 @@ const SETTINGS: Table<Config> = Table::new(&[
         Config.algorithms,
         "The allowed signing algorithms. Default: all supported ones, and RS256 for OIDC."
     ),
-    setting!(PUBLIC_KEYS, Texts, Config.public_keys, "Public keys in PEM."),
+    setting!(
+        PUBLIC_KEYS,
+        Texts,
+        Config.public_keys,
+        "Public keys in PEM, one per entry."
+    ),
     setting!(
         "namespace_in_state",
         Flag,
@@ -196,7 +204,7 @@ impl Codec for Algorithms {
 }
 
 /// The configuration of a mount. Fields added later need a default.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
     pub(super) bound_issuer: String,
@@ -220,7 +228,7 @@ pub(super) struct Config {
 }
 
 /// One of several key sets. Unknown keys are rejected: a misspelled `jwks_ca_pem` would trust the system's CAs.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct JwksPair {
     jwks_url: String,
@@ -228,7 +236,7 @@ struct JwksPair {
     jwks_ca_pem: String,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 #[serde(transparent)]
 struct ClientSecret(String);
 
@@ -251,11 +259,8 @@ impl Config {
         app: &AppState,
         address: &MountAddress,
         deadline: Instant,
-    ) -> Result<Option<Arc<Self>>, OperationError> {
-        let found =
-            login_preconditions::find::<Self>(app, address.namespace_path(), record_name(address), deadline)
-                .await?;
-        Ok(found.map(|found| found.record))
+    ) -> Result<Option<LoginRecord<Self>>, OperationError> {
+        login_preconditions::find(app, address.namespace_path(), record_name(address), deadline).await
     }
 
     /// The source of the keys that verify JWTs.
@@ -459,7 +464,7 @@ async fn read(call: Call) -> Result<ApiResponse, VaultError> {
         .look_at_records(&call.caller, &what, call.deadline())
         .await?;
     let config = Config::load(&call.app, &call.address, call.deadline()).await?;
-    let config = config.ok_or(VaultError::Nothing)?;
+    let config = config.ok_or(VaultError::Nothing)?.record;
     let asked = config.probe_providers(&call.app, call.deadline()).await;
     let mut shown = SETTINGS.render(&config);
     shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
@@ -478,10 +483,8 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let config = Config::from_fields(&fields)?;
     let mut warnings = config.warnings();
-    warnings.extend(
-        PublicKey::check_pem_entries(&config.public_keys)
-            .map_err(|fault| VaultError::field(PUBLIC_KEYS, fault))?,
-    );
+    PublicKey::require_one_per_entry(&config.public_keys)
+        .map_err(|reason| VaultError::field(PUBLIC_KEYS, reason))?;
     if !config.jwks_pairs.is_empty() {
         // Nodes of an older release would find no keys.
         call.app

@@ -70,7 +70,7 @@ fn login_role<'a>(
         }
         let config = config::Config::load(app, address, app.deadline()).await?;
         Ok(config
-            .map(|config| config.default_role.clone())
+            .map(|config| config.record.default_role.clone())
             .filter(|role| !role.is_empty()))
     })
 }

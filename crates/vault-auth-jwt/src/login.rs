@@ -12,11 +12,15 @@ use conclave_vault::{
     call::{Call, PublicCall},
     errors::{VaultError, invalid},
     fields::Fields,
-    logins::{issue, login_preconditions, names, networks, reject_login},
+    logins::{
+        issue,
+        login_preconditions::{self, LoginRecord},
+        names, networks, reject_login,
+    },
     routes::{Kind, RouteOptions, RouteSpec, field},
 };
 use jiff::Timestamp;
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
@@ -50,7 +54,7 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
     let (fields, deadline) = (Fields::read(&body)?, app.deadline());
     let (role, jwt) = (fields.string("role")?, fields.string("jwt")?);
     let config = read_config(&app, &address, deadline).await?;
-    let name = role_name(role.as_deref().map(String::as_str), &config)?;
+    let name = role_name(role.as_deref().map(String::as_str), &config.record)?;
     let role = login_preconditions::find::<Role>(
         &app,
         address.namespace_path(),
@@ -68,12 +72,15 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        let claims = verify_jwt(&app, &config, &role.record, &jwt, deadline).await?;
+        let claims = verify_jwt(&app, &config.record, &role.record, &jwt, deadline).await?;
         map_claims(&name, &role.record, &claims, BTreeMap::new())
     };
     match proved.await {
         Ok(who) => {
-            caller.basis = role.into_preconditions(&app, address.namespace_path(), None);
+            let basis = role.into_preconditions(&app, address.namespace_path(), None);
+            caller.basis = config
+                .add_precondition(basis, &app, address.namespace_path())
+                .await?;
             issue(&app, &caller, &address, who).await
         }
         Err(refusal @ VaultError::Provider(_)) => Err(refusal),
@@ -86,7 +93,7 @@ pub(super) async fn read_config(
     app: &AppState,
     address: &MountAddress,
     deadline: Instant,
-) -> Result<Arc<Config>, VaultError> {
+) -> Result<LoginRecord<Config>, VaultError> {
     app.cluster
         .read_barrier(deadline)
         .await

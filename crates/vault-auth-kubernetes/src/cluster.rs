@@ -2,7 +2,7 @@
 
 use super::{account::ServiceAccount, config::ApiServer};
 use bytes::Bytes;
-use conclave_identity::jwt::{ProviderClients, ProviderError, ProviderResponse};
+use conclave_identity::jwt::{ProviderClients, ProviderError, ProviderResponse, null_as_default};
 use conclave_types::plaintext;
 use reqwest::{Method, RequestBuilder, StatusCode, header::CONTENT_TYPE};
 use serde::{Deserialize, Serialize};
@@ -138,20 +138,21 @@ struct Review {
 
 #[derive(Deserialize)]
 struct Status {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     authenticated: bool,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     user: User,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     audiences: Vec<String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     error: String,
 }
 
 #[derive(Deserialize, Default)]
-#[serde(default)]
 struct User {
+    #[serde(default, deserialize_with = "null_as_default")]
     username: String,
+    #[serde(default, deserialize_with = "null_as_default")]
     uid: String,
 }
 
@@ -162,8 +163,8 @@ struct ApiObject {
 
 #[derive(Deserialize)]
 struct Metadata {
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     labels: BTreeMap<String, String>,
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     annotations: BTreeMap<String, String>,
 }

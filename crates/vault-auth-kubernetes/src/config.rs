@@ -21,7 +21,10 @@ use conclave_vault::{
         codec::{Flag, Text, Texts},
         field, setting,
     },
-    logins::{login_preconditions, names},
+    logins::{
+        login_preconditions::{self, LoginRecord},
+        names,
+    },
     routes::RouteSpec,
 };
 use serde::{Deserialize, Serialize};
@@ -98,7 +101,7 @@ const SETTINGS: Table<Config> = Table::new(&[
 ]);
 
 /// The configuration of a mount. Fields added later need a default.
-#[derive(Clone, Default, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
     host: String,
@@ -111,7 +114,7 @@ pub(super) struct Config {
     pub(super) uses_annotations: bool,
 }
 
-#[derive(Clone, Default, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, Zeroize, ZeroizeOnDrop)]
 #[serde(transparent)]
 struct ReviewerJwt(String);
 
@@ -141,11 +144,8 @@ impl Config {
         app: &AppState,
         address: &MountAddress,
         deadline: Instant,
-    ) -> Result<Option<Arc<Self>>, OperationError> {
-        let found =
-            login_preconditions::find::<Self>(app, address.namespace_path(), record_name(address), deadline)
-                .await?;
-        Ok(found.map(|found| found.record))
+    ) -> Result<Option<LoginRecord<Self>>, OperationError> {
+        login_preconditions::find(app, address.namespace_path(), record_name(address), deadline).await
     }
 
     /// The cluster's signing keys. Without any, only the API server can verify a JWT.
@@ -272,7 +272,7 @@ async fn read(call: Call) -> Result<ApiResponse, VaultError> {
         .look_at_records(&call.caller, &what, call.deadline())
         .await?;
     let config = Config::load(&call.app, &call.address, call.deadline()).await?;
-    let config = config.ok_or(VaultError::Nothing)?;
+    let config = config.ok_or(VaultError::Nothing)?.record;
     let mut shown = SETTINGS.render(&config);
     shown.insert(
         "token_reviewer_jwt_set",
@@ -284,8 +284,8 @@ async fn read(call: Call) -> Result<ApiResponse, VaultError> {
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let config = Config::from_fields(&fields)?;
-    let mut warnings = PublicKey::check_pem_entries(&config.public_keys)
-        .map_err(|fault| VaultError::field("pem_keys", fault))?;
+    PublicKey::require_one_per_entry(&config.public_keys)
+        .map_err(|reason| VaultError::field("pem_keys", reason))?;
     let (operations, deadline) = (&call.app.operations, call.deadline());
     if config.uses_annotations {
         // Nodes of an older release would log in without the metadata, which a deny rule may depend on.
@@ -303,7 +303,7 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             deadline,
         )
         .await?;
-    warnings.extend(fields.warnings(&SETTINGS.fields()));
+    let mut warnings = fields.warnings(&SETTINGS.fields());
     if config.host.starts_with("http://") {
         let warning = "\
             the Kubernetes API server is contacted without TLS: an attacker on the network can log in as \

@@ -82,12 +82,22 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
-        verify_service_account(&app, &config, &role.record, credential::trim(&jwt), deadline).await
+        verify_service_account(
+            &app,
+            &config.record,
+            &role.record,
+            credential::trim(&jwt),
+            deadline,
+        )
+        .await
     };
     match proved.await {
         Ok(account) => {
             let who = auth_result(&name, &role.record, account);
-            caller.basis = role.into_preconditions(&app, address.namespace_path(), None);
+            let basis = role.into_preconditions(&app, address.namespace_path(), None);
+            caller.basis = config
+                .add_precondition(basis, &app, address.namespace_path())
+                .await?;
             issue(&app, &caller, &address, who).await
         }
         Err(refusal @ VaultError::Provider(_)) => Err(refusal),

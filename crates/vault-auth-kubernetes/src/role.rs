@@ -155,7 +155,7 @@ impl Role {
             return NamespaceMatch::Yes;
         }
         let selector = Some(&self.selector).filter(|selector| !selector.is_empty());
-        let selector = selector.and_then(|selector| Selector::parse(selector));
+        let selector = selector.and_then(|selector| Selector::parse_stored(selector));
         selector.map_or(NamespaceMatch::No, NamespaceMatch::WithLabels)
     }
 

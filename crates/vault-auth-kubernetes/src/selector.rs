@@ -1,5 +1,6 @@
 //! A label selector for namespaces: `{"matchLabels": {"team": "a"}}` in JSON, or the same in YAML.
 
+use saphyr_parser::{Event, Parser, ScalarStyle};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 
@@ -14,9 +15,42 @@ pub(super) struct Selector {
 impl Selector {
     /// Returns `None` if the text is invalid or uses more than `matchLabels`.
     pub(super) fn parse(text: &str) -> Option<Self> {
-        if text.trim_start().starts_with('{') {
-            return serde_json::from_str(text).ok();
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let json = text
+            .trim_start()
+            .starts_with('{')
+            .then(|| serde_json::from_str(text).ok());
+        json.flatten().or_else(|| Self::from_yaml(text))
+    }
+
+    /// Parses the selector of a stored role, which may have one label per line without being valid YAML.
+    pub(super) fn parse_stored(text: &str) -> Option<Self> {
+        Self::parse(text).or_else(|| Self::from_lines(text))
+    }
+
+    /// Reads the parser's events directly, so that no alias is expanded and nothing nests.
+    fn from_yaml(text: &str) -> Option<Self> {
+        let mut events = Parser::new_from_str(text)
+            .map_while(Result::ok)
+            .map(|(event, _)| event);
+        let mut next = || events.next();
+        let (Event::StreamStart, Event::DocumentStart(_), Event::MappingStart(_, None)) =
+            (next()?, next()?, next()?)
+        else {
+            return None;
+        };
+        if scalar(next()?)? != "matchLabels" {
+            return None;
         }
+        let labels = match next()? {
+            Event::MappingStart(_, None) => string_mapping(&mut next)?,
+            other => scalar(other)?.is_empty().then(BTreeMap::new)?,
+        };
+        let end = (next()?, next()?, next()?);
+        matches!(end, (Event::MappingEnd, Event::DocumentEnd, Event::StreamEnd)).then_some(Self { labels })
+    }
+
+    fn from_lines(text: &str) -> Option<Self> {
         let mut lines = text.lines().filter(|line| {
             let line = line.trim();
             !line.is_empty() && !line.starts_with('#') && line != "---"
@@ -48,6 +82,31 @@ impl Selector {
     }
 }
 
+/// Reads the rest of a mapping of strings. `None` if it has anything else, or a key twice.
+fn string_mapping<'a>(next: &mut impl FnMut() -> Option<Event<'a>>) -> Option<BTreeMap<String, String>> {
+    let mut pairs = BTreeMap::new();
+    loop {
+        let key = match next()? {
+            Event::MappingEnd => return Some(pairs),
+            event => scalar(event).filter(|key| !key.is_empty())?,
+        };
+        if pairs.insert(key, scalar(next()?)?).is_some() {
+            return None;
+        }
+    }
+}
+
+/// The text of an untagged scalar. YAML's null is empty, as in Kubernetes.
+fn scalar(event: Event<'_>) -> Option<String> {
+    match event {
+        Event::Scalar(text, ScalarStyle::Plain, _, None) if matches!(&*text, "~" | "null") => {
+            Some(String::new())
+        }
+        Event::Scalar(text, _, _, None) => Some(text.into_owned()),
+        _ => None,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -65,6 +124,8 @@ mod tests {
             ("matchLabels:\n  team: a\n  stage: \"live\"\n", true),
             ("# ours\nmatchLabels:\n  team: b", false),
             ("{}", true),
+            ("\"matchLabels\":\n  \"stage\": \"live\"\n", true),
+            ("---\nmatchLabels: {team: b} # ours", false),
         ] {
             let selector = Selector::parse(text).unwrap_or_else(|| panic!("{text}"));
             assert_eq!(selector.selects(&labels), is_selected, "{text}");
@@ -79,8 +140,16 @@ mod tests {
             "matchLabels:\n  team: [a]",
             "matchLabels:\n  - team",
             "matchExpressions:\n  - key: a",
+            "matchLabels:\n  team: a\nmatchExpressions:\n  - key: a",
+            "matchLabels:\n  team: a\n  team: b",
+            "matchLabels:\n  team: &name a\n  stage: *name",
+            "matchLabels:\n  team: a\n---\nmatchLabels:\n  stage: live",
         ] {
             assert_eq!(Selector::parse(wrong), None, "{wrong}");
         }
+        let stored = Selector::parse_stored("matchLabels:\n\tteam:a");
+        assert!(
+            stored.is_some_and(|selector| selector.selects(&labels) && !selector.selects(&BTreeMap::new()))
+        );
     }
 }

@@ -41,10 +41,10 @@ impl Claims {
         }
     }
 
-    /// Merges in other claims, which replace those of the same name.
+    /// Merges in other claims, which replace those of the same name. `null` counts as absent.
     pub fn extend(&mut self, more: Self) {
         if let (Value::Object(claims), Value::Object(more)) = (&mut self.0, more.0) {
-            claims.extend(more);
+            claims.extend(more.into_iter().filter(|(_, value)| !value.is_null()));
         }
     }
 

@@ -4,7 +4,7 @@
 
 use super::{
     Algorithm, Claims, ClaimsError, Endpoints, ExpectedClaims, Jwt, KeySource, ProviderCache, ProviderError,
-    ProviderResponse, ProviderUrl, VerificationKeys, VerifyError,
+    ProviderResponse, ProviderUrl, VerificationKeys, VerifyError, null_as_default,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use bytes::Bytes;
@@ -49,10 +49,10 @@ pub struct TokenEndpointResponse {
     /// The JWT that identifies the user.
     pub id_token: String,
     /// The token for the userinfo endpoint.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     pub access_token: String,
     /// The token for obtaining new tokens.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     pub refresh_token: String,
 }
 
@@ -62,7 +62,7 @@ pub struct DeviceLogin {
     /// The code with which the device polls.
     pub device_code: String,
     /// The code that the user enters.
-    #[serde(default)]
+    #[serde(default, deserialize_with = "null_as_default")]
     pub user_code: String,
     /// The URL at which the user enters the code.
     #[serde(alias = "verification_url")]

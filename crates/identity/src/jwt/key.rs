@@ -74,13 +74,19 @@ impl PublicKey {
                 .collect::<Result<_, _>>()?;
             if blocks.len() > 1 {
                 warnings.push(format!(
-                    "public key {} has {} PEM blocks and only the first is used; give each key as its own list entry",
+                    "public key {} has {} PEM blocks; give each key as its own list entry",
                     index + 1,
                     blocks.len()
                 ));
             }
         }
         Ok(warnings)
+    }
+
+    /// Like [`Self::check_pem_entries`], but rejects an entry with several keys, because all but its first would be ignored.
+    pub fn require_one_per_entry(entries: &[String]) -> Result<(), String> {
+        let problems = Self::check_pem_entries(entries).map_err(|fault| fault.to_string())?;
+        problems.into_iter().next().map_or(Ok(()), Err)
     }
 
     /// The key of a certificate in DER.
@@ -158,7 +164,8 @@ impl PublicKey {
     }
 
     fn from_jwk(key: Jwk) -> Option<Self> {
-        if key.r#use.is_some_and(|r#use| r#use != "sig") {
+        // A SPIFFE bundle marks its keys for JWTs as `jwt-svid`.
+        if !matches!(key.r#use.as_deref(), None | Some("sig" | "jwt-svid")) {
             return None;
         }
         let bytes = |text: &Option<String>| {

@@ -6,7 +6,7 @@
 
 use super::{
     Algorithm, Claims, Jwt, JwtError, ProviderClients, ProviderError, ProviderUrl, PublicKey,
-    provider_http::ProviderErrorKind,
+    provider_http::{ProviderErrorKind, null_as_default},
 };
 use conclave_types::cache::BoundedCache;
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -412,7 +412,7 @@ impl Endpoints {
             token_endpoint: Option<String>,
             userinfo_endpoint: Option<String>,
             device_authorization_endpoint: Option<String>,
-            #[serde(default)]
+            #[serde(default, deserialize_with = "null_as_default")]
             token_endpoint_auth_methods_supported: Vec<String>,
         }
         let configuration = site.below(".well-known/openid-configuration");

@@ -36,5 +36,7 @@ pub use conclave_types::name::matches_glob;
 pub use expected_claims::{ClaimsError, ExpectedClaims, Leeways};
 pub use key::{KeyError, PublicKey};
 pub use key_cache::{Endpoints, KeySource, ProviderCache, VerificationKeys, VerifyError};
-pub use provider_http::{ProviderClients, ProviderError, ProviderResponse, ProviderUrl, ProviderUrlError};
+pub use provider_http::{
+    ProviderClients, ProviderError, ProviderResponse, ProviderUrl, ProviderUrlError, null_as_default,
+};
 pub use token::{Jwt, JwtError};

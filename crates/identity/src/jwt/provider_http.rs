@@ -10,7 +10,7 @@ use conclave_outbound::{self as outbound, ServerTrust, is_loopback};
 use conclave_types::cache::BoundedCache;
 use reqwest::{Client, Method, RequestBuilder, StatusCode, Url, header::ACCEPT};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
-use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use std::{fmt, sync::Arc};
 use tokio::{sync::Semaphore, time::Instant};
 use zeroize::Zeroizing;
@@ -214,6 +214,13 @@ impl ProviderResponse {
         serde_json::from_slice(&body)
             .map_err(|_| site.invalid_response("it does not have the format that the protocol requires"))
     }
+}
+
+/// Reads an optional field of a provider's response, for `deserialize_with`. Some providers write `null` for an absent one.
+pub fn null_as_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
 /// The maximum number of concurrent requests to one provider. Each blocks an API request, so this is an

@@ -46,7 +46,7 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
         bounded_text(&fields, "redirect_uri")?,
     );
     let client_nonce = bounded_text(&fields, "client_nonce")?;
-    let config = read_config(&app, &address, deadline).await?;
+    let config = read_config(&app, &address, deadline).await?.record;
     let at = config.key_source()?;
     let client = config
         .client(&at)

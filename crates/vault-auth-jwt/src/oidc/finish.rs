@@ -74,7 +74,9 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, Va
         login.revoke_lease().await?;
         return Err(refusal);
     }
-    let config = read_config(&login.app, &login.address, login.deadline).await?;
+    let config = read_config(&login.app, &login.address, login.deadline)
+        .await?
+        .record;
     let at = config.key_source()?;
     let client = client(&config, &at)?;
     let providers = login.app.identifier.providers();
@@ -169,7 +171,7 @@ impl LoginCompletion {
         let record = names::record_name(&self.address, name);
         let role = login_preconditions::find::<Role>(app, home, record, self.deadline).await?;
         let role = role.ok_or_else(|| login_error("Role could not be found"))?;
-        match self.map_claims(&config, &role.record, code, tokens).await {
+        match self.map_claims(&config.record, &role.record, code, tokens).await {
             Ok(who) => {
                 let marking = self
                     .begun
@@ -178,7 +180,8 @@ impl LoginCompletion {
                     return Err(expired_state_error());
                 }
                 let mut caller = self.caller.clone();
-                caller.basis = role.into_preconditions(app, home, None);
+                let basis = role.into_preconditions(app, home, None);
+                caller.basis = config.add_precondition(basis, app, home).await?;
                 issue(app, &caller, &self.address, who).await
             }
             Err(refusal @ VaultError::Provider(_)) => Err(refusal),

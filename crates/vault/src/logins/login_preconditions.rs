@@ -14,7 +14,7 @@ use std::sync::{
 };
 use tokio::time::Instant;
 
-/// The user or role record that a login is based on.
+/// The user, role or mount configuration that a login is based on.
 pub struct LoginRecord<R> {
     /// Its name in the registry.
     name: String,
@@ -95,6 +95,30 @@ impl<R: Record + PartialEq> LoginRecord<R> {
             }) => basis.spending(lease),
             _ => basis,
         }
+    }
+
+    /// Adds the precondition that this record is unchanged too, for a login that has waited for a provider.
+    ///
+    /// # Errors
+    /// This node already has a change. The login then stops before it updates its entity, which has no preconditions.
+    pub async fn add_precondition(
+        self,
+        basis: AuthzPreconditions,
+        app: &Arc<AppState>,
+        home: &NamespacePath,
+    ) -> Result<AuthzPreconditions, OperationError> {
+        let current = read_local::<R>(app, home, &self.name, app.deadline()).await?;
+        let current = current.filter(|current| current.record == self.record);
+        let current = current.ok_or(OperationError::JudgedAnew)?;
+        let unchanged = current.unchanged;
+        let authorizer = LoginAuthorizer {
+            app: app.clone(),
+            home: home.clone(),
+            found: current,
+            presented: None,
+            is_use_spent: AtomicBool::new(false),
+        };
+        Ok(basis.and(Arc::new(authorizer), vec![unchanged]))
     }
 }
 
