@@ -48,6 +48,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
         let data = match question.path.split('?').next().unwrap_or_default() {
             "/v1/auth/token/lookup-self" => Some(json!({})),
             "/v1/sys/internal/ui/mounts" => Some(json!({"secret": {"many/": {"type": "kv"}}})),
+            "/v1/sys/mounts/many/tune" => Some(json!({})),
             "/v1/many/" => Some(json!({"keys": (0..200).map(|name| format!("{name}")).collect::<Vec<_>>()})),
             value => {
                 asked

@@ -878,3 +878,73 @@ pub async fn run(
     let mut command = tokio::process::Command::from(command);
     command.kill_on_drop(true).output().await.expect("it runs")
 }
+
+#[tokio::test]
+async fn one_mount_keeps_its_ttls_and_options_and_an_approle_mount_its_token_type() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (there, here) = (Vault::root(&old), Vault::root(&new));
+    let mount = json!({"type": "kv", "options": null, "config": {"default_lease_ttl": "5m"}});
+    there.post("sys/mounts/old", mount).await.expect(204);
+    there
+        .post("old/app", json!({"password": HIDDEN}))
+        .await
+        .expect(204);
+    let approle = json!({"type": "approle", "config": {"token_type": "batch"}});
+    assert!(there.post("sys/auth/approle", approle).await.status < 300);
+    there
+        .post("auth/approle/role/web", json!({"token_ttl": 60}))
+        .await
+        .expect(204);
+    here.post("sys/mounts/existing", json!({"type": "kv"}))
+        .await
+        .expect(204);
+    let administrator = new.administrator();
+    let import =
+        async |more: &[&str]| run(&new, &administrator, &old.api(0), there.token(), Some(&old), more).await;
+
+    for (options, mount) in [
+        (&["--mount", "old"][..], "old"),
+        (&["--mount", "old", "--to", "existing"], "existing"),
+    ] {
+        assert_eq!(import(options).await.status.code(), Some(0));
+        assert_eq!(
+            here.get(&format!("{mount}/app")).await.expect(200).json()["lease_duration"],
+            300
+        );
+    }
+    assert!(here.get("sys/mounts").await.json()["data"]["old/"]["options"].is_null());
+    assert_eq!(
+        here.get("sys/auth/approle/tune").await.json()["data"]["token_type"],
+        "batch"
+    );
+    here.post("sys/mounts/old/tune", json!({"default_lease_ttl": "1h"}))
+        .await
+        .expect(204);
+    assert_eq!(import(&["--mount", "old"]).await.status.code(), Some(5));
+}
+
+#[tokio::test]
+async fn the_import_of_one_mount_names_destroyed_versions_that_can_be_undeleted() {
+    let cluster = || TestCluster::builder().nodes(1).start();
+    let (old, new) = tokio::join!(cluster(), cluster());
+    let (there, administrator) = (Vault::root(&old), new.administrator());
+    for number in 1..=3 {
+        there.put("app", json!({"number": number})).await;
+    }
+    // The first version never had a value in the destination.
+    for (version, is_named) in [(1, false), (2, true)] {
+        there
+            .post("secret/destroy/app", json!({"versions": [version]}))
+            .await
+            .expect(204);
+        let output = run(&new, &administrator, &old.api(0), there.token(), Some(&old), &[]).await;
+        let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert_eq!(
+            printed.contains("vault write secret/destroy/app versions=2"),
+            is_named,
+            "{printed}"
+        );
+        assert!(!printed.contains("versions=1"), "{printed}");
+    }
+}

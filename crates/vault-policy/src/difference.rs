@@ -47,6 +47,16 @@ impl Acl {
     /// The differences between this ACL, on a server with this matching of lists, and `after` in Conclave. There is at
     /// most one for each pair of deciding rules.
     pub fn differences(&self, matching: ListMatching, after: &Self) -> Vec<AclDifference> {
+        self.differences_in_listable(matching, after, &|_| true)
+    }
+
+    /// Like [`Self::differences`], but compares lists only for the directories that `is_listable` selects.
+    pub fn differences_in_listable(
+        &self,
+        matching: ListMatching,
+        after: &Self,
+        is_listable: &dyn Fn(&str) -> bool,
+    ) -> Vec<AclDifference> {
         let (before, after) = match (self.rules(), after.rules()) {
             (Some(before), Some(after)) => (before, after),
             (None, None) => return Vec::new(),
@@ -69,6 +79,9 @@ impl Acl {
                 let Some(is_wider) = old.change_to(&new, is_listing) else {
                     continue;
                 };
+                if is_listing && !is_listable(&path) {
+                    continue;
+                }
                 let rules = [old.rule, new.rule].map(|rule| rule.map(ptr::from_ref));
                 if seen.insert((rules, is_listing, is_wider)) {
                     differences.push(AclDifference {
@@ -81,6 +94,27 @@ impl Acl {
             }
         }
         differences
+    }
+
+    /// Relative paths that stand for every combination of the rules which these ACLs have below these directories. They
+    /// serve to compare two routes that address the same objects. A directory has no trailing slash.
+    pub fn samples_below(acls: &[&Self], directories: &[&str]) -> BTreeSet<String> {
+        let rules = acls.iter().filter_map(|acl| acl.rules());
+        let patterns: BTreeSet<String> = rules.flat_map(|rules| rules.by_pattern().into_keys()).collect();
+        let mut sets = Vec::new();
+        for set in patterns.iter().map(|pattern| PathSet::new(pattern)) {
+            sets.extend(directories.iter().filter_map(|directory| set.below(directory)));
+        }
+        let depth_max = sets.iter().map(|set| set.depth() + 1).max().unwrap_or(0);
+        let mut samples = BTreeSet::new();
+        for set in &sets {
+            samples.extend(set.samples(depth_max));
+            if !set.is_single_path() {
+                let shared = sets.iter().filter_map(|other| set.intersect(other));
+                samples.extend(shared.flat_map(|shared| shared.samples(depth_max)));
+            }
+        }
+        samples
     }
 }
 

@@ -61,6 +61,19 @@ impl<'p> PathSet<'p> {
         })
     }
 
+    /// The paths below a directory, relative to it. `None` if there are none.
+    pub(super) fn below(&self, directory: &'p str) -> Option<Self> {
+        let mut segments: Vec<Segment<'p>> = directory.split('/').map(Segment::Literal).collect();
+        let depth = segments.len();
+        segments.push(ANY_SEGMENT);
+        let mut shared = self.intersect(&Self {
+            segments,
+            is_open: true,
+        })?;
+        shared.segments.drain(..depth);
+        Some(shared)
+    }
+
     /// `None` if no path is in both.
     pub(super) fn intersect(&self, other: &Self) -> Option<Self> {
         let indexes = 0..self.depth().max(other.depth());

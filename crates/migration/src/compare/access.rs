@@ -1,12 +1,13 @@
 //! Compares what one token may do at the source and in the destination.
 
 use super::{
-    Finding, PathCapabilities, Verdict,
+    Finding, PathCapabilities, Verdict, extra_routes,
     index::{ServerIndex, TokenAccess, neutral_accessor},
+    listable::may_be_listed,
 };
-use crate::snapshot::{Gap, Namespace};
+use crate::snapshot::{Entity, Gap, Namespace};
 use conclave_types::name::NamespacePath;
-use conclave_vault_policy::{Acl, AclDifference, GrantedPolicy, ListMatching};
+use conclave_vault_policy::{Acl, AclDifference, GrantedPolicy, Identity, ListMatching};
 use jiff::Timestamp;
 use std::{cell::RefCell, collections::BTreeSet};
 
@@ -30,7 +31,13 @@ pub(super) struct AccessComparer<'a> {
 
 /// The number of paths in a finding.
 const DIFFERENCES_MAX: usize = 16;
+const EXTRA_ROUTE: &str =
+    "allows this route, which Vault lacks, but not all that it gives access to; deny this path at the source";
+const TRAILING_SLASH: &str =
+    "decides this list, but the source ignores the trailing slash; add a rule for exactly this path";
 const ROOT_POLICY: &str = "root";
+/// The start of the name of an entity that a login created.
+pub(super) const GENERATED_NAME_PREFIX: &str = "entity_";
 
 impl<'a> AccessComparer<'a> {
     pub(super) fn new(source: &'a Namespace, destination: &'a Namespace) -> Self {
@@ -121,44 +128,126 @@ impl<'a> AccessComparer<'a> {
                 return Finding::new(Verdict::Unverifiable, problem);
             }
         }
-        let mut differences = self.differences(tokens);
+        let mut differences = self.differences(tokens, are_identical);
         differences.retain(|difference| !tokens.iter().any(|token| is_own_entity(token, difference)));
         differences.sort_by_key(|difference| !difference.is_wider);
+        let gains = self.gains_on_extra_routes(tokens);
+        let gain_count = gains.len();
+        differences.splice(..0, gains);
         differences.truncate(DIFFERENCES_MAX);
-        self.hide_role_ids(tokens, &mut differences);
-        let Some(first) = differences.first() else {
-            if are_identical {
-                self.verified.borrow_mut().insert(old.policies.clone());
-            }
-            return Finding::default();
-        };
-        let verdict = if first.is_wider {
-            Verdict::Wider
-        } else {
-            Verdict::Narrower
-        };
-        let cause = match are_identical {
-            true => "the source ignores the trailing slash when it matches this list; add a rule for exactly this path".to_owned(),
-            false => self.cause(tokens),
-        };
-        let detail = format!("{subject} {}: {cause}", describe(first));
-        let paths = differences.into_iter().map(|difference| PathCapabilities {
-            path: difference.path,
-            source: difference.before,
-            conclave: difference.after,
+        let causes = differences.iter().enumerate().map(|(position, difference)| {
+            let reason = match are_identical {
+                _ if position < gain_count => EXTRA_ROUTE,
+                true => TRAILING_SLASH,
+                false => return self.cause(tokens),
+            };
+            format!(
+                "policy {} {reason}",
+                self.deciding_policies(new, &difference.path)
+            )
         });
-        Finding {
-            differences: paths.collect(),
-            ..Finding::new(verdict, detail)
+        let causes: Vec<String> = causes.collect();
+        self.hide_role_ids(tokens, &mut differences);
+        let paths = differences
+            .into_iter()
+            .zip(causes)
+            .map(|(difference, cause)| PathCapabilities {
+                change: describe(&difference),
+                cause,
+                is_wider: difference.is_wider,
+                path: difference.path,
+                source: difference.before,
+                conclave: difference.after,
+            });
+        let finding = Finding::from_differences(subject, paths.collect());
+        if are_identical && finding.verdict == Verdict::Same {
+            self.verified.borrow_mut().insert(old.policies.clone());
+        }
+        finding
+    }
+
+    /// A source that matches lists as Conclave does also has its routes.
+    fn gains_on_extra_routes(&self, tokens: &Pair<TokenAccess>) -> Vec<AclDifference> {
+        match self.lists_differ() {
+            true => extra_routes::gains(&self.acls(tokens, self.now_ms), self.servers[1].namespace),
+            false => Vec::new(),
         }
     }
 
+    fn acls(&self, tokens: &Pair<TokenAccess>, time_ms: u64) -> Pair<Acl> {
+        [0, 1].map(|side| {
+            acl(
+                &self.servers[side],
+                &tokens[side].policies,
+                &tokens[side].identity,
+                time_ms,
+            )
+        })
+    }
+
+    /// Names the policies that have the rule which decides a path in Conclave.
+    fn deciding_policies(&self, token: &TokenAccess, path: &str) -> String {
+        let pattern_of = |policies: &BTreeSet<String>| {
+            let acl = acl(&self.servers[1], policies, &token.identity, self.now_ms);
+            let pattern = |path| acl.deciding_pattern(&NamespacePath::root(), path);
+            pattern(path).or_else(|| pattern(path.trim_end_matches('/')))
+        };
+        let deciding = pattern_of(&token.policies);
+        let names = token
+            .policies
+            .iter()
+            .filter(|name| pattern_of(&[(*name).clone()].into()) == deciding);
+        names.map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+
+    /// A policy that differs counts even on a path without a mount, because the mount may be enabled later.
+    fn is_listable(&self, directory: &str, are_policies_identical: bool) -> bool {
+        let mut namespaces = self.servers.iter().map(|server| server.namespace);
+        let is_mounted = || {
+            let mut mounts = self
+                .servers
+                .iter()
+                .flat_map(|server| server.namespace.secret_mounts.keys());
+            mounts.any(|mount| {
+                directory
+                    .strip_prefix(mount.as_str())
+                    .is_some_and(|rest| rest.starts_with('/'))
+            })
+        };
+        namespaces.any(|namespace| may_be_listed(namespace, directory))
+            || !(are_policies_identical || is_mounted())
+    }
+
+    /// The words that identify an entity whose name was generated, such as `alias ada at auth/oidc`. An AppRole alias is
+    /// a role ID, so its role is named instead.
+    pub(super) fn describe_alias(&self, entity: &Entity) -> Option<String> {
+        if !entity.name.starts_with(GENERATED_NAME_PREFIX) {
+            return None;
+        }
+        let mounts = || {
+            self.servers
+                .iter()
+                .flat_map(|server| &server.namespace.auth_mounts)
+        };
+        entity.aliases.iter().find_map(|alias| {
+            let (path, mount) = mounts().find(|(_, mount)| mount.accessor == alias.mount_accessor)?;
+            if mount.engine != "approle" {
+                return Some(format!("alias {} at auth/{path}", alias.name));
+            }
+            let mut roles = mount.roles.iter();
+            let (name, _) =
+                roles.find(|(_, role)| role.get("role_id").is_some_and(|id| *id == alias.name))?;
+            Some(format!("role {name} at auth/{path}"))
+        })
+    }
+
     /// The differences now, and those that appear when a rule expires.
-    fn differences(&self, tokens: &Pair<TokenAccess>) -> Vec<AclDifference> {
+    fn differences(&self, tokens: &Pair<TokenAccess>, are_identical: bool) -> Vec<AclDifference> {
         let (mut differences, mut time_ms) = (Vec::new(), self.now_ms);
+        let is_listable = |directory: &str| self.is_listable(directory, are_identical);
         loop {
-            let [old, new] = [0, 1].map(|side| acl(&self.servers[side], &tokens[side], time_ms));
-            for difference in old.differences(self.list_matching, &new) {
+            let [old, new] = self.acls(tokens, time_ms);
+            for difference in old.differences_in_listable(self.list_matching, &new, &is_listable) {
                 if time_ms == self.now_ms || !differences.contains(&difference) {
                     differences.push(difference);
                 }
@@ -217,6 +306,22 @@ impl Finding {
             ..Self::default()
         }
     }
+
+    /// The first difference, which must be the most severe, gives the verdict and the detail.
+    fn from_differences(subject: &str, differences: Vec<PathCapabilities>) -> Self {
+        let Some(first) = differences.first() else {
+            return Self::default();
+        };
+        let finding = Self::new(
+            first.verdict(),
+            format!("{subject} {}: {}", first.change, first.cause),
+        );
+        Self {
+            subject: subject.to_owned(),
+            differences,
+            ..finding
+        }
+    }
 }
 
 /// OpenBao 2.6, whose version Conclave reports, matches lists as Conclave does. Vault 2.0 does not, and every lower
@@ -232,12 +337,12 @@ fn list_matching(version: &str) -> ListMatching {
     }
 }
 
-fn acl(server: &ServerIndex<'_>, token: &TokenAccess, time_ms: u64) -> Acl {
+fn acl(server: &ServerIndex<'_>, policies: &BTreeSet<String>, identity: &Identity, time_ms: u64) -> Acl {
     let namespace = NamespacePath::root();
-    if token.policies.contains(ROOT_POLICY) {
+    if policies.contains(ROOT_POLICY) {
         return Acl::root(&namespace);
     }
-    let granted = token.policies.iter().filter_map(|name| {
+    let granted = policies.iter().filter_map(|name| {
         let found = server.policies.get(name)?;
         Some(GrantedPolicy {
             policy: found.parsed.as_ref().ok()?,
@@ -245,7 +350,7 @@ fn acl(server: &ServerIndex<'_>, token: &TokenAccess, time_ms: u64) -> Acl {
             filling: found.options,
         })
     });
-    Acl::from_policies(granted, &token.identity, time_ms)
+    Acl::from_policies(granted, identity, time_ms)
 }
 
 /// Whether the difference is only that a token reads its own entity, which has another ID or name on each server.

@@ -6,7 +6,7 @@
 
 use super::{
     Finding, PermissionComparison, Verdict,
-    access::{AccessComparer, Pair},
+    access::{AccessComparer, GENERATED_NAME_PREFIX, Pair},
     index::{TokenAccess, neutral_accessor},
 };
 use crate::snapshot::{Entity, Fields, Gap, Group, Mount, Namespace};
@@ -59,8 +59,6 @@ const UNKNOWN_VALUE: &str = "NAME";
 const UNKNOWN_VALUES_MAX: usize = 64;
 /// The number of combinations with choices that are evaluated for one role.
 const COMBINATIONS_MAX: usize = 50_000;
-/// The start of the name of an entity that a login created.
-const GENERATED_NAME_PREFIX: &str = "entity_";
 
 /// Compares the permissions of every role, user and entity that both namespaces have.
 pub fn permissions(source: &Namespace, destination: &Namespace) -> PermissionComparison {
@@ -97,7 +95,10 @@ fn compare_entity<'a>(comparer: &AccessComparer<'a>, entity: &'a Entity) -> Opti
     ];
     let finding = match comparer.identity_problem() {
         Some(problem) => Finding::new(Verdict::Unverifiable, problem),
-        None => comparer.compare("it", &tokens),
+        None => comparer.compare(
+            comparer.describe_alias(entity).as_deref().unwrap_or("it"),
+            &tokens,
+        ),
     };
     let [TokenAccess { policies, .. }, _] = tokens;
     Some(Finding {
@@ -143,6 +144,10 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             policies.extend(lowercase_names(old_role, "allowed_policies"));
             let finding = if let Some(problem) = self.problem(name, old_role) {
                 Finding::new(Verdict::Unverifiable, problem)
+            } else if issues_batch_tokens(old, old_role) && !issues_batch_tokens(new, new_role) {
+                let detail =
+                    "its tokens can be renewed and create tokens, but are batch tokens at the source";
+                Finding::new(Verdict::Wider, detail)
             } else if has_one_holder {
                 let tokens = self.tokens_of_account(name, roles, &grants);
                 policies.clone_from(&tokens[0].policies);
@@ -342,7 +347,9 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         };
         for (holder, choices) in logins {
             let tokens = self.tokens(grants, holder, &choices);
-            let finding = self.comparer.compare(&holder.describe(&choices), &tokens);
+            let finding = self
+                .comparer
+                .compare(&holder.describe(self.comparer, &choices), &tokens);
             if finding.verdict == Verdict::Wider {
                 return finding;
             }
@@ -450,10 +457,12 @@ impl RoleGrant {
 }
 
 impl Holder<'_> {
-    /// The subject of a finding. It names the entity, because an alias name can be sensitive.
-    fn describe(&self, choices: &[&Choice<'_>]) -> String {
+    /// The subject of a finding.
+    fn describe(&self, comparer: &AccessComparer<'_>, choices: &[&Choice<'_>]) -> String {
         let holder = match (self.entities[0].or(self.entities[1]), &self.alias) {
-            (Some(entity), _) => format!("entity {}", entity.name),
+            (Some(entity), _) => comparer
+                .describe_alias(entity)
+                .unwrap_or_else(|| format!("entity {}", entity.name)),
             (None, Some(_)) => "a first login".to_owned(),
             (None, None) => "a token".to_owned(),
         };
@@ -463,6 +472,19 @@ impl Holder<'_> {
             true => holder,
             false => format!("{holder} with {}", labels.join(" and ")),
         }
+    }
+}
+
+/// Whether a role's tokens are batch tokens, unless a request chooses. A mount's type overrides the role's unless it
+/// starts with `default-`.
+fn issues_batch_tokens(mount: &Mount, role: &Fields) -> bool {
+    let [of_mount, of_role] =
+        [&mount.settings, role].map(|fields| fields.get("token_type").and_then(Value::as_str));
+    match of_mount {
+        Some("batch") => true,
+        Some("service") => false,
+        Some("default-batch") => of_role != Some("service"),
+        _ => matches!(of_role, Some("batch" | "default-batch")),
     }
 }
 

@@ -5,10 +5,14 @@
 //! | `values` | reads every version of every secret from both servers |
 //! | `index` | one server's parsed policies, aliases and group memberships |
 //! | `access` | the policies and identity of a token, and their comparison |
+//! | `extra_routes` | what a token gains through routes that Vault lacks |
+//! | `listable` | the directories that a server can list |
 //! | `logins` | enumerates the logins that each role admits |
 
 mod access;
+mod extra_routes;
 mod index;
+mod listable;
 mod logins;
 #[cfg(test)]
 mod tests;
@@ -37,6 +41,9 @@ pub struct Finding {
     /// A phrase that explains any verdict but `Same`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub detail: String,
+    /// The login that has the `differences`, or `it`.
+    #[serde(skip)]
+    pub subject: String,
     /// The effective policies at the source. Those of a role that several entities share are its own.
     pub policies: Vec<String>,
     /// The first paths on which the login with this verdict differs.
@@ -64,6 +71,24 @@ pub struct PathCapabilities {
     pub path: String,
     pub source: Vec<&'static str>,
     pub conclave: Vec<&'static str>,
+    /// Whether Conclave may allow a request on this path that the source denies.
+    #[serde(skip)]
+    pub is_wider: bool,
+    /// A phrase such as `gains read on kv/app`.
+    #[serde(skip)]
+    pub change: String,
+    /// A phrase that names the policies which cause the difference.
+    pub cause: String,
+}
+
+impl PathCapabilities {
+    pub(crate) fn verdict(&self) -> Verdict {
+        if self.is_wider {
+            Verdict::Wider
+        } else {
+            Verdict::Narrower
+        }
+    }
 }
 
 impl Verdict {

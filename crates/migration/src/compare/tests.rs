@@ -175,6 +175,7 @@ fn the_same_text_can_allow_a_list_that_vault_denies() {
             version.clone_into(&mut source.server_version);
             for namespace in [source, destination] {
                 *namespace.policies.get_mut("read").unwrap() += &rule("kv/app/*", "list");
+                namespace.secret_mounts.insert("kv".to_owned(), Mount::default());
             }
         })
     };

@@ -63,6 +63,9 @@ enum Written {
     },
 }
 
+/// The warning with which Conclave stores a role or mount that asks for batch tokens. A dry run predicts it.
+const BATCH_WARNING: &str = "batch tokens are not supported: service tokens are issued instead, which cannot be renewed or create tokens";
+
 /// The ledger is saved before and after this many objects.
 pub(super) const BATCH_OBJECTS: usize = 200;
 
@@ -193,7 +196,9 @@ impl<'a> NamespaceCopy<'a> {
         if self.run.options.is_dry_run {
             return Ok(Written::Stored {
                 fields: Some(change.wanted.clone()),
-                warnings: Vec::new(),
+                warnings: Vec::from_iter(
+                    fields::asks_for_batch_tokens(&change.wanted).then(|| BATCH_WARNING.to_owned()),
+                ),
             });
         }
         let present = object

@@ -53,6 +53,7 @@ struct Token {
     bound_cidrs: Option<Vec<String>>,
     num_uses: u32,
     renewable: bool,
+    r#type: String,
     creation_time: i64,
     creation_ttl: i64,
     ttl: i64,
@@ -139,7 +140,7 @@ impl NamespaceCopy<'_> {
         };
         let (status, detail) = if is_missing || self.choice(user) == Some(Choice::Overwrite) {
             let path = format!("{}/password", user.url_path()?);
-            self.store(&path, body("password", password, json!({}))).await?
+            self.store(&path, body("password", password, json!({}))).await?.0
         } else {
             (Status::Unchanged, String::new())
         };
@@ -176,12 +177,17 @@ impl NamespaceCopy<'_> {
             format!("{path}/secret-id/lookup"),
             body("secret_id", secret_id, json!({})),
         );
-        let is_here = !self.created.contains(role)
-            && self
-                .destination_server
-                .query::<SecretId>(&lookup, &request)
-                .await?
-                .is_some();
+        let present = match self.created.contains(role) {
+            true => None,
+            false => {
+                self.destination_server
+                    .query::<SecretId>(&lookup, &request)
+                    .await?
+            }
+        };
+        let local_accessor = present.map(|present| present.secret_id_accessor);
+        let is_here = local_accessor.is_some();
+        self.checked_accessors.extend(local_accessor.clone());
         let found = match self.source_server.query::<SecretId>(&lookup, &request).await {
             Ok(Some(found)) => found,
             Ok(None) | Err(ClientError::Invalid(_)) => return Ok(invalid_at_source(is_here)),
@@ -212,7 +218,7 @@ impl NamespaceCopy<'_> {
         });
         let key = format!("#{}/secret-id/{}", self.key(role), found.secret_id_accessor);
         let request = body("secret_id", secret_id, limits);
-        self.register_once(key, is_here, &format!("{path}/custom-secret-id"), request)
+        self.register_once(key, local_accessor, &format!("{path}/custom-secret-id"), request)
             .await
     }
 
@@ -223,10 +229,12 @@ impl NamespaceCopy<'_> {
     ) -> Result<Verdict, ClientError> {
         const LOOKUP: &str = "auth/token/lookup";
         let request = body("token", token, json!({}));
-        let is_here = match self.destination_server.query::<Token>(LOOKUP, &request).await {
-            Err(ClientError::Denied(_) | ClientError::Invalid(_)) => false,
-            found => found?.is_some(),
+        let local_accessor = match self.destination_server.query::<Token>(LOOKUP, &request).await {
+            Err(ClientError::Denied(_) | ClientError::Invalid(_)) => None,
+            present => present?.map(|present| present.accessor),
         };
+        let is_here = local_accessor.is_some();
+        self.checked_accessors.extend(local_accessor.clone());
         let found = match self.source_server.query::<Token>(LOOKUP, &request).await {
             Ok(Some(found)) => found,
             Err(ClientError::Denied(reason)) if !reason.contains("bad token") => {
@@ -252,7 +260,7 @@ impl NamespaceCopy<'_> {
             found.accessor
         );
         let request = body("token", token, json!({ "settings": settings }));
-        self.register_once(key, is_here, "sys/import/token", request)
+        self.register_once(key, local_accessor, "sys/import/token", request)
             .await
     }
 
@@ -296,39 +304,60 @@ impl NamespaceCopy<'_> {
     async fn register_once(
         &mut self,
         key: String,
-        is_here: bool,
+        mut local_accessor: Option<String>,
         path: &str,
         request: CredentialBody<'_>,
     ) -> Result<Verdict, ClientError> {
-        let verdict = match (is_here, self.ledger.get(&key)) {
-            (true, _) => (Status::Unchanged, String::new()),
-            (false, Some(_)) => (
-                Status::Kept,
-                "it was imported before, and has ended in Conclave since".to_owned(),
-            ),
-            (false, None) => self.store(path, request).await?,
-        };
-        // A batch token has no accessor.
-        if verdict.0 != Status::Rejected && !key.ends_with('/') {
-            let record = Record {
-                namespace: self.source.path.clone(),
-                ..Record::default()
-            };
-            self.ledger.set(key, Some(record));
-            self.ledger.save().await?;
+        let mut verdict = (Status::Unchanged, String::new());
+        if local_accessor.is_none() {
+            if self.ledger.get(&key).is_some() {
+                let detail = "it was imported before, and has ended in Conclave since";
+                return Ok((Status::Kept, detail.to_owned()));
+            }
+            (verdict, local_accessor) = self.store(path, request).await?;
         }
+        if verdict.0 == Status::Rejected {
+            return Ok(verdict);
+        }
+        if key.ends_with('/') {
+            let detail = "a batch token has no accessor, so later runs cannot tell whether it is still valid at the source";
+            return Ok((verdict.0, detail.to_owned()));
+        }
+        self.checked_accessors.extend(local_accessor.clone());
+        let record = Record {
+            namespace: self.source.path.clone(),
+            local_accessor,
+            ..Record::default()
+        };
+        self.ledger.set(key, Some(record));
+        self.ledger.save().await?;
         Ok(verdict)
     }
 
-    async fn store(&self, path: &str, request: CredentialBody<'_>) -> Result<Verdict, ClientError> {
+    /// Also returns the accessor of a new token or secret ID.
+    async fn store(
+        &self,
+        path: &str,
+        request: CredentialBody<'_>,
+    ) -> Result<(Verdict, Option<String>), ClientError> {
+        #[derive(Deserialize)]
+        struct Response {
+            data: Accessor,
+        }
+        #[derive(Deserialize)]
+        struct Accessor {
+            #[serde(alias = "secret_id_accessor")]
+            accessor: String,
+        }
+        let mut accessor = None;
         if !self.run.options.is_dry_run {
             match self.destination_server.write(path, &request).await {
-                Ok(_) => {}
-                Err(ClientError::Invalid(reason)) => return Ok((Status::Rejected, reason)),
+                Ok(response) => accessor = response.read().ok().map(|Response { data }| data.accessor),
+                Err(ClientError::Invalid(reason)) => return Ok(((Status::Rejected, reason), None)),
                 Err(error) => return Err(error),
             }
         }
-        Ok((Status::Created, String::new()))
+        Ok(((Status::Created, String::new()), accessor))
     }
 }
 
@@ -348,7 +377,7 @@ impl Token {
             address if address.contains(':') => format!("{address}/128"),
             address => format!("{address}/32"),
         });
-        json!({
+        let mut settings = json!({
             "policies": self.policies.clone().unwrap_or_default(),
             "display_name": self.display_name,
             "meta": self.meta,
@@ -360,7 +389,12 @@ impl Token {
             "renewal_ttl": self.creation_ttl,
             "period": self.period,
             "max_ttl": explicit_s.into_iter().chain(implicit_s).min().unwrap_or(0),
-        })
+        });
+        // Older clusters reject the field, which is right only for a batch token.
+        if self.r#type == "batch" {
+            settings["batch"] = true.into();
+        }
+        settings
     }
 }
 

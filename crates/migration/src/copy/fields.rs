@@ -2,7 +2,7 @@
 
 use crate::snapshot::{
     Fields, MOUNT_FLAGS, Object,
-    normalize::{SYSTEM_TTL_S, is_unset},
+    normalize::{LITERAL_OPTIONS, SYSTEM_TTL_S, is_unset},
     to_fields,
 };
 use serde::Serialize;
@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 /// Fields that a read returns, but that are not settings.
-const READ_ONLY_FIELDS: [&str; 6] = [
+const READ_ONLY_FIELDS: [&str; 7] = [
+    LITERAL_OPTIONS,
     "accessor",
     "is_fetched",
     "oidc_client_secret_set",
@@ -58,6 +59,14 @@ pub(super) fn are_unset(object: &Object, fields: &Fields) -> bool {
     canonical(object, fields).values().all(Value::is_null)
 }
 
+/// Whether a role or an auth mount asks for batch tokens, always or by default.
+pub(super) fn asks_for_batch_tokens(fields: &Fields) -> bool {
+    matches!(
+        fields.get("token_type").and_then(Value::as_str),
+        Some("batch" | "default-batch")
+    )
+}
+
 /// The names of the settings that Conclave would reject.
 pub(super) fn unsupported(fields: &Fields) -> Vec<&str> {
     let is_unsupported = |name: &str, value: &Value| match name {
@@ -89,6 +98,10 @@ pub(super) fn request(object: &Object, wanted: &Fields, present: Option<&Fields>
     }
     match object {
         Object::SecretMount(_) | Object::AuthMount(_) => {
+            // Terraform compares options literally, so the copy must not name a version that the source leaves out.
+            if let Some(options) = wanted.get(LITERAL_OPTIONS) {
+                body.insert("options".to_owned(), options.clone());
+            }
             return mount_request(object, body, present.is_none());
         }
         Object::Entity(_) => {

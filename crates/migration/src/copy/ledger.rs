@@ -14,6 +14,8 @@ pub(super) struct Ledger {
     server: Server,
     /// The API path of the records.
     pub(super) path: String,
+    /// The cluster's limit for a secret's value, which it reports with the records.
+    pub(super) value_bytes_max: usize,
     is_dry_run: bool,
     /// By the object's API path from the root namespace. Keys for secrets and credentials start with `#`.
     records: BTreeMap<String, Record>,
@@ -39,10 +41,14 @@ pub(super) struct Record {
     pub(super) source_accessor: Option<String>,
     /// For a secret that was overwritten: the version that the import wrote.
     pub(super) version: Option<u32>,
+    /// For a token or a secret ID: its accessor in Conclave. Older imports did not record it.
+    pub(super) local_accessor: Option<String>,
     /// For an object that was pruned: the body of the request that restores it.
     pub(super) pruned: Option<Value>,
 }
 
+/// Assumed for a cluster that does not report its limit.
+const DEFAULT_VALUE_BYTES_MAX: usize = 1 << 20;
 const WRITE_RECORDS_MAX: usize = 200;
 const WRITE_BYTES_MAX: usize = 256 << 10;
 
@@ -56,9 +62,11 @@ impl Ledger {
         struct Page {
             records: BTreeMap<String, Record>,
             next: Option<String>,
+            value_bytes_max: Option<usize>,
         }
         let path = format!("sys/import/records/{source_id}");
         let (mut records, mut query) = (BTreeMap::new(), Some(String::new()));
+        let mut value_bytes_max = DEFAULT_VALUE_BYTES_MAX;
         while let Some(current) = query {
             let too_old = || {
                 ClientError::Invalid("this cluster is too old for --all; upgrade all its nodes".to_owned())
@@ -68,6 +76,7 @@ impl Ledger {
                 .await?
                 .ok_or_else(too_old)?;
             records.extend(page.records);
+            value_bytes_max = page.value_bytes_max.unwrap_or(value_bytes_max);
             query = page
                 .next
                 .map(|key| format!("?after={}", utf8_percent_encode(&key, NON_ALPHANUMERIC)));
@@ -75,6 +84,7 @@ impl Ledger {
         Ok(Self {
             server: server.clone(),
             path,
+            value_bytes_max,
             is_dry_run,
             records,
             unsaved: BTreeSet::new(),
@@ -83,6 +93,12 @@ impl Ledger {
 
     pub(super) fn get(&self, key: &str) -> Option<&Record> {
         self.records.get(key)
+    }
+
+    /// The records whose keys start with `prefix`, by the rest of their keys.
+    pub(super) fn below<'l>(&'l self, prefix: &'l str) -> impl Iterator<Item = (&'l str, &'l Record)> {
+        let records = self.records.range(prefix.to_owned()..);
+        records.map_while(move |(key, record)| Some((key.strip_prefix(prefix)?, record)))
     }
 
     /// The objects of a namespace that have a record.

@@ -9,9 +9,10 @@
 //! | `change` | decides whether an object is written, writes it and reads it back |
 //! | `mounts`, `policies`, `identities`, `roles`, `quotas` | the rules for each kind of object |
 //! | `login_blocks` | the roles that must wait for an entity or a group |
-//! | `unsupported` | features that Conclave lacks |
+//! | `unsupported`, `server_settings` | features that Conclave lacks |
 //! | `credentials` | passwords, secret IDs and tokens |
-//! | `secrets`, `deleted_secrets` | the contents of KV mounts |
+//! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
+//! | `secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
 //! | `prune` | other objects that were deleted at the source |
 //!
 //! Invariants:
@@ -23,6 +24,7 @@ mod change;
 mod credentials;
 mod credentials_file;
 mod deleted_secrets;
+mod destroyed_versions;
 mod fields;
 mod identities;
 mod ledger;
@@ -33,8 +35,10 @@ mod options;
 mod policies;
 mod prune;
 mod quotas;
+mod revoked_credentials;
 mod roles;
 mod secrets;
+mod server_settings;
 mod unsupported;
 
 pub use credentials_file::Credentials;

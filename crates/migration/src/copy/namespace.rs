@@ -47,6 +47,8 @@ pub(super) struct NamespaceCopy<'a> {
     pub(super) kept: BTreeSet<Object>,
     /// The mounts, namespaces and roles that this run created.
     pub(super) created: BTreeSet<Object>,
+    /// Conclave's accessors of the tokens and secret IDs in the credentials file, which are looked up by value.
+    pub(super) checked_accessors: BTreeSet<String>,
     pub(super) login_blocks: LoginBlocks,
     pub(super) restrictions: Vec<Restriction>,
 }
@@ -118,6 +120,7 @@ impl<'a> NamespaceCopy<'a> {
             failed: BTreeMap::new(),
             kept: BTreeSet::new(),
             created: BTreeSet::new(),
+            checked_accessors: BTreeSet::new(),
             login_blocks: LoginBlocks::default(),
             restrictions: Vec::new(),
         })
@@ -130,6 +133,7 @@ impl<'a> NamespaceCopy<'a> {
             return Ok(Vec::new());
         }
         self.report_unsupported().await?;
+        self.report_server_settings().await?;
         self.copy_mounts().await?;
         // A deleted role goes first, because the source may have widened its policies since.
         let is_role = |object: &Object| matches!(object, Object::Role { .. });
@@ -150,6 +154,7 @@ impl<'a> NamespaceCopy<'a> {
         self.report_deleted(left).await?;
         let comparison = self.compare_permissions(planned);
         self.copy_credentials(&comparison).await?;
+        self.report_revoked_credentials().await?;
         self.report.permissions(&self.source, comparison);
         self.copy_child_namespaces().await
     }

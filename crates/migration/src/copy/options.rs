@@ -15,6 +15,8 @@ pub struct Options<'a> {
     pub is_dry_run: bool,
     /// Whether to delete what was deleted at the source.
     pub prunes: bool,
+    /// Whether pruning also destroys the versions that were destroyed at the source.
+    pub destroys_versions: bool,
     pub choices: Choices,
     pub credentials: Credentials,
     /// The number of concurrent requests to each server.

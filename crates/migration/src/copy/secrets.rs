@@ -6,6 +6,7 @@ use crate::{
     report::{Kind, Status},
     secrets::{
         destination::{CopyError, Destination},
+        destroyed::DestroyedVersions,
         outcome::{ImportResult, Outcome},
         source::Source,
         walk::{self, WalkItem},
@@ -32,6 +33,7 @@ pub(super) struct Listing {
     pub(super) hidden: Vec<String>,
     /// The secrets that did not move as they are, so that their values are not compared.
     reported: NameSet,
+    destroyed: Vec<DestroyedVersions>,
 }
 
 const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source have no value in Conclave, and a later \
@@ -99,9 +101,12 @@ impl NamespaceCopy<'_> {
         let is_new = self.created.contains(&Object::SecretMount(mount.to_owned()));
         let mut destination = Destination::new(self.run.client.clone(), full_mount, options.is_dry_run);
         destination.is_missing = is_new && options.is_dry_run;
+        destination.value_bytes_max = options.is_dry_run.then_some(self.ledger.value_bytes_max);
         self.start_step("copying", mount, count);
-        let listing = self.copy_listed(&source, &destination, mount).await?;
+        let mut listing = self.copy_listed(&source, &destination, mount).await?;
         if !is_new {
+            self.sweep_destroyed_versions(mount, std::mem::take(&mut listing.destroyed))
+                .await?;
             self.sweep_mount(mount, &source.id, Some((&source, &listing)))
                 .await?;
         }
@@ -169,6 +174,7 @@ impl NamespaceCopy<'_> {
         copied: ImportResult,
         listing: &mut Listing,
     ) -> Option<(String, String)> {
+        listing.destroyed.extend(DestroyedVersions::of(&copied));
         let ImportResult {
             name,
             outcome,

@@ -6,10 +6,12 @@
 //! | `status` | the kinds of objects, their statuses and the exit code of each |
 //! | `steps` | the commands that supply what the source does not reveal |
 //! | `unsupported` | finds the policies that mention an unsupported mount |
+//! | `permission_rows` | groups equal differences in permissions |
 //! | `text` | the report as tables for a terminal, or as Markdown |
 //! | `json` | the report as one JSON object |
 
 mod json;
+mod permission_rows;
 mod status;
 mod steps;
 mod text;
@@ -103,7 +105,7 @@ impl Report {
             status,
             detail: detail.into(),
         };
-        if kind == Kind::Secret {
+        if matches!(kind, Kind::Secret | Kind::Version) {
             if !row.needs_attention() {
                 return;
             }

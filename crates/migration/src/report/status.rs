@@ -26,6 +26,8 @@ pub enum Kind {
     Secret,
     /// A feature such as MFA or Sentinel policies.
     Other,
+    /// A version of a secret that is destroyed at the source, but not in Conclave.
+    Version,
 }
 
 /// What happened to an object, or would happen after a dry run.
@@ -93,6 +95,7 @@ impl Kind {
             Self::User => ("user", "users"),
             Self::Credential => ("credential", "credentials"),
             Self::Secret => ("secret", "secrets"),
+            Self::Version => ("version", "versions"),
             Self::Other => ("other object", "other objects"),
         };
         if count == 1 { one } else { many }

@@ -1,6 +1,6 @@
 //! The report for people: the same sections as aligned tables for a terminal, or as Markdown for a ticket.
 
-use super::{Kind, ObjectRow, Report, Status};
+use super::{Kind, ObjectRow, Report, Status, permission_rows};
 use crate::compare::Verdict;
 
 /// One part of the report.
@@ -183,18 +183,19 @@ fn comparison(report: &Report, rows_max: usize) -> Vec<Block> {
         "Permissions of roles, users and entities: {}",
         counts.join(", ")
     )));
-    let mut rows: Vec<_> = report
-        .permissions
-        .iter()
-        .filter(|row| row.finding.verdict != Verdict::Same)
-        .collect();
-    rows.sort_by_key(|row| std::cmp::Reverse((row.finding.verdict, row.kind)));
-    let rows = rows.into_iter().map(|row| {
-        let verdict = verdict_label(row.finding.verdict).to_owned();
-        vec![row.path.clone(), verdict, row.finding.detail.clone()]
-    });
+    let rows = permission_rows::group(&report.permissions)
+        .into_iter()
+        .map(|difference| {
+            let verdict = verdict_label(difference.verdict).to_owned();
+            vec![
+                verdict,
+                difference.count.to_string(),
+                difference.example(),
+                difference.detail,
+            ]
+        });
     blocks.extend(table_blocks(
-        &["Object", "In Conclave", "Detail"],
+        &["In Conclave", "Objects", "For example", "Detail"],
         rows.collect(),
         rows_max,
     ));

@@ -23,6 +23,8 @@ pub struct Destination {
     pub is_missing: bool,
     /// Only report what would be done.
     pub is_dry_run: bool,
+    /// If set, a dry run reads the values that it would copy, and rejects those above this size as the cluster would.
+    pub value_bytes_max: Option<usize>,
     /// Set by a signal or an error. A secret whose values are being sent is left unfinished.
     pub is_stopped: AtomicBool,
     /// How many of the most recent secrets in a row were new to the cluster.
@@ -76,9 +78,23 @@ impl Destination {
             mount,
             is_missing: false,
             is_dry_run,
+            value_bytes_max: None,
             is_stopped: AtomicBool::new(false),
             new_in_a_row: AtomicUsize::new(0),
             room: MemoryBudget::default(),
+        }
+    }
+
+    /// `prefix` starts the reason.
+    fn check_size(&self, value: &Plaintext, prefix: &str) -> Result<(), CopyError> {
+        match self.value_bytes_max {
+            Some(limit_bytes) if value.len() > limit_bytes => {
+                Err(CopyError::Secret(Outcome::Refused(format!(
+                    "{prefix}the value has {} bytes, and limits.value_bytes allows {limit_bytes}",
+                    value.len()
+                ))))
+            }
+            _ => Ok(()),
         }
     }
 
@@ -108,12 +124,22 @@ impl Destination {
             is_new: self.is_missing,
             held: None,
         };
-        let outcome = match copying.run(read).await {
+        let copied = match copying.run(&read).await {
+            Ok(Outcome::Copied) if self.is_dry_run => copying.check_sizes(&read).await,
+            copied => copied,
+        };
+        let outcome = match copied {
             Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
             Err(CopyError::All(error)) => return Err(error),
         };
         copying.made.sort_unstable();
+        let versions = copying.secret.versions.iter();
+        let destroyed = versions.filter(|version| version.state == SourceVersionState::Destroyed);
+        let destroyed = destroyed.filter_map(|version| version.version);
         Ok(ImportResult {
+            destroyed_at_source: destroyed
+                .filter(|number| copying.made.binary_search(number).is_err())
+                .collect(),
             name: copying.secret.secret,
             kind: None,
             versions: copying.made,
@@ -127,7 +153,7 @@ impl Destination {
 impl SecretCopy<'_> {
     async fn run(
         &mut self,
-        read: impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
+        read: &impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
     ) -> Result<Outcome, CopyError> {
         if self.to.is_stopped.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
@@ -141,6 +167,7 @@ impl SecretCopy<'_> {
             }
             let value = read(0).await?;
             self.to.room.record_size(value.len());
+            self.to.check_size(&value, "")?;
             only.value = Some(Base64Value(value));
         }
         if self.to.is_missing {
@@ -154,7 +181,7 @@ impl SecretCopy<'_> {
                 if room.is_none() {
                     room = Some(self.to.room.acquire().await);
                 }
-                self.read_values(&wanted, &read).await?;
+                self.read_values(&wanted, read).await?;
             }
             let SecretImported {
                 made,
@@ -195,6 +222,28 @@ impl SecretCopy<'_> {
         }
         let reason = "the import makes no progress: the cluster keeps asking for the same values";
         Err(CopyError::All(ClientError::Other(reason.to_owned())))
+    }
+
+    /// Reads the values that a dry run would copy. A deleted one is left out, because reading it changes the source.
+    async fn check_sizes(
+        &self,
+        read: &impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
+    ) -> Result<Outcome, CopyError> {
+        let versions = self.secret.versions.iter();
+        let readable = versions.filter(|version| version.state == SourceVersionState::Enabled);
+        for number in readable.filter_map(|version| version.version) {
+            if self.to.value_bytes_max.is_none() || !self.made.contains(&number) {
+                continue;
+            }
+            let _room = self.to.room.acquire().await;
+            if self.to.is_stopped.load(Ordering::Relaxed) {
+                return Ok(Outcome::Unfinished);
+            }
+            let value = read(number).await?;
+            self.to.room.record_size(value.len());
+            self.to.check_size(&value, &format!("version {number}: "))?;
+        }
+        Ok(Outcome::Copied)
     }
 
     fn version_numbers(&self) -> Vec<u32> {

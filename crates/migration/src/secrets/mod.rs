@@ -7,10 +7,12 @@
 //! | `undelete` | undeletes versions temporarily to copy their values |
 //! | `scaleway` | reads a project of Scaleway's Secret Manager |
 //! | `destination` | writes one secret to the cluster |
+//! | `destroyed` | finds versions that are destroyed at the source but recoverable in the cluster |
 //! | `memory_budget` | limits the memory used by values |
 //! | `outcome` | the outcome for one secret |
 
 pub mod destination;
+pub mod destroyed;
 mod memory_budget;
 pub mod outcome;
 pub mod scaleway;

@@ -32,6 +32,9 @@ pub struct ImportResult {
     /// The versions that were copied without a value, because it cannot be read at the source.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub only_numbers: Vec<u32>,
+    /// The versions that are destroyed at the source and that the destination had before, possibly with their values.
+    #[serde(skip)]
+    pub destroyed_at_source: Vec<u32>,
     /// Whether the destination had none of its versions.
     #[serde(skip)]
     pub is_new: bool,
@@ -47,6 +50,7 @@ impl ImportResult {
             kind: Some(kind),
             versions: Vec::new(),
             only_numbers: Vec::new(),
+            destroyed_at_source: Vec::new(),
             is_new: false,
             outcome,
         }

@@ -12,6 +12,9 @@ use serde_json::{Value, json};
 /// The default of both TTLs of a mount, in seconds.
 pub const SYSTEM_TTL_S: u64 = 768 * 60 * 60;
 
+/// The field that has the literal options of a KV mount, if they name no version.
+pub(crate) const LITERAL_OPTIONS: &str = "options_without_version";
+
 pub(super) const ALLOWS_SLASHES: &str = "allow_slashes_in_identity_templates";
 pub(super) const ALLOWS_WILDCARDS: &str = "allow_wildcards_in_identity_templates";
 
@@ -66,7 +69,9 @@ pub fn mount(entry: &Value, is_auth: bool) -> Fields {
         } else {
             "1"
         };
-        options.insert("version".to_owned(), version.into());
+        if options.insert("version".to_owned(), version.into()).is_none() {
+            fields.insert(LITERAL_OPTIONS.to_owned(), entry["options"].clone());
+        }
         fields.insert("options".to_owned(), options.into());
     }
     if is_auth && engine != "token" {

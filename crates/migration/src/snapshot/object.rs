@@ -86,17 +86,17 @@ impl Object {
     }
 
     /// A mount's fields, from its entry in the mount table.
-    pub(super) async fn mount_from_entry(
-        &self,
-        server: &Server,
-        mut entry: Value,
-    ) -> Result<Fields, ClientError> {
-        if let Self::AuthMount(mount) = self {
-            // Only this path includes the server-wide TTLs.
-            match server
-                .read::<Fields>(&encode(&format!("sys/mounts/auth/{mount}/tune"))?)
-                .await
-            {
+    pub async fn mount_from_entry(&self, server: &Server, mut entry: Value) -> Result<Fields, ClientError> {
+        let is_kv_v1 =
+            (entry["type"] == "kv" || entry["type"] == "generic") && entry["options"]["version"] != "2";
+        // Only these paths include the server-wide TTLs. Those of other secrets engines have no effect in Conclave.
+        let tune_path = match self {
+            Self::AuthMount(mount) => Some(format!("sys/mounts/auth/{mount}/tune")),
+            Self::SecretMount(mount) if is_kv_v1 => Some(format!("sys/mounts/{mount}/tune")),
+            _ => None,
+        };
+        if let Some(path) = tune_path {
+            match server.read::<Fields>(&encode(&path)?).await {
                 Ok(Some(effective)) => entry["effective"] = effective.into(),
                 Ok(None) | Err(ClientError::Denied(_) | ClientError::Invalid(_)) => {}
                 Err(error) => return Err(error),

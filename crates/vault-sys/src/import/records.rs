@@ -88,7 +88,7 @@ async fn read(call: Call, source: PathParameter) -> Result<ApiResponse, VaultErr
     let records = BTreeMap::from_iter(page.picked);
     Ok(envelope::ok(
         &call.caller,
-        &json!({"records": records, "next": next}),
+        &json!({"records": records, "next": next, "value_bytes_max": call.app.operations.value_bytes_max()}),
     ))
 }
 

@@ -4,6 +4,8 @@ mod agents;
 mod changes;
 mod company;
 mod failures;
+mod leftovers;
+mod report_rows;
 mod requests;
 mod scale;
 mod server;

@@ -42,6 +42,10 @@ pub(super) struct WholeServer {
     /// With --all: delete, recoverably, what an earlier import created and the source no longer has
     #[arg(long, requires = "all")]
     prune: bool,
+    /// With --prune: permanently destroy the imported versions that were destroyed at the source. Otherwise they are
+    /// only deleted, and can be undeleted
+    #[arg(long, requires = "prune")]
+    destroy_versions: bool,
     /// With --all: the format of the report. Default: table, or json with --json
     #[arg(long = "format", value_name = "FORMAT", requires = "all")]
     report_format: Option<ReportFormatArgument>,
@@ -80,6 +84,7 @@ impl Vault {
             namespace: self.namespace.clone(),
             is_dry_run: self.dry_run,
             prunes: self.whole.prune,
+            destroys_versions: self.whole.destroy_versions,
             choices: Choices::new(&self.whole.overwrite, &self.whole.keep),
             credentials: self.whole.read_credentials()?,
             concurrency: self.concurrency,

@@ -147,8 +147,8 @@ impl Servers<'_> {
         Ok((approle_mounts, accessors))
     }
 
-    /// Creates the AppRole mount with the source's TTLs, unless it exists. Returns false if it cannot be
-    /// created, or if the existing mount has another type or other TTLs.
+    /// Creates the AppRole mount with the source's TTLs and token type, unless it exists. Returns false if it cannot be
+    /// created, or if the existing mount has another type or other settings.
     async fn ensure_auth_mount(
         &self,
         mount: &str,
@@ -158,13 +158,18 @@ impl Servers<'_> {
         let mounts = self.here.mounts().await?;
         let (name, path) = (format!("auth/{mount}"), encode_path(mount).unwrap_or_default());
         let here = mounts.auth.get(&format!("{mount}/"));
+        let token_type = type_of_tokens(there);
         let outcome = match here {
             Some(mounted) if mounted["type"] != "approle" => {
                 Outcome::Differs("a different auth method is enabled at this path".to_owned())
             }
+            Some(mounted) if type_of_tokens(mounted) != token_type => Outcome::Differs(format!(
+                "its token type is different, so its roles were not copied; the source has token_type={token_type}"
+            )),
             _ => match self.mount_ttls(&path, there, here).await? {
                 (there, None) => {
-                    let wanted = json!({"type": "approle", "config": there});
+                    let mut wanted = json!({"type": "approle", "config": there});
+                    wanted["config"]["token_type"] = token_type.into();
                     self.create(&format!("sys/auth/{path}"), &wanted).await?
                 }
                 (there, Some(here)) if there == here => return Ok(true),
@@ -415,6 +420,13 @@ impl MountTtls {
     fn from_mount_entry(mounted: &Value) -> Self {
         Self::deserialize(&mounted["config"]).unwrap_or_default()
     }
+}
+
+/// The `token_type` in an auth mount's entry of the mount table.
+fn type_of_tokens(mounted: &Value) -> &str {
+    mounted["config"]["token_type"]
+        .as_str()
+        .unwrap_or("default-service")
 }
 
 /// Reads a role together with its role ID.

@@ -27,10 +27,11 @@ use super::{
 };
 use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
-use conclave_client::KeyedClient;
+use conclave_client::{ClientError, KeyedClient};
 use conclave_migration::{
     secrets::{
         destination::{DESTINATION_ONLY_NOTE, Destination},
+        destroyed::DestroyedVersions,
         source::Source,
         walk::{self, WalkItem},
     },
@@ -39,7 +40,7 @@ use conclave_migration::{
 use futures::StreamExt;
 use inventory::ImportScope;
 use std::{path::PathBuf, rc::Rc};
-use target::{MountState, TargetCluster};
+use target::{MountState, TargetCluster, report_recoverable};
 use undelete::UndeleteJournal;
 
 /// Import a whole Vault or OpenBao, or one of its KV mounts
@@ -153,7 +154,10 @@ impl Vault {
         let to = self.to.as_deref().map_or(mount, |to| to.trim_matches('/'));
         let here = TargetCluster::open(&client, &self.namespace).await?;
         let store = match &here {
-            Some(here) => here.ensure_mount(&source, to, self.dry_run, &mut report).await?,
+            Some(here) => {
+                here.ensure_mount((&source, mount), to, self.dry_run, &mut report)
+                    .await?
+            }
             None => MountState::Found,
         };
         match &source.rules {
@@ -190,6 +194,7 @@ impl Vault {
         }
         let mut destination = Destination::new(client, full_path(&self.namespace, to), self.dry_run);
         destination.is_missing = store == MountState::Missing;
+        let mount_here = to;
         let (from, to) = (&source, &destination);
         let copies = walk::all(from, &to.is_stopped).map(|found| async move {
             match found? {
@@ -197,8 +202,22 @@ impl Vault {
                 WalkItem::Hidden(folder) => Ok(ImportResult::secret(folder, Outcome::Unreadable)),
             }
         });
+        let mut destroyed = Vec::new();
         let copies = copies.buffer_unordered(self.concurrency);
+        let copies = copies.inspect(|result: &Result<ImportResult, ClientError>| {
+            destroyed.extend(result.as_ref().ok().and_then(DestroyedVersions::of));
+        });
         let mut ended = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
+        if ended.is_ok() {
+            ended = report_recoverable(
+                &destination.client,
+                &self.namespace,
+                mount_here,
+                destroyed,
+                &mut report,
+            )
+            .await;
+        }
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
         } else if ended.is_ok() {

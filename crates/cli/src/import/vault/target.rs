@@ -5,10 +5,14 @@ use super::super::report::{ImportResult, Outcome, Report};
 use crate::CliError;
 use conclave_client::{Client, ClientError};
 use conclave_migration::{
-    secrets::source::{KvSettings, Source},
+    secrets::{
+        destroyed::DestroyedVersions,
+        source::{KvSettings, Source},
+    },
     server::{Server, encode_path, full_path, warnings_of},
+    snapshot::{Fields, Object, normalize::SYSTEM_TTL_S},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 /// The destination cluster, accessed with a temporary root token.
 pub(super) struct TargetCluster {
@@ -50,7 +54,7 @@ impl TargetCluster {
     /// Creates a KV mount like the source's, unless it exists.
     pub(super) async fn ensure_mount(
         &self,
-        source: &Source,
+        (source, source_mount): (&Source, &str),
         mount: &str,
         is_dry_run: bool,
         report: &mut Report,
@@ -62,6 +66,18 @@ impl TargetCluster {
         let unaddressable = || ClientError::Invalid(format!("{mount:?} is not a valid mount path"));
         let path = encode_path(mount).ok_or_else(unaddressable)?;
         let version = if source.has_versions { "2" } else { "1" };
+        let source_mounts = source.server.mounts().await?;
+        let source_entry = source_mounts
+            .secret
+            .get(&format!("{source_mount}/"))
+            .cloned()
+            .unwrap_or_default();
+        // Terraform compares options literally, so the copy has no version that the source leaves out.
+        let options = match source_entry["options"].get("version") {
+            Some(_) => json!({ "version": version }),
+            None => source_entry["options"].clone(),
+        };
+        let ttls = lease_ttls(&source.server, source_mount, source_entry).await?;
         let mounts = self.server.mounts().await?;
         let store = match mounts.secret.get(&format!("{mount}/")) {
             Some(mounted) if mounted["type"] != "kv" => {
@@ -79,6 +95,10 @@ impl TargetCluster {
                         "{name} is KV version {version} at the source but version {here} in this cluster, \
                          so its clients must use different paths."
                     ));
+                } else if !source.has_versions {
+                    let present = lease_ttls(&self.server, mount, mounted.clone()).await?;
+                    self.copy_ttls((&ttls, &present), &name, &path, is_dry_run, report)
+                        .await?;
                 }
                 MountState::Found
             }
@@ -87,7 +107,7 @@ impl TargetCluster {
                 if is_dry_run {
                     return Ok(MountState::Missing);
                 }
-                let wanted = json!({"type": "kv", "options": {"version": version}});
+                let wanted = json!({"type": "kv", "options": options, "config": ttls});
                 self.server.write(&format!("sys/mounts/{path}"), &wanted).await?;
                 MountState::Made
             }
@@ -97,6 +117,31 @@ impl TargetCluster {
                 .await?;
         }
         Ok(store)
+    }
+
+    /// Copies the TTLs of an existing KV v1 mount, unless it has its own. They tell clients when to read a secret again.
+    async fn copy_ttls(
+        &self,
+        (wanted, present): (&Fields, &Fields),
+        name: &str,
+        path: &str,
+        is_dry_run: bool,
+        report: &mut Report,
+    ) -> Result<(), CliError> {
+        if wanted == present {
+            return Ok(());
+        }
+        let outcome = if present.is_empty() {
+            if !is_dry_run {
+                self.server
+                    .write(&format!("sys/mounts/{path}/tune"), wanted)
+                    .await?;
+            }
+            Outcome::Copied
+        } else {
+            Outcome::Differs("the mount has different lease TTLs in this cluster".to_owned())
+        };
+        report.record(&ImportResult::other("rules of", name, outcome))
     }
 
     /// Copies the KV mount's configuration, unless the destination's was already changed.
@@ -133,7 +178,7 @@ impl TargetCluster {
             let unaddressable = || ClientError::Invalid(format!("{part:?} is not a valid namespace name"));
             let path = format!("sys/namespaces/{}", encode_path(part).ok_or_else(unaddressable)?);
             above = full_path(&above, part);
-            if server.read::<serde_json::Value>(&path).await?.is_some() {
+            if server.read::<Value>(&path).await?.is_some() {
                 continue;
             }
             report.record(&ImportResult::other("namespace", &above, Outcome::Copied))?;
@@ -144,4 +189,49 @@ impl TargetCluster {
         }
         Ok(true)
     }
+}
+
+/// A KV mount's lease TTLs, without those that have Conclave's default. `entry` is from the mount table.
+async fn lease_ttls(server: &Server, mount: &str, entry: Value) -> Result<Fields, ClientError> {
+    let mut fields = Object::SecretMount(mount.to_owned())
+        .mount_from_entry(server, entry)
+        .await?;
+    fields.retain(|name, ttl_s| name.ends_with("_lease_ttl") && *ttl_s != SYSTEM_TTL_S);
+    Ok(fields)
+}
+
+/// Names the versions that are destroyed at the source, but can be undeleted in this mount.
+pub(super) async fn report_recoverable(
+    client: &Client,
+    namespace: &str,
+    mount: &str,
+    secrets: Vec<DestroyedVersions>,
+    report: &mut Report,
+) -> Result<(), CliError> {
+    if secrets.is_empty() {
+        return Ok(());
+    }
+    let Some(cluster) = TargetCluster::open(client, namespace).await? else {
+        report.note(
+            "The source has destroyed versions. Any that an earlier import copied can be undeleted in this cluster; an \
+             administrator's import names them.",
+        );
+        return Ok(());
+    };
+    let mut result = Ok(());
+    for mut secret in secrets {
+        result = secret.retain_recoverable(&cluster.server, mount).await;
+        if result.is_err() {
+            break;
+        }
+        for &version in &secret.versions {
+            report.note(format!(
+                "Version {version} of {} is destroyed at the source, but can be undeleted in this cluster. To destroy it: {}",
+                secret.name,
+                secret.command(namespace, mount, version)
+            ));
+        }
+    }
+    cluster.revoke_token().await;
+    Ok(result?)
 }

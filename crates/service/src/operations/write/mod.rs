@@ -261,6 +261,11 @@ impl Operations {
         }
     }
 
+    /// The size limit of a value.
+    pub fn value_bytes_max(&self) -> usize {
+        self.limits.value_bytes
+    }
+
     fn check_size(&self, value: &Plaintext) -> Result<(), OperationError> {
         let limit_bytes = self.limits.value_bytes;
         if value.len() > limit_bytes {

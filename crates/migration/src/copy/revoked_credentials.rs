@@ -1,0 +1,193 @@
+//! Finds the imported tokens and secret IDs that are no longer valid at the source. The ledger has their accessors, so
+//! this needs no credentials file.
+//!
+//! They are reported, never revoked: the source cannot tell a revoked credential from one that expired there because its
+//! application already uses Conclave, and a revocation cannot be undone.
+
+use super::{ledger::Record, namespace::NamespaceCopy, options::Choice};
+use crate::{
+    report::{Kind, Status, quote},
+    server::{Server, encode_path, full_path},
+    snapshot::Object,
+};
+use conclave_client::ClientError;
+use futures::{StreamExt, TryStreamExt, stream};
+use serde::de::IgnoredAny;
+use serde_json::json;
+
+/// The stored value of [`Record::kept`] for a credential that the operator accepted.
+const ACCEPTED: &str = "accepted";
+
+/// A token or secret ID that an import registered.
+struct ImportedCredential {
+    /// The AppRole role of a secret ID. `None` for a token.
+    role: Option<Object>,
+    /// Its path in the report. With `#` in front, it is its key in the ledger.
+    label: String,
+    source_accessor: String,
+    record: Record,
+}
+
+impl NamespaceCopy<'_> {
+    pub(super) async fn report_revoked_credentials(&mut self) -> Result<(), ClientError> {
+        let credentials = self.imported_credentials();
+        self.start_step("checking", "imported credentials", credentials.len());
+        let copy = &*self;
+        let checks = stream::iter(credentials).map(|credential| async move {
+            copy.run.progress.check()?;
+            let problem = copy.credential_problem(&credential).await?;
+            copy.run.progress.tick();
+            Ok::<_, ClientError>(problem.map(|problem| (credential, problem)))
+        });
+        let problems: Vec<_> = checks
+            .buffer_unordered(copy.run.options.concurrency)
+            .try_collect()
+            .await?;
+        for (mut credential, (mut status, detail)) in problems.into_iter().flatten() {
+            if credential.record.kept.is_some()
+                || self.run.options.choices.of(&credential.label) == Some(Choice::Keep)
+            {
+                // Without an answer from the source, there is nothing to accept permanently.
+                if status == Status::StillActive {
+                    credential.record.kept = Some(ACCEPTED.to_owned());
+                    self.ledger
+                        .set(format!("#{}", credential.label), Some(credential.record));
+                }
+                status = Status::Kept;
+            }
+            self.report
+                .record(Kind::Credential, credential.label, status, detail);
+        }
+        self.ledger.save().await
+    }
+
+    /// Those of this namespace, except the ones that this run has looked up by value.
+    fn imported_credentials(&self) -> Vec<ImportedCredential> {
+        let mut directories = vec![(None, full_path(&self.source.path, "auth/token/"))];
+        for (path, mount) in self
+            .destination
+            .auth_mounts
+            .iter()
+            .filter(|(_, mount)| mount.engine == "approle")
+        {
+            directories.extend(mount.roles.keys().map(|name| {
+                let role = Object::Role {
+                    mount: path.clone(),
+                    directory: "role".to_owned(),
+                    name: name.clone(),
+                };
+                let directory = format!("{}/secret-id/", self.key(&role));
+                (Some(role), directory)
+            }));
+        }
+        let mut credentials = Vec::new();
+        for (role, directory) in directories {
+            for (accessor, record) in self.ledger.below(&format!("#{directory}")) {
+                let local_accessor = record.local_accessor.as_ref();
+                if !local_accessor.is_some_and(|accessor| self.checked_accessors.contains(accessor)) {
+                    credentials.push(ImportedCredential {
+                        role: role.clone(),
+                        label: format!("{directory}{accessor}"),
+                        source_accessor: accessor.to_owned(),
+                        record: record.clone(),
+                    });
+                }
+            }
+        }
+        credentials
+    }
+
+    /// `None` if the credential is valid at the source, or has ended in Conclave too.
+    async fn credential_problem(
+        &self,
+        credential: &ImportedCredential,
+    ) -> Result<Option<(Status, String)>, ClientError> {
+        let is_valid_at_source = match &credential.role {
+            _ if self.is_deleted => Some(false),
+            Some(role) if role.get(&self.source).is_none() => self.is_gone_at_source(role).then_some(false),
+            _ => {
+                credential
+                    .is_valid(&self.source_server, &credential.source_accessor)
+                    .await?
+            }
+        };
+        if is_valid_at_source == Some(true) || !self.may_be_active(credential).await? {
+            return Ok(None);
+        }
+        Ok(Some(match is_valid_at_source {
+            None => {
+                let path = credential.path("lookup");
+                let detail = format!(
+                    "it may have been revoked at the source; the source token needs `update` on {path}"
+                );
+                (Status::Unreadable, detail)
+            }
+            Some(_) => (Status::StillActive, credential.advice(&self.source.path)),
+        }))
+    }
+
+    /// Without its accessor in Conclave, a credential has certainly ended only if no other of its kind is left.
+    async fn may_be_active(&self, credential: &ImportedCredential) -> Result<bool, ClientError> {
+        let server = &self.destination_server;
+        if let Some(accessor) = &credential.record.local_accessor {
+            return Ok(credential.is_valid(server, accessor).await? != Some(false));
+        }
+        let directory = match &credential.role {
+            Some(role) => format!("{}/secret-id", role.url_path()?),
+            None => "sys/leases/lookup/auth/token/import".to_owned(),
+        };
+        Ok(!server.list(&directory, "").await?.names.is_empty())
+    }
+}
+
+impl ImportedCredential {
+    /// The path that looks up or revokes it by accessor.
+    fn path(&self, verb: &str) -> String {
+        match &self.role {
+            Some(role) => format!("{}/secret-id-accessor/{verb}", role.path()),
+            None => format!("auth/token/{verb}-accessor"),
+        }
+    }
+
+    fn accessor_field(&self) -> &'static str {
+        match self.role {
+            Some(_) => "secret_id_accessor",
+            None => "accessor",
+        }
+    }
+
+    /// `None` if the server's token may not look it up.
+    async fn is_valid(&self, server: &Server, accessor: &str) -> Result<Option<bool>, ClientError> {
+        let Some(path) = encode_path(&self.path("lookup")) else {
+            return Ok(None);
+        };
+        match server
+            .query::<IgnoredAny>(&path, &json!({ self.accessor_field(): accessor }))
+            .await
+        {
+            Ok(data) => Ok(Some(data.is_some())),
+            Err(ClientError::Invalid(_)) => Ok(Some(false)),
+            // Some versions of Vault report an unknown accessor with 403.
+            Err(ClientError::Denied(reason)) => {
+                Ok((reason.contains("invalid accessor") || reason.contains("bad token")).then_some(false))
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    fn advice(&self, namespace: &str) -> String {
+        const ENDED: &str = "it was revoked or has expired at the source";
+        let Some(accessor) = &self.record.local_accessor else {
+            return format!(
+                "{ENDED}, and may still be valid in Conclave, where an older import did not record its accessor; revoke it \
+                 by its value, then accept this with --keep"
+            );
+        };
+        let path = self.path(if self.role.is_some() { "destroy" } else { "revoke" });
+        format!(
+            "{ENDED}; accept that with --keep, or revoke it in Conclave: vault write {} {}",
+            quote(&full_path(namespace, &path)),
+            quote(&format!("{}={accessor}", self.accessor_field()))
+        )
+    }
+}
