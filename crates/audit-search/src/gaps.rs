@@ -4,7 +4,7 @@
 use crate::{
     caller::{IdentityFilter, principal_of_accessor},
     scan::LogSnapshot,
-    selector::Selector,
+    selector::{KeyMatch, Selector},
 };
 use conclave_audit::{AuditEntry, PlainRecord, format_time_ms, lost_gap};
 use conclave_cluster::{
@@ -52,6 +52,7 @@ pub(crate) fn of_selector(log: &LogSnapshot, selector: &Selector) -> io::Result<
         let since_ms = log.view.time_ms().saturating_sub(AGGREGATION_DELAY_MS);
         gaps.push(AuditGap::new(GapKind::Aggregated, text).during(Some(since_ms), None));
     }
+    gaps.extend(late_denials(log, selector)?);
     gaps.retain(|gap| gap.overlaps(selector.since_ms, selector.until_ms));
     Ok(gaps)
 }
@@ -127,6 +128,37 @@ impl LogSnapshot {
         }
         Ok(gaps)
     }
+}
+
+/// The gap at the end of a period whose last denials may be in an aggregated entry after it.
+fn late_denials(log: &LogSnapshot, selector: &Selector) -> io::Result<Option<AuditGap>> {
+    let has_denials = selector
+        .outcome
+        .is_none_or(|outcome| outcome == OutcomeKind::Denied);
+    let Some(until_ms) = selector.until_ms.filter(|_| has_denials) else {
+        return Ok(None);
+    };
+    let later = selector.with_period(
+        Some(until_ms),
+        Some(until_ms.saturating_add(AGGREGATION_DELAY_MS)),
+    );
+    let filter = denials(&later, later.actions.clone());
+    let is_match = |entry: &AuditEntry, _: &PlainRecord| {
+        let known = KeyMatch {
+            location: later.location.may_be_hidden_in(entry),
+            ..KeyMatch::default()
+        };
+        later.matches_given(entry, known)
+    };
+    if !may_exist(log, &filter, &|record| record.attempts > 1, &is_match)? {
+        return Ok(None);
+    }
+    let text = "an aggregated entry shortly after the period may count denied requests from within it; extend the period \
+                by 5 minutes to see it";
+    let since_ms = until_ms.saturating_sub(AGGREGATION_DELAY_MS);
+    Ok(Some(
+        AuditGap::new(GapKind::Aggregated, text).during(Some(since_ms), Some(until_ms)),
+    ))
 }
 
 /// The period from the last entry that a restore retained to the restore.

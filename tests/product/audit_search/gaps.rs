@@ -11,8 +11,17 @@ use std::{fs, process::Command};
 const INDIVIDUAL_DENIALS: usize = 10;
 const AGGREGATED_NAMES: usize = 32;
 
-async fn start() -> (TestCluster, Vault) {
+/// Starts a node, and waits for the state machine version that records names and former paths.
+pub(super) async fn start() -> (TestCluster, Vault) {
     let cluster = TestCluster::builder().nodes(1).start().await;
+    let newest = cluster.newest_state_machine_version(0).await;
+    eventually("the state machine version is raised", TIMEOUT, async || {
+        let version = cluster.status(0).await.map(|status| status.rules_version);
+        (version == Some(newest))
+            .then_some(())
+            .ok_or(format!("{version:?}"))
+    })
+    .await;
     let root = Vault::root(&cluster);
     (cluster, root)
 }
@@ -211,6 +220,13 @@ async fn aggregated_denials_are_found_by_name_or_are_a_gap() {
             "{result:?}"
         );
     }
+    let mut before_the_entry = of_few.clone();
+    before_the_entry["until_ms"] = written.entries[0].entry.time_ms.into();
+    let result = search(&cluster, before_the_entry).await;
+    assert!(
+        result.entries.is_empty() && result.has_gap(GapKind::Aggregated),
+        "{result:?}"
+    );
     let table = cluster.succeed(&["audit", "list", "--secret", "p/14", "--outcome", "denied"]);
     assert!(table.contains("several: secret/p/10, "), "{table}");
 

@@ -3,7 +3,7 @@
 
 use super::{
     all_pages,
-    gaps::{back_up, restore},
+    gaps::{back_up, restore, start},
     request,
 };
 use conclave_proto::{
@@ -76,13 +76,17 @@ async fn each_request_is_in_the_result_or_in_a_named_gap() {
         }
         history.run_phase().await;
         history.check().await;
+
+        // Stopping writes the pending aggregated entries, so that their gap excuses nothing.
+        history.cluster.stop(0).await;
+        history.cluster.restart(0).await;
+        history.check().await;
     }
 }
 
 impl History {
     async fn start(seed: u64) -> Self {
-        let cluster = TestCluster::builder().nodes(1).start().await;
-        let root = Vault::root(&cluster);
+        let (cluster, root) = start().await;
         root.write_policy("app", POLICY).await;
         root.post("sys/auth/approle", json!({"type": "approle"}))
             .await
