@@ -72,8 +72,11 @@ fn respond(request: &Request) -> Response {
         action: None,
     });
     // Shared links and an identity provider's redirect come from other sites. The page holds no data, and the other site
-    // cannot read it.
-    let checked = if is_navigation(method, request.headers()) {
+    // cannot read it. Behind a proxy that rewrites `Host`, the page's own script is requested with an unknown `Origin`. It
+    // must load, so that the page can explain that.
+    let path = request.uri().path().strip_prefix(PATH);
+    let is_asset = path.is_some_and(|path| path.starts_with(ASSETS));
+    let checked = if is_asset || is_navigation(method, request.headers()) {
         arrival.check_host()
     } else {
         arrival.check_guard(false)
@@ -89,7 +92,7 @@ fn respond(request: &Request) -> Response {
         )
             .into_response();
     }
-    match request.uri().path().strip_prefix(PATH) {
+    match path {
         Some(path) => file_response(FILES, path, accepts_gzip(request.headers())),
         None => Redirect::temporary(PATH).into_response(),
     }

@@ -137,3 +137,30 @@ async fn disabling_the_console_removes_its_files_routes_and_sessions() {
     let rejected = page.post("/conclave/v1/store/list", json!({})).await.expect(403);
     assert!(rejected.text().contains("origin"), "{}", rejected.text());
 }
+
+#[tokio::test]
+async fn scripts_load_behind_a_proxy_that_rewrites_the_host() {
+    let cluster = one_node().await;
+    let browser = Setec::new(&cluster, None);
+    let through_proxy = |method: Method, path: &str| {
+        let request = browser.bare_request(method, path);
+        send(
+            request
+                .header("origin", "https://secrets.example.org")
+                .header("sec-fetch-site", "same-origin"),
+        )
+    };
+    let index = send(browser.bare_request(Method::GET, "/ui/")).await.expect(200);
+    let index = index.text();
+    let script = index.split('"').find(|part| part.ends_with(".js"));
+    // A build without the bundle has no script.
+    let (path, status) = script.map_or(("/ui/assets/missing.js", 404), |script| (script, 200));
+    let response = through_proxy(Method::GET, path).await.expect(status);
+    assert_eq!(response.header("cross-origin-resource-policy"), "same-origin");
+
+    // The login page detects the proxy by the first of these.
+    for path in ["/ui/", "/conclave/v1/session/create"] {
+        let rejected = through_proxy(Method::POST, path).await.expect(403);
+        assert!(rejected.text().contains("api.allowed_origins"), "{path}");
+    }
+}
