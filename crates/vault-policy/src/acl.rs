@@ -258,6 +258,14 @@ impl Acl {
         }))
     }
 
+    /// The capabilities of the patterns with `+`, which [`Self::capabilities_by_path`] leaves out.
+    pub fn capabilities_by_wildcard(&self) -> Vec<(String, Vec<&'static str>)> {
+        let rules = self.rules().into_iter().flat_map(|rules| &rules.wildcards);
+        rules
+            .map(|(pattern, rule)| (pattern.as_written(), capability_names(Some(rule))))
+            .collect()
+    }
+
     /// Whether any capability applies at or below a mount's path, which ends in a slash.
     pub fn has_capability_below(&self, namespace: &NamespacePath, mount: &str) -> bool {
         let rules = match &self.0 {

@@ -88,7 +88,7 @@ pub(super) async fn namespaces(call: Call) -> Result<ApiResponse, VaultError> {
     Ok(envelope::ok(&call.caller, &json!({ "keys": keys })))
 }
 
-/// Returns the token's merged policies.
+/// Returns the token's merged policies. `wildcard_paths` is Conclave's addition, for the web console.
 pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
     let Call { caller, bearer, .. } = call;
     let Some(bearer) = bearer else {
@@ -103,7 +103,11 @@ pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
             .map(|(path, capabilities)| (path.to_owned(), json!({ "capabilities": capabilities })))
             .collect()
     };
-    let rules = json!({ "root": false, "exact_paths": shown(exact), "glob_paths": shown(prefixes) });
+    let mut rules = json!({ "root": false, "exact_paths": shown(exact), "glob_paths": shown(prefixes) });
+    let wildcards = bearer.acl().map(Acl::capabilities_by_wildcard);
+    for (pattern, capabilities) in wildcards.unwrap_or_default() {
+        rules["wildcard_paths"][pattern] = json!({ "capabilities": capabilities });
+    }
     envelope::ok(&caller, &rules)
 }
 
