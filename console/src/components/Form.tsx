@@ -8,6 +8,7 @@ import {
 } from "preact";
 import { useContext, useId, useState } from "preact/hooks";
 import { visibleText } from "../lib/invisible";
+import { keepLineEndings, withLineFeeds } from "../lib/lineEndings";
 import { Icon, type IconNode } from "./Icon";
 
 /** The attributes that connect a control to the label and hint of its `Field`. */
@@ -71,14 +72,15 @@ export function Input({ onValue, mono, class: extra = "", type = "text", ...attr
 type TextAreaProps = TextControlProps<HTMLTextAreaElement> &
   Omit<TextareaHTMLAttributes<HTMLTextAreaElement>, "value" | "class" | "ref">;
 
-export function TextArea({ onValue, mono, class: extra = "", ...attributes }: TextAreaProps) {
+export function TextArea({ value, onValue, mono, class: extra = "", ...attributes }: TextAreaProps) {
   return (
     <textarea
       {...PRIVATE}
       {...useContext(FieldContext)}
       {...attributes}
       class={`input ${mono ? "mono" : ""} ${extra}`}
-      onInput={(event) => onValue(event.currentTarget.value)}
+      value={withLineFeeds(value)}
+      onInput={(event) => onValue(keepLineEndings(value, event.currentTarget.value))}
     />
   );
 }

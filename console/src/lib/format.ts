@@ -46,13 +46,15 @@ export function parseDuration(text: string): number | undefined {
   return Number.isSafeInteger(totalMs) ? totalMs : undefined;
 }
 
-/** `just now`, `5m ago`, `in 3d`, or the date if it is more than 60 days away. */
+/** `just now`, `5m ago`, `in 1d 12h`, or the date if it is more than 60 days away. */
 export function formatRelative(timeMs: number, nowMs = Date.now()): string {
   const distanceMs = Math.abs(nowMs - timeMs);
   if (distanceMs > 60 * 86_400_000) return isDate(timeMs) ? dates.format(timeMs) : "never";
   if (distanceMs < (timeMs > nowMs ? 5000 : 60_000)) return "just now";
-  const distance = formatDuration(distanceMs, 1);
-  return timeMs > nowMs ? `in ${distance}` : `${distance} ago`;
+  if (timeMs < nowMs) return `${formatDuration(distanceMs, 1)} ago`;
+  // One unit would misstate the time until an expiry by up to half. Seconds would be out of date too soon.
+  const stepMs = distanceMs >= 86_400_000 ? 3_600_000 : distanceMs >= 60_000 ? 60_000 : 1000;
+  return `in ${formatDuration(Math.round(distanceMs / stepMs) * stepMs)}`;
 }
 
 /** `2026-01-31 12:00:05`, in local time. */

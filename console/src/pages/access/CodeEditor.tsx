@@ -2,6 +2,7 @@
 
 import type { Ref } from "preact";
 import { useMemo } from "preact/hooks";
+import { keepLineEndings, withLineFeeds } from "../../lib/lineEndings";
 
 /** Longer texts are not highlighted, so that typing stays fast. */
 const HIGHLIGHTED_LENGTH_MAX = 50_000;
@@ -22,8 +23,9 @@ interface CodeEditorProps {
 }
 
 export function CodeEditor({ label, value, onValue, errorLine, describedBy, textArea }: CodeEditorProps) {
-  const highlighted = useMemo(() => highlight(value), [value]);
-  const lineCount = value.split("\n").length;
+  const shown = withLineFeeds(value);
+  const highlighted = useMemo(() => highlight(shown), [shown]);
+  const lineCount = shown.split("\n").length;
   const numbers = useMemo(() => Array.from({ length: lineCount }, (_, index) => index + 1).join("\n"), [lineCount]);
   return (
     <div
@@ -42,13 +44,13 @@ export function CodeEditor({ label, value, onValue, errorLine, describedBy, text
             aria-label={label}
             aria-invalid={errorLine !== undefined}
             aria-describedby={describedBy}
-            value={value}
+            value={shown}
             readOnly={!onValue}
             wrap="off"
             spellcheck={false}
             autocomplete="off"
             autocapitalize="off"
-            onInput={({ currentTarget }) => onValue?.(currentTarget.value)}
+            onInput={({ currentTarget }) => onValue?.(keepLineEndings(value, currentTarget.value))}
             // The editor grows with its text. Until it has, the browser scrolls the textarea away from its copy.
             onScroll={({ currentTarget }) => currentTarget.scrollTo(0, 0)}
           />

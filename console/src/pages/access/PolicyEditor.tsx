@@ -16,6 +16,7 @@ import {
   Field,
   Icon,
   Input,
+  Properties,
   SafeText,
   Time,
   toast,
@@ -26,6 +27,7 @@ import { useAction, useDebounced, useResource } from "../../lib/hooks";
 import { isInvisible, visibleText } from "../../lib/invisible";
 import { DiffView } from "../secrets/DiffView";
 import { CodeEditor, moveCaret } from "./CodeEditor";
+import { describeFlags, type PolicySettings, settingFields } from "./policySettings";
 import { useCapabilities, useScope } from "./scope";
 
 const VALIDATION_DELAY_MS = 250;
@@ -53,11 +55,10 @@ export interface Draft {
   baseVersion: number;
 }
 
-interface StoredPolicy {
+interface StoredPolicy extends PolicySettings {
   policy: string;
   version: number;
   modified?: string | null;
-  expiration?: string | null;
 }
 
 interface Validation {
@@ -148,13 +149,14 @@ function Editing({
       .split(/\r?\n/)
       .findIndex((line) => /[^ -~\t]/.test(line) && [...line.replaceAll("\t", "")].some(isInvisible));
 
+  const settings = settingFields(stored);
   const [isReviewing, setReviewing] = useState(false);
   const save = useAction(async () => {
     // The node stores policy names in lower case.
     const savedName = isNew ? current.name.trim().toLowerCase() : name;
     try {
       await vault(`sys/policies/acl/${encodePath(savedName)}`, {
-        body: { policy: current.text, cas: stored.version },
+        body: { ...settings, policy: current.text, cas: stored.version },
         namespace,
       });
     } catch (error) {
@@ -184,7 +186,12 @@ function Editing({
     onListChanged();
   }
   const hasConflict = draft !== undefined && draft.baseVersion !== stored.version;
-  const writeCommand = vaultCommand("policy write", operand(current.name.trim() || "NAME"), "policy.hcl");
+  const settingArguments = Object.entries(settings).map(([field, value]) => `${field}=${value}`);
+  const hasSettings = settingArguments.length > 0;
+  // `vault policy write` would reset the settings.
+  const writeCommand = hasSettings
+    ? vaultCommand("write", path, "policy=@policy.hcl", `cas=${stored.version}`, settingArguments)
+    : vaultCommand("policy write", operand(current.name.trim() || "NAME"), "policy.hcl");
   function stopReviewing() {
     setReviewing(false);
     save.clearError();
@@ -312,6 +319,16 @@ function Editing({
             </Banner>
           )}
           <DiffView before={isNew ? undefined : encodeText(stored.policy)} after={encodeText(current.text)} />
+          {hasSettings && (
+            <Banner title="These settings stay as they are">
+              <Properties
+                items={[
+                  !!stored.expiration && ["Expires", <Time ms={Date.parse(stored.expiration)} exact />],
+                  ...describeFlags(stored),
+                ]}
+              />
+            </Banner>
+          )}
         </Dialog>
       )}
     </Card>
