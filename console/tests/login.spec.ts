@@ -4,6 +4,7 @@ import { spawn } from "node:child_process";
 import { join } from "node:path";
 import type { Page } from "@playwright/test";
 import { firstLine, REPOSITORY } from "./support/cluster";
+import { startRewritingProxy } from "./support/proxy";
 import { choose, expect, expectAccessible, logIn, settle, test } from "./support/test";
 
 const account = (page: Page, name: string) => page.getByRole("button", { name: `Account: ${name}` });
@@ -131,4 +132,66 @@ test("the development link works once", async ({ page, cluster }) => {
   await expect(loginHeading(page)).toBeVisible();
   await page.goto(cluster.info.console_link);
   await expect(page.getByRole("alert")).toContainText("This link has been used");
+});
+
+test("a new cluster starts with the token method, and names a method that is not enabled", async ({
+  page,
+  startCluster,
+}) => {
+  const cluster = await startCluster({ nodes: 1 });
+  await page.goto(`${cluster.url}/ui/`);
+  await expect(page.getByRole("radio", { name: "Token" })).toBeChecked();
+  await page.getByRole("radio", { name: "SSO" }).check();
+  await page.getByRole("button", { name: "Continue with SSO" }).click();
+  await expect(page.getByRole("alert")).toContainText("No SSO login is enabled at auth/oidc/");
+
+  await page.reload();
+  await expect(page.getByRole("radio", { name: "Token" })).toBeChecked();
+  await cluster.vault("sys/auth/userpass", { type: "userpass" });
+  await page.getByRole("radio", { name: "Password" }).check();
+  await page.getByLabel("Username").fill("ada");
+  await page.getByRole("textbox", { name: "Password" }).fill("demo");
+  await page.getByText("More options").click();
+  await page.getByLabel("Mount path").fill("userpas");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("No password login is enabled at auth/userpas/");
+  await page.getByLabel("Mount path").clear();
+  await page.getByLabel("Namespace").fill("nowhere");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("at auth/userpass/ in the namespace nowhere");
+});
+
+test("behind a proxy that rewrites Host, the login page names the setting", async ({ page, cluster }) => {
+  const proxy = await startRewritingProxy(cluster);
+  try {
+    const advice = `Add "${proxy.url}" to api.allowed_origins`;
+    await page.goto(`${proxy.url}/ui/`);
+    await expect(page.getByRole("alert")).toContainText(advice);
+    await page.getByLabel("Username").fill("ada");
+    await page.getByRole("textbox", { name: "Password" }).fill("demo");
+    await Promise.all([page.waitForResponse(/userpass\/login/), page.keyboard.press("Enter")]);
+    await settle(page);
+    await expect(page.getByRole("alert")).toContainText(advice);
+  } finally {
+    proxy.stop();
+  }
+});
+
+test("input keeps a short token alive, and without it the token expires", async ({ page, startCluster }) => {
+  const cluster = await startCluster({ nodes: 1 });
+  await cluster.vault("sys/auth/userpass", { type: "userpass" });
+  await cluster.vault("auth/userpass/users/ada", { password: "demo", token_ttl: "8s", token_max_ttl: "8h" });
+  let renewals = 0;
+  page.on("response", (response) => {
+    if (response.url().endsWith("/renew-self") && response.ok()) renewals++;
+  });
+  await logIn(page, cluster, "ada");
+  // Five renewals are four thirds of the TTL apart.
+  await expect(async () => {
+    await page.keyboard.press("Shift");
+    expect(renewals).toBeGreaterThanOrEqual(5);
+  }).toPass({ intervals: [200], timeout: 30_000 });
+  await expect(account(page, "ada")).toBeVisible();
+  await expect(page.getByText("Your session has ended")).toBeVisible({ timeout: 30_000 });
+  expect(renewals).toBeLessThanOrEqual(6);
 });

@@ -1,3 +1,5 @@
+const ORIGINS_SETTING = "api.allowed_origins";
+
 /** A failed request to the native API or Vault's API. */
 export class ApiError extends Error {
   /** The HTTP status, or 0 if no response arrived. */
@@ -19,11 +21,18 @@ export class ApiError extends Error {
     // Vault's API wraps a single message in "1 error occurred: * …".
     const messages = body?.errors?.map((message) => message.replace(/^1 error occurred:\s*\* /, "").trim());
     const message = body?.error?.message || messages?.join("\n") || `the node responded with ${response.status}`;
+    if (response.status === 403 && message.includes(ORIGINS_SETTING)) return ApiError.forRejectedOrigin();
     return new ApiError(response.status, body?.error?.code ?? "", message);
   }
 
+  /** The node does not take this page's origin for its own. */
+  static forRejectedOrigin(): ApiError {
+    const cause = "the node rejects requests from this address, probably because a proxy changes the Host header";
+    return new ApiError(403, ORIGINS_SETTING, `${cause}. Add "${location.origin}" to ${ORIGINS_SETTING} on every node`);
+  }
+
   get isDenied(): boolean {
-    return this.status === 403;
+    return this.status === 403 && this.code !== ORIGINS_SETTING;
   }
 
   get isNotFound(): boolean {

@@ -1,4 +1,4 @@
-// The state of the login: starting, restoring, renewing and ending a session. See docs/api/sessions.md.
+// The state of the login: starting, restoring and ending a session. See docs/api/sessions.md.
 
 import { toError } from "../lib/hooks";
 import { Observable, useObservable } from "../lib/observable";
@@ -22,7 +22,14 @@ export interface NodeDescription {
 /** The response of `whoami`. */
 export interface Caller {
   principal: string;
-  identity: { user?: string; role?: string; entity_name?: string; method?: string } | null;
+  identity: {
+    user?: string;
+    role?: string;
+    entity_id?: string;
+    entity_name?: string;
+    auth_accessor?: string;
+    method?: string;
+  } | null;
   token: {
     accessor: string;
     display_name: string;
@@ -37,9 +44,12 @@ export interface Caller {
   is_administrator: boolean;
 }
 
-interface SessionDescription {
+/** The times are in the node's clock. Neither expiry is after the token's. */
+export interface SessionDescription {
   now_ms: number;
   expires_ms: number;
+  /** The expiry that renewals of the session cannot extend. */
+  max_expires_ms: number;
   idle_timeout_ms: number;
 }
 
@@ -57,13 +67,13 @@ export type LoginState =
 
 export const loginState = new Observable<LoginState>({ kind: "loading" });
 
+/** The node's latest description of the current session. */
+export const sessionTimes = new Observable<SessionDescription | undefined>(undefined);
+
 let lastSession: Session | undefined;
 /** Counts calls of `refreshLogin`, so that only the last one takes effect. */
 let refreshCount = 0;
 let isLoggingOut = false;
-/** From when user input renews the session, in this browser's clock. */
-let renewAtMs = Number.POSITIVE_INFINITY;
-let lastRenewalMs = 0;
 
 /** The logged-in user and the node. Only for components within the shell. */
 export function useSession(): Session {
@@ -112,7 +122,7 @@ export async function logOut(): Promise<void> {
   isLoggingOut = true;
   try {
     // A token without the default policy cannot revoke itself. It then expires unused.
-    if (storedSession.value?.ownsToken) await callOnToken("revoke-self");
+    if (storedSession.value?.ownsToken) await callOnToken("revoke-self").catch(() => undefined);
     await native("session/logout", { method: "POST" });
     storeSession(undefined);
     await refreshLogin();
@@ -121,9 +131,10 @@ export async function logOut(): Promise<void> {
   }
 }
 
-/** Follows logins and logouts in other tabs, notices the end of the session, and renews it while the user is active. */
+/** Follows logins and logouts in other tabs, and notices the end of the session. */
 export function watchSession(): void {
   storedSession.subscribe(() => {
+    sessionTimes.set(undefined);
     const state = loginState.value;
     if (state.kind === "active") {
       // Revealed values disappear immediately, without waiting for the node.
@@ -137,35 +148,22 @@ export function watchSession(): void {
   const check = () => loginState.value.kind === "active" && checkSession().catch(() => undefined);
   setInterval(check, CHECK_INTERVAL_MS);
   addEventListener("focus", check);
-  for (const input of ["pointerdown", "keydown", "wheel"]) {
-    addEventListener(input, renewIfDue, { capture: true, passive: true });
-  }
 }
 
 /** Asks the node whether the session is valid. If it is not, the console shows the login page. */
-export async function checkSession(): Promise<void> {
-  scheduleRenewal(await native<SessionDescription>("session"));
+export const checkSession = () => callOnSession("session", "GET");
+
+/** Restarts the idle timeout. */
+export const renewSession = () => callOnSession("session/renew", "POST");
+
+async function callOnSession(route: string, method: "GET" | "POST"): Promise<void> {
+  const session = storedSession.value;
+  const times = await native<SessionDescription>(route, { method });
+  if (session === storedSession.value) sessionTimes.set(times);
 }
 
-/** A renewal is audited, so it is due only after a sixth of the idle timeout. */
-function scheduleRenewal({ now_ms, expires_ms, idle_timeout_ms }: SessionDescription): void {
-  const renewedMs = Date.now() + (expires_ms - now_ms) - idle_timeout_ms;
-  // Near its maximum age, a session's expiry no longer moves.
-  renewAtMs = Math.max(renewedMs, lastRenewalMs) + idle_timeout_ms / 6;
-}
-
-async function renewIfDue(): Promise<void> {
-  const state = loginState.value;
-  if (state.kind !== "active" || Date.now() < renewAtMs) return;
-  [lastRenewalMs, renewAtMs] = [Date.now(), Number.POSITIVE_INFINITY];
-  if (storedSession.value?.ownsToken && state.caller.token?.is_renewable) await callOnToken("renew-self");
-  // After a failure, the next check schedules another renewal.
-  await native<SessionDescription>("session/renew", { method: "POST" }).then(scheduleRenewal, () => undefined);
-}
-
-async function callOnToken(route: "renew-self" | "revoke-self"): Promise<void> {
-  const namespace = lastSession?.caller.token?.namespace;
-  await vault(`auth/token/${route}`, { method: "POST", namespace }).catch(() => undefined);
+export async function callOnToken(route: "renew-self" | "revoke-self"): Promise<void> {
+  await vault(`auth/token/${route}`, { method: "POST", namespace: lastSession?.caller.token?.namespace });
 }
 
 /** The name by which the console addresses the user. */

@@ -4,10 +4,11 @@ import { ChevronsUpDown, Keyboard, LogOut, Search, UserRound } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { displayName, logOut, useSession } from "../api/session";
-import { Badge, Icon, Kbd, Menu, SafeText, toast } from "../components";
+import { Badge, confirmDiscard, Icon, Kbd, Menu, SafeText, toast } from "../components";
 import { isShortcut, toError, useShortcut } from "../lib/hooks";
 import { useObservable } from "../lib/observable";
 import { href, navigate, useRoute } from "../lib/router";
+import { discardKeptWork, hasUnsavedWork } from "../lib/unsaved";
 import { CommandPalette } from "./CommandPalette";
 import { AccountDialog, PALETTE_KEY, ShortcutsDialog } from "./HelpDialogs";
 import { offeredSections, type Section } from "./sections";
@@ -44,7 +45,7 @@ export function Shell({ children }: { children: ComponentChildren }) {
       label: "Log out",
       icon: LogOut,
       startsGroup: true,
-      onSelect: () => logOut().catch((error) => toast(`The logout failed: ${toError(error).message}.`, "danger")),
+      onSelect: discardAndLogOut,
     },
   ];
   return (
@@ -96,6 +97,12 @@ export function Shell({ children }: { children: ComponentChildren }) {
       {overlay === "account" && <AccountDialog caller={caller} onClose={close} />}
     </div>
   );
+}
+
+async function discardAndLogOut(): Promise<void> {
+  if (hasUnsavedWork() && !(await confirmDiscard())) return;
+  discardKeptWork();
+  await logOut().catch((error) => toast(`The logout failed: ${toError(error).message}.`, "danger"));
 }
 
 /** Ctrl-K toggles the palette, and `g` followed by a section's key opens the section. */

@@ -121,6 +121,12 @@ export function confirm(confirmation: Confirmation): Promise<boolean> {
   return new Promise((resolve) => pending.set({ ...confirmation, id: ++lastId, resolve }));
 }
 
+/** Asks before an editor with unsaved changes closes. */
+export function confirmDiscard(): Promise<boolean> {
+  const question = { title: "Discard your changes?", message: "They have not been saved.", confirmLabel: "Discard" };
+  return confirm({ ...question, isDangerous: true });
+}
+
 /** Cancels the open confirmation, whose page is no longer shown. */
 export function cancelConfirmation(): void {
   pending.value?.resolve(false);

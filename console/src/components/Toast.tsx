@@ -11,9 +11,14 @@ let lastId = 0;
 
 /** Reports the result of an action for a few seconds. */
 export function toast(message: string, tone: Tone = "success"): void {
+  setTimeout(showToast(message, tone), tone === "danger" ? 8000 : 4000);
+}
+
+/** Shows a message until the returned function is called. */
+export function showToast(message: string, tone: Tone): () => void {
   const id = ++lastId;
   toasts.set([...toasts.value, { id, message, tone }].slice(-SHOWN_MAX));
-  setTimeout(() => toasts.set(toasts.value.filter((shown) => shown.id !== id)), tone === "danger" ? 8000 : 4000);
+  return () => toasts.set(toasts.value.filter((shown) => shown.id !== id));
 }
 
 export function ToastHost() {

@@ -1,6 +1,7 @@
 // Navigation without page loads. Links are plain `<a href="/ui/…">` elements; `startRouter` intercepts their clicks.
 
 import { Observable, useObservable } from "./observable";
+import { closeOpenWork, hasOpenWork } from "./unsaved";
 
 export const BASE = "/ui";
 
@@ -16,6 +17,9 @@ export interface Route {
 export type QueryValues = Record<string, string | number | boolean | null | undefined>;
 
 const route = new Observable<Route>({ path: "/", segments: [], query: new URLSearchParams() });
+
+/** The URL of the page that is shown. During `popstate`, `location` already has the next one. */
+let shownUrl = "";
 
 export const useRoute = (): Route => useObservable(route);
 
@@ -53,7 +57,7 @@ export function decodePath(text: string): string {
 
 export function startRouter(): void {
   readLocation();
-  addEventListener("popstate", readLocation);
+  addEventListener("popstate", followHistory);
   addEventListener("click", (event) => {
     const link = event.target instanceof Element ? event.target.closest("a") : null;
     const isModified = event.metaKey || event.ctrlKey || event.shiftKey || event.altKey;
@@ -64,7 +68,15 @@ export function startRouter(): void {
   });
 }
 
+/** Back and Forward cannot be cancelled. With unsaved work, the step is undone, and repeated if the user agrees. */
+async function followHistory(): Promise<void> {
+  if (!hasOpenWork()) return readLocation();
+  history.pushState(null, "", shownUrl);
+  if (await closeOpenWork()) history.back();
+}
+
 function readLocation(): void {
+  shownUrl = location.pathname + location.search;
   const path = location.pathname.slice(BASE.length) || "/";
   const segments = path.split("/").filter(Boolean).map(decodePath);
   route.set({ path, segments, query: new URLSearchParams(location.search) });

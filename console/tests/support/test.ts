@@ -57,6 +57,7 @@ export const test = base.extend<TestFixtures, WorkerFixtures>({
 async function serveBundle(context: BrowserContext, directory: string): Promise<void> {
   await context.grantPermissions(["local-network-access"]);
   await context.route(/^https:\/\/[^/]+\/ui\//, async (route) => {
+    if (route.request().method() !== "GET") return route.continue();
     const asset = join(directory, new URL(route.request().url()).pathname.slice("/ui/".length));
     if (asset.includes("/assets/") && existsSync(asset)) return route.fulfill({ path: asset });
     const response = await route.fetch();
@@ -72,6 +73,11 @@ export type User = "ada" | "grace" | "linus" | "root" | { token: string };
 /** Opens a page of the console, such as `/audit`, and logs in through the form. */
 export async function logIn(page: Page, cluster: Cluster, user: User, path = "/"): Promise<void> {
   await page.goto(`${cluster.url}/ui${path}`);
+  await submitLogin(page, cluster, user);
+}
+
+/** Logs in through the form that the page shows. */
+export async function submitLogin(page: Page, cluster: Cluster, user: User): Promise<void> {
   if (user === "root" || typeof user === "object") {
     await page.getByRole("radio", { name: "Token" }).check();
     const { token } = user === "root" ? await cluster.createToken() : user;

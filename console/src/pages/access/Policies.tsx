@@ -1,12 +1,12 @@
 // The list of ACL policies, next to the editor of the selected one.
 
 import { FileText, Plus } from "lucide";
-import { storedSession } from "../../api/storage";
 import { Button, Card, Cli, EmptyState, ErrorState, Icon, Loading, SafeText } from "../../components";
 import { formatNumber } from "../../lib/format";
-import { useResource, useUnloadWarning } from "../../lib/hooks";
-import { Observable, useObservable } from "../../lib/observable";
+import { useResource } from "../../lib/hooks";
+import { useObservable } from "../../lib/observable";
 import { navigate, useRoute } from "../../lib/router";
+import { keepWork, keptWork } from "../../lib/unsaved";
 import { type Draft, PolicyEditor } from "./PolicyEditor";
 import { SideLink, useRowFilter } from "./parts";
 import { listKeys, useCapabilities, useScope } from "./scope";
@@ -15,35 +15,25 @@ const LISTED_MAX = 300;
 /** A name that stands for any policy, when asking whether the user may create one. */
 const ANY_POLICY = "sys/policies/acl/*";
 
-/** Unsaved edits by namespace and name, which is empty for a new policy. They survive a look at another page. */
-const unsaved = new Observable<ReadonlyMap<string, Draft>>(new Map());
-storedSession.subscribe(() => unsaved.set(new Map()));
-
 export function Policies() {
   const scope = useScope();
   const { query } = useRoute();
   const names = useResource((signal) => listKeys("sys/policies/acl", scope.namespace, signal), []);
   const can = useCapabilities([ANY_POLICY]);
   const filter = useRowFilter("Filter policies");
-  const drafts = useObservable(unsaved);
-  useUnloadWarning(drafts.size > 0);
-  const keyOf = (name: string) => JSON.stringify([scope.namespace, name]);
+  // Unsaved edits survive a look at another page. The name of a new policy is empty.
+  const drafts = useObservable(keptWork);
+  const keyOf = (name: string) => `policy ${JSON.stringify([scope.namespace, name])}`;
 
   const firstName =
     names.data?.find((name) => !["default", "response-wrapping", "root"].includes(name)) ?? names.data?.[0];
   const selected = query.has("new") ? "" : query.get("name") || firstName;
-  function setDraft(draft: Draft | undefined) {
-    const changed = new Map(unsaved.value);
-    if (draft) changed.set(keyOf(selected ?? ""), draft);
-    else changed.delete(keyOf(selected ?? ""));
-    unsaved.set(changed);
-  }
   const editor = selected !== undefined && (
     <PolicyEditor
       key={selected}
       name={selected}
-      draft={drafts.get(keyOf(selected))}
-      onDraft={setDraft}
+      draft={drafts.get(keyOf(selected)) as Draft | undefined}
+      onDraft={(draft) => keepWork(keyOf(selected), draft)}
       onListChanged={(name) => {
         names.reload();
         navigate(scope.href("/policies", { name: name ?? names.data?.find((other) => other !== selected) }), {

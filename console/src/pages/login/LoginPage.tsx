@@ -5,8 +5,10 @@ import { Gate } from "../../app/Gate";
 import { Banner, Button, Card, Cli, ErrorBanner, Field, Input, Segmented } from "../../components";
 import { useAction, useResource } from "../../lib/hooks";
 import { useObservable } from "../../lib/observable";
+import { href } from "../../lib/router";
 import { command, option } from "../../lib/shell";
-import { logInWithPassword, logInWithToken, redirectError, startOidcLogin } from "./flows";
+import { discardKeptWork, keptWork } from "../../lib/unsaved";
+import { findOriginError, logInWithPassword, logInWithToken, redirectError, startOidcLogin } from "./flows";
 import "./login.css";
 
 const CHOICE_KEY = "conclave.login";
@@ -19,7 +21,7 @@ const METHODS = [
 
 type Method = (typeof METHODS)[number]["value"];
 
-/** How the user logs in. It is remembered for the next time, and holds no credential. */
+/** How the user logs in. Once it has worked, it is remembered for the next time, and holds no credential. */
 interface Choice {
   method: Method;
   namespace: string;
@@ -51,7 +53,8 @@ export function LoginPage({ node, hasEnded }: { node: NodeDescription; hasEnded:
 function LoginForm({ listed, hasEnded }: { listed: ListedMethods; hasEnded: boolean }) {
   const listedPath = (method: Method) => Object.keys(listed).find((path) => listed[path]?.type === method);
   const [choice, setChoice] = useState<Choice>(() => ({
-    method: METHODS.find(({ value }) => listedPath(value))?.value ?? "oidc",
+    // Only the token method is sure to exist.
+    method: METHODS.find(({ value }) => listedPath(value))?.value ?? "token",
     namespace: "",
     path: "",
     role: "",
@@ -61,19 +64,25 @@ function LoginForm({ listed, hasEnded }: { listed: ListedMethods; hasEnded: bool
   const [user, setUser] = useState("");
   const [credential, setCredential] = useState("");
   const earlierError = useObservable(redirectError);
+  const originError = useResource(findOriginError, []).data;
+  const hasKeptWork = useObservable(keptWork).size > 0;
   const { method, role } = choice;
+  // The redirect to the provider would lose the work. All tabs share the session.
+  const needsNewTab = method === "oidc" && hasKeptWork;
   const defaultPath = trimSlashes(listedPath(method) ?? method);
   const mount = { namespace: trimSlashes(choice.namespace), path: trimSlashes(choice.path) || defaultPath };
   const change = (fields: Partial<Choice>) => setChoice({ ...choice, ...fields });
 
+  const remember = () => localStorage.setItem(CHOICE_KEY, JSON.stringify(choice));
   const login = useAction(async () => {
     redirectError.set(undefined);
-    localStorage.setItem(CHOICE_KEY, JSON.stringify(choice));
-    if (method === "oidc") await startOidcLogin(mount, role.trim());
+    if (needsNewTab) window.open(href("/"), "_blank", "noopener");
+    else if (method === "oidc") await startOidcLogin(mount, role.trim());
     else if (method === "userpass") await logInWithPassword(mount, user.trim(), credential);
     else await logInWithToken(credential.trim());
+    remember();
   });
-  const error = login.error ?? earlierError;
+  const error = login.error ?? originError ?? earlierError;
   const cli = command("conclave", "login", option("--method", method), [
     method === "userpass" && option("--username", user.trim()),
     method === "oidc" && option("--role", role.trim()),
@@ -89,6 +98,17 @@ function LoginForm({ listed, hasEnded }: { listed: ListedMethods; hasEnded: bool
         }}
       >
         {hasEnded && !error && <Banner tone="warning">Your session has ended. Log in again to continue.</Banner>}
+        {hasKeptWork && (
+          <Banner
+            action={
+              <Button size="small" onClick={discardKeptWork}>
+                Discard
+              </Button>
+            }
+          >
+            This tab keeps your unsaved changes. Log in as the same user to continue editing.
+          </Banner>
+        )}
         <Segmented
           label="Login method"
           options={METHODS}
@@ -144,7 +164,7 @@ function LoginForm({ listed, hasEnded }: { listed: ListedMethods; hasEnded: bool
         )}
         <ErrorBanner error={error} />
         <Button type="submit" variant="primary" size="large" isBusy={login.isRunning}>
-          {method === "oidc" ? "Continue with SSO" : "Log in"}
+          {needsNewTab ? "Log in from a new tab" : method === "oidc" ? "Continue with SSO" : "Log in"}
         </Button>
       </form>
     </Card>

@@ -1,7 +1,7 @@
 // The ways to obtain a token. Each exchanges it for a session immediately, and keeps it nowhere.
 
 import { encodePath, vault } from "../../api/client";
-import { hasStatus } from "../../api/errors";
+import { ApiError, hasStatus } from "../../api/errors";
 import { describeNode, refreshLogin, startSession } from "../../api/session";
 import { toError } from "../../lib/hooks";
 import { Observable } from "../../lib/observable";
@@ -97,5 +97,19 @@ async function redeemDevelopmentLink(code: string): Promise<void> {
 }
 
 function callMount<T>({ namespace, path }: AuthMount, route: string, body?: object): Promise<T> {
-  return vault(`auth/${encodePath(path)}/${route}`, { namespace, body, isAnonymous: true });
+  return vault<T>(`auth/${encodePath(path)}/${route}`, { namespace, body, isAnonymous: true }).catch((error) => {
+    // The node requires a credential on every path that is not a login route, whether or not it exists.
+    if (!hasStatus(error, 401) && !hasStatus(error, 404)) throw error;
+    const method = route.startsWith("oidc/") ? "SSO" : "password";
+    const place = `auth/${path}/${namespace && ` in the namespace ${namespace}`}`;
+    throw new Error(`no ${method} login is enabled at ${place}. Choose another method, or check More options`);
+  });
+}
+
+/** The error that every login would get because of this page's origin. Browsers send `Origin` only with a POST. */
+export async function findOriginError(signal: AbortSignal): Promise<Error | undefined> {
+  // The node checks the origin before it rejects the method.
+  const response = await fetch(`${BASE}/`, { method: "POST", signal }).catch(() => undefined);
+  const isRejected = response?.status === 403 && (await response.text()).includes("origin");
+  return isRejected ? ApiError.forRejectedOrigin() : undefined;
 }
