@@ -1,7 +1,7 @@
 import { useMemo } from "preact/hooks";
 import { SafeText } from "../../components";
 import { plural } from "../../lib/format";
-import { type DiffLine, diffValues } from "./diff";
+import { type DiffLine, differsInLayout, diffValues } from "./diff";
 
 const CONTEXT_LINES = 2;
 const LINES_SHOWN_MAX = 2000;
@@ -12,6 +12,7 @@ export const MASK = "••••••••••••";
 /** The changes between two values. Fields that did not change stay masked. */
 export function DiffView({ before, after }: { before: Uint8Array | undefined; after: Uint8Array }) {
   const lines = useMemo(() => diffValues(before, after), [before, after]);
+  const hidesLayout = useMemo(() => lines[0]?.key !== undefined && !!before && differsInLayout(before, after), [lines]);
   const isNearChange = (index: number) =>
     lines.slice(Math.max(0, index - CONTEXT_LINES), index + CONTEXT_LINES + 1).some(({ kind }) => kind !== "same");
   // A number stands for that many unchanged lines.
@@ -34,6 +35,7 @@ export function DiffView({ before, after }: { before: Uint8Array | undefined; af
         ),
       )}
       {omitted > 0 && <Gap text={`${plural(omitted, "more line")} not shown`} />}
+      {hidesLayout && <Gap text="The order, spacing or escapes of the JSON text also differ" />}
     </ul>
   );
 }

@@ -38,13 +38,7 @@ export function DraftEditor({ draft, onDraft }: { draft: Draft; onDraft: (draft:
         <FieldsEditor fields={draft.fields} onFields={(fields) => onDraft({ ...draft, fields })} />
       )}
       {draft.format === "text" && (
-        <TextArea
-          aria-label="Value"
-          mono
-          rows={9}
-          value={draft.text}
-          onValue={(text) => onDraft({ format: "text", text })}
-        />
+        <TextArea aria-label="Value" mono rows={9} value={draft.text} onValue={(text) => onDraft({ ...draft, text })} />
       )}
       {draft.format === "file" && (
         <>
@@ -57,9 +51,10 @@ export function DraftEditor({ draft, onDraft }: { draft: Draft; onDraft: (draft:
         </>
       )}
       {texts.some((text) => text.includes("\r")) && (
-        <Banner tone="warning">
-          Editing this text turns its carriage returns into line feeds. Use a file to keep them.
-        </Banner>
+        <Banner>This text has carriage returns, which editing keeps. Upload a file to change its line endings.</Banner>
+      )}
+      {draft.format !== "file" && draft.binary && (
+        <Banner>The value is binary data, which has no text. What you type here replaces it.</Banner>
       )}
     </div>
   );

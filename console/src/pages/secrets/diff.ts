@@ -2,7 +2,7 @@
 
 import { areEqual, decodeText } from "../../lib/bytes";
 import { formatBytes } from "../../lib/format";
-import { fieldJson, parseFields, type SecretField } from "./fields";
+import { fieldJson, parseFields, replaceFields, type SecretField } from "./fields";
 
 /** Above this many pairs of lines, the changed part is shown as removed and added in full. */
 const COMPARISONS_MAX = 4_000_000;
@@ -29,6 +29,19 @@ export function diffValues(before: Uint8Array | undefined, after: Uint8Array): D
   const [oldLines, newLines] = [before ? linesOf(before, oldText) : [], linesOf(after, newText)];
   if (!isSame && (oldText === undefined || newText === undefined)) return replaceAll(oldLines, newLines);
   return diffLines(oldLines, newLines);
+}
+
+/** Whether two objects also differ in a way that their fields do not show: order, spacing or escapes. */
+export function differsInLayout(before: Uint8Array, after: Uint8Array): boolean {
+  const [oldText, newText] = [decodeText(before) ?? "", decodeText(after) ?? ""];
+  const [oldFields, newFields] = [parseFields(oldText), parseFields(newText)];
+  if (!oldFields || !newFields) return false;
+  const commonKeys = (fields: SecretField[], others: SecretField[]) => {
+    const keys = new Set(others.map(({ key }) => key));
+    return JSON.stringify(fields.map(({ key }) => key).filter((key) => keys.has(key)));
+  };
+  const isReordered = commonKeys(oldFields, newFields) !== commonKeys(newFields, oldFields);
+  return isReordered || replaceFields(oldText, newFields) !== newText;
 }
 
 function diffFields(before: SecretField[], after: SecretField[]): DiffLine[] {

@@ -7,28 +7,49 @@ export interface SecretField {
   isJson: boolean;
 }
 
+/** A field with the text that spells it in its object. */
+interface Member {
+  field: SecretField;
+  /** The text between the previous value, or the start of the whole text, and the key. */
+  before: string;
+  key: string;
+  colon: string;
+  value: string;
+}
+
 /** The fields of a JSON object. `undefined` for any other text, and for an object with a duplicate key. */
 export function parseFields(text: string): SecretField[] | undefined {
+  return splitObject(text)?.members.map(({ field }) => field);
+}
+
+/** Splits an object into parts that add up to its text. `rest` follows the last value. */
+function splitObject(text: string): { members: Member[]; rest: string } | undefined {
   if (!/^[ \t\r\n]*\{/.test(text) || !isJson(text)) return undefined;
-  const fields: SecretField[] = [];
-  let [depth, start, key] = [0, 0, ""];
-  for (let index = 0; index < text.length; index++) {
-    const character = text[index];
-    if (character === '"') {
-      index = endOfString(text, index);
-    } else if (character === "{" || character === "[") {
-      if (++depth === 1) start = index + 1;
-    } else if (depth > 1) {
-      if (character === "}" || character === "]") depth--;
-    } else if (character === ":" || character === "," || character === "}") {
-      const part = text.slice(start, index).trim();
-      start = index + 1;
-      if (character === ":") key = JSON.parse(part);
-      else if (part.startsWith('"')) fields.push({ key, text: JSON.parse(part), isJson: false });
-      else if (part) fields.push({ key, text: part, isJson: true });
-    }
+  const members: Member[] = [];
+  let end = 0;
+  for (let start = text.indexOf('"'); start >= 0; start = text.indexOf('"', end)) {
+    const keyEnd = endOfString(text, start) + 1;
+    const padded = text.slice(text.indexOf(":", keyEnd) + 1, endOfValue(text, keyEnd));
+    const [key, value] = [text.slice(start, keyEnd), padded.trim()];
+    const colon = text.slice(keyEnd, text.indexOf(value, text.indexOf(":", keyEnd)));
+    const isString = value.startsWith('"');
+    const field = { key: JSON.parse(key), text: isString ? JSON.parse(value) : value, isJson: !isString };
+    members.push({ field, before: text.slice(end, start), key, colon, value });
+    end = keyEnd + colon.length + value.length;
   }
-  return new Set(fields.map((field) => field.key)).size === fields.length ? fields : undefined;
+  const hasDuplicate = new Set(members.map(({ field }) => field.key)).size < members.length;
+  return hasDuplicate ? undefined : { members, rest: text.slice(end) };
+}
+
+/** The position of the comma or brace that ends the value after `start`. */
+function endOfValue(text: string, start: number): number {
+  for (let [index, depth] = [start, 0]; ; index++) {
+    const character = text[index];
+    if (character === '"') index = endOfString(text, index);
+    else if (character === "{" || character === "[") depth++;
+    else if (depth === 0 && (character === "," || character === "}")) return index;
+    else if (character === "}" || character === "]") depth--;
+  }
 }
 
 function endOfString(text: string, start: number): number {
@@ -48,6 +69,30 @@ export function fieldsToText(fields: readonly SecretField[], keepsObject = false
   const isPlain = fields.length === 1 && only?.key === "value" && !only.isJson && !parseFields(only.text);
   if (isPlain && !keepsObject) return only.text;
   return `{${fields.map((field) => `${JSON.stringify(field.key)}:${fieldJson(field)}`).join(",")}}`;
+}
+
+/**
+ * The text of `source` with these fields instead of its own. Keys and values that did not change keep their spelling, and
+ * a new field gets the spacing of the last one.
+ */
+export function replaceFields(source: string, fields: readonly SecretField[]): string {
+  const object = splitObject(source);
+  if (!object) return fieldsToText(fields);
+  const { members, rest } = object;
+  const [first, last] = [members[0], members.at(-1)];
+  if (!first || !last)
+    return source.replace(/\{\s*\}/, (empty) => (fields.length ? fieldsToText(fields, true) : empty));
+  const byKey = new Map(members.map((member) => [member.field.key, member]));
+  const comma = last === first ? `,${first.before.split("{")[1]}` : last.before;
+  const parts = fields.map((field, index) => {
+    const named = byKey.get(field.key);
+    // A renamed field is still at its position.
+    const member = named ?? members[index] ?? last;
+    const before = index === 0 ? "" : member === first ? comma : member.before;
+    const value = fieldJson(member.field) === fieldJson(field) ? member.value : fieldJson(field);
+    return before + (named?.key ?? JSON.stringify(field.key)) + member.colon + value;
+  });
+  return first.before + parts.join("") + rest;
 }
 
 export const fieldJson = ({ text, isJson }: SecretField): string => (isJson ? text.trim() : JSON.stringify(text));
