@@ -63,6 +63,8 @@ export interface DirectorySecret {
   description: string;
   tags: string[];
   is_protected: boolean;
+  /** The user may not read the metadata, so the fields other than `name` are placeholders. */
+  is_metadata_hidden?: boolean;
 }
 
 export interface DirectoryPage {
@@ -70,11 +72,15 @@ export interface DirectoryPage {
   directories: string[];
   secrets: DirectorySecret[];
   next: string | null;
+  /** The user may not list the directory. The page then has only directories that their policies name. */
+  is_list_denied?: boolean;
 }
 
 export interface SecretMatch extends SecretRef {
   path: string;
   active: number | null;
+  /** The user may not read the metadata, so `active` is a placeholder. */
+  is_metadata_hidden?: boolean;
   /** The matched parts of `path`, in code points. */
   ranges: [start: number, end: number][];
 }

@@ -1,14 +1,14 @@
 // The command palette: one text field that finds secrets, pages and commands.
 
-import { CornerDownLeft, KeyRound, Search } from "lucide";
+import { ArrowRight, CornerDownLeft, KeyRound, Search } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { useSession } from "../api/session";
-import { Icon, type IconNode, Kbd, type MenuItem, Spinner, useModal } from "../components";
+import { Icon, type IconNode, Kbd, type MenuItem, SafeText, Spinner, useModal } from "../components";
 import { sentence } from "../lib/format";
 import { href, navigate } from "../lib/router";
-import { secretHref } from "../pages/secrets/paths";
-import { MatchedPath, useSecretSearch } from "../pages/secrets/search";
+import { pathHref, secretHref } from "../pages/secrets/paths";
+import { MatchedPath, unlistedPaths, useSecretSearch } from "../pages/secrets/search";
 import { offeredSections } from "./sections";
 
 const MATCHES_SHOWN = 8;
@@ -53,6 +53,10 @@ export function CommandPalette({ accountItems, onClose }: { accountItems: readon
       const onSelect = open(href("/secrets", { q: query }));
       commands.push({ group: "Secrets", label: "Show all matches", icon: Search, onSelect });
     }
+  }
+  for (const path of unlistedPaths(query, search.data?.matches)) {
+    const label = <SafeText text={path} />;
+    commands.push({ group: "Open this path", label, icon: ArrowRight, onSelect: open(pathHref(path)) });
   }
   const current = Math.min(position, commands.length - 1);
 

@@ -4,6 +4,7 @@ import { FileUp, FolderOpen, KeyRound, Lock, Plus, SearchX } from "lucide";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type Mount, mountPath } from "../../api/mounts";
 import { getPermissions, listDirectory } from "../../api/secrets";
+import { useSession } from "../../api/session";
 import {
   Async,
   Button,
@@ -22,12 +23,14 @@ import { useDebounced, useResource, useShortcut } from "../../lib/hooks";
 import { navigate, setQuery, useRoute } from "../../lib/router";
 import { looksLikeCredential } from "../audit/filters";
 import { breadcrumbs } from "./breadcrumbs";
-import { EditorDialog } from "./EditorDialog";
+import { EditorDialog, interruptedTarget } from "./EditorDialog";
 import { EnvImportDialog } from "./EnvImportDialog";
-import { refIn, type SecretsLocation, secretCommand, secretHref, splitName } from "./paths";
-import { MatchedPath, useSecretSearch } from "./search";
+import { PathLinks } from "./PathLinks";
+import { pathHref, refIn, type SecretsLocation, secretCommand, secretHref, splitName } from "./paths";
+import { loadMergedRules, type PolicyPath, policyPaths } from "./policyPaths";
+import { MatchedPath, unlistedPaths, useSecretSearch } from "./search";
 import { ActiveVersion, TreeView } from "./TreeView";
-import type { Directory } from "./tree";
+import { type Directory, directoryPath } from "./tree";
 
 const MATCHES_MAX = 200;
 /** The limits of the search for a directory in which the user may create secrets. Only the listings are audited. */
@@ -42,19 +45,30 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
   const [typed, setTyped] = useQueryText("q");
   const search = useSecretSearch(typed, MATCHES_MAX);
   const isSearching = typed.trim() !== "";
-  const [dialog, setDialog] = useState<"create" | "import">();
+  const [dialog, setDialog] = useState<"create" | "import" | undefined>(() => interruptedTarget() && "create");
+  const [resumed] = useState(interruptedTarget);
   const [importCount, setImportCount] = useState(0);
-  const writable = useResource(
-    (signal) => findWritable(roots, signal),
+  const { caller } = useSession();
+  const entrances = useResource(
+    async (signal) => {
+      const named = policyPaths(await loadMergedRules(caller, signal), mounts).filter((path) => isBelow(path, roots));
+      return { named, writable: await findWritable(roots, named, signal) };
+    },
     [roots.map(({ mount }) => mount.accessor)],
-  ).data;
+  );
+  const { named = [], writable } = entrances.data ?? {};
+  const unlisted = unlistedPaths(typed, search.data?.matches, location?.mount);
+  const newSecret = writable ?? resumed;
   const [input, results] = [useRef<HTMLInputElement>(null), useRef<HTMLDivElement>(null)];
   useShortcut("/", () => input.current?.select());
   useShortcut("n", writable && (() => setDialog("create")));
 
   function onSearchKey(event: KeyboardEvent) {
-    const best = isSearching && !search.isLoading && search.data?.matches[0];
-    if (event.key === "Enter" && best) navigate(secretHref(best));
+    if (event.key === "Enter" && isSearching && !search.isLoading) {
+      const best = search.data?.matches[0];
+      if (best) navigate(secretHref(best));
+      else if (unlisted[0]) navigate(pathHref(unlisted[0]));
+    }
     if (event.key !== "ArrowDown") return;
     event.preventDefault();
     results.current?.querySelector<HTMLElement>(".row-target")?.focus();
@@ -111,7 +125,7 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
                   <EmptyState icon={FolderOpen} title="No secrets here">
                     {writable
                       ? "Create the first one, or import a .env file."
-                      : "There are none, or your policies do not let you list them."}
+                      : "There are none, or your policies hide them from listings."}
                   </EmptyState>
                 }
               />
@@ -119,7 +133,12 @@ export function BrowsePage({ location, mounts }: { location: SecretsLocation | u
           </Card>
         )}
       </div>
-      {writable && dialog === "create" && <EditorDialog target={writable} onClose={close} />}
+      {isSearching ? (
+        <PathLinks title="Open this path" paths={unlisted} />
+      ) : (
+        <PathLinks title="Paths in your policies" paths={linkedPaths(named, roots)} />
+      )}
+      {newSecret && dialog === "create" && <EditorDialog target={newSecret} onClose={close} />}
       {writable && dialog === "import" && (
         <EnvImportDialog start={writable} onImported={() => setImportCount(importCount + 1)} onClose={close} />
       )}
@@ -141,14 +160,36 @@ function useQueryText(name: string): [string, (text: string) => void] {
   return [text, setText];
 }
 
-/** A directory in which the user may create a secret: one of these, or otherwise one of the first few below them. */
-async function findWritable(roots: readonly Directory[], signal: AbortSignal): Promise<Directory | undefined> {
+function isBelow({ mount, name }: PolicyPath, roots: readonly Directory[]): boolean {
+  return roots.some(
+    (root) => root.mount.accessor === mount.accessor && name.startsWith(root.name) && name !== root.name,
+  );
+}
+
+/** A prefix such as `team/app-` links to its directory, unless that is already shown. */
+function linkedPaths(named: readonly PolicyPath[], roots: readonly Directory[]): string[] {
+  const paths = named.map(
+    ({ mount, name, isPrefix }) => mountPath(mount) + (isPrefix ? name.replace(/[^/]+$/, "") : name),
+  );
+  return [...new Set(paths)].filter((path) => !roots.some((root) => directoryPath(root) === path));
+}
+
+/**
+ * Where the user may create a secret: in one of the roots, at a prefix that their policies name, or otherwise in one of the
+ * first few directories below the roots.
+ */
+async function findWritable(roots: readonly Directory[], named: readonly PolicyPath[], signal: AbortSignal) {
+  const mayCreate = async ({ mount, name }: Directory) =>
+    (await getPermissions(refIn(mount, `${name}new-secret`), signal)).has("create");
+  const prefixes = named.filter((path) => path.isPrefix && path.mayCreate);
+  for (const start of [...roots.slice(0, PROBES_MAX), ...prefixes.slice(0, PROBES_MAX)]) {
+    if (await mayCreate(start)) return start;
+  }
   const candidates = [...roots];
   let listed = 0;
   for (const [index, directory] of candidates.entries()) {
     if (index === PROBES_MAX) break;
-    const allowed = await getPermissions(refIn(directory.mount, `${directory.name}new-secret`), signal);
-    if (allowed.has("create")) return directory;
+    if (index >= roots.length && (await mayCreate(directory))) return directory;
     while (index === candidates.length - 1 && listed < LISTINGS_MAX) {
       const parent = candidates[listed++];
       if (!parent) break;
@@ -196,7 +237,7 @@ function Matches({ search, typed }: { search: ReturnType<typeof useSecretSearch>
                 width: "120px",
                 align: "right",
                 from: 640,
-                cell: ({ active }) => <ActiveVersion active={active} />,
+                cell: (match) => <ActiveVersion {...match} />,
               },
             ]}
           />

@@ -1,9 +1,21 @@
-import { ArrowRight, ChevronRight, Database, Folder, FolderOpen, KeyRound, ShieldCheck } from "lucide";
+import { ArrowRight, ChevronRight, Database, Folder, FolderOpen, KeyRound, Lock, ShieldCheck } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect } from "preact/hooks";
 import { mountPath } from "../../api/mounts";
 import type { DirectorySecret } from "../../api/secrets";
-import { Badge, Button, ErrorState, Icon, Loading, SafeText, Spinner, Table, Time } from "../../components";
+import {
+  Badge,
+  Button,
+  EmptyState,
+  ErrorState,
+  Icon,
+  Loading,
+  None,
+  SafeText,
+  Spinner,
+  Table,
+  Time,
+} from "../../components";
 import { sentence } from "../../lib/format";
 import { visibleText } from "../../lib/invisible";
 import { Tags } from "./Metadata";
@@ -22,6 +34,13 @@ export function TreeView({ roots, showsRoots, empty }: TreeViewProps) {
   const [tree, rows] = useTree(roots, showsRoots);
   const [first] = roots.length === 1 ? rows.slice(showsRoots ? 1 : 0) : [];
   if (first?.kind === "empty") return empty;
+  if (first?.kind === "denied") {
+    return (
+      <EmptyState icon={Lock} title="You may not list this directory">
+        It may have secrets that you can use. To open one, type its path into the search.
+      </EmptyState>
+    );
+  }
   if (first?.kind === "failed")
     return <ErrorState error={first.error} onRetry={() => tree.loadNextPage(first.directory)} />;
   if (first?.kind === "pending") {
@@ -53,7 +72,7 @@ export function TreeView({ roots, showsRoots, empty }: TreeViewProps) {
           ),
         },
         { header: "Description", width: "36%", from: 900, cell: (row) => <Description row={row} /> },
-        { header: "Version", width: "124px", cell: (row) => <Version row={row} /> },
+        { header: "Version", width: "136px", cell: (row) => <Version row={row} /> },
         {
           header: "Created",
           width: "120px",
@@ -61,7 +80,7 @@ export function TreeView({ roots, showsRoots, empty }: TreeViewProps) {
           from: 640,
           cell: (row) => (
             <span class="muted">
-              {row.kind === "secret" && <Time ms={row.secret.created_ms} />}
+              {row.kind === "secret" && !row.secret.is_metadata_hidden && <Time ms={row.secret.created_ms} />}
               {row.kind === "directory" && <OpenLink path={directoryPath(row.directory)} />}
             </span>
           ),
@@ -122,6 +141,8 @@ function Name({ tree, row }: { tree: Tree; row: TreeRow }) {
       );
     case "empty":
       return <span class="tree-leaf muted truncate">No secrets that you can list</span>;
+    case "denied":
+      return <span class="tree-leaf muted truncate">You may not list this directory</span>;
   }
 }
 
@@ -146,12 +167,23 @@ function Version({ row }: { row: TreeRow }) {
   return row.kind === "directory" && !row.directory.name && <Badge>KV v{row.directory.mount.kv_version}</Badge>;
 }
 
-export function ActiveVersion({ active, latest }: Pick<DirectorySecret, "active"> & Partial<DirectorySecret>) {
+export function ActiveVersion({
+  active,
+  latest,
+  is_metadata_hidden,
+}: Pick<DirectorySecret, "active"> & Partial<DirectorySecret>) {
+  if (is_metadata_hidden) {
+    return (
+      <span title="You may not read this secret's metadata">
+        <None />
+      </span>
+    );
+  }
   if (active === null) return <Badge tone="warning">None active</Badge>;
   return (
     <span class="row numeric muted">
       v{active}
-      {(latest ?? 0) > active && <Badge tone="accent">v{latest} staged</Badge>}
+      {(latest ?? 0) > active && <Badge tone="accent">v{latest} inactive</Badge>}
     </span>
   );
 }

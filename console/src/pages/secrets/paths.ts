@@ -21,6 +21,46 @@ export function directoryHref(path: string, query?: QueryValues): string {
   return href(`${PREFIX}${encode(path.slice(0, -1))}/`, query);
 }
 
+/** The URL of a directory if the path ends in a slash, and otherwise that of a secret. */
+export const pathHref = (path: string): string => (path.endsWith("/") ? directoryHref(path) : secretHref(path));
+
+/** Why no Vault path leads to this name. Policies do not apply to such a name, so only a root token could use it. */
+export function nameProblem(name: string): string | undefined {
+  if (name.startsWith("/")) return "A name cannot start with a slash.";
+  if (name.includes("//")) return "A name cannot have two slashes in a row.";
+  if (/(^|\/)\.\.?(\/|$)/.test(name)) return "A name cannot have “.” or “..” as a segment.";
+  return name.endsWith("/") ? "Add the secret's name after the slash." : undefined;
+}
+
+/** The same for a directory, whose final slash is optional. */
+export const directoryProblem = (name: string) => nameProblem(name && `${name.replace(/\/$/, "")}/name`);
+
+/**
+ * The full paths that a typed path can stand for: it is in Vault's CLI or API form, or a name in `usualMount`. Text without
+ * a slash is not taken for a path.
+ */
+export function typedPaths(
+  typed: string,
+  known: readonly Mount[],
+  usualMount = known.find((mount) => mount.is_default),
+): string[] {
+  const path = typed.trim().replace(/^\/(v1\/)?/, "");
+  if (!path.includes("/")) return [];
+  const mount = findMount(path, known) ?? usualMount;
+  if (!mount) return [];
+  const top = mountPath(mount);
+  const full = `${path}/`.startsWith(top) ? path : top + path;
+  const name = full.slice(top.length);
+  const withoutRoute = mount.kv_version === 2 && full === path ? name.replace(/^(meta)?data\//, "") : name;
+  return [...new Set([top + withoutRoute, top + name])];
+}
+
+function findMount(path: string, known: readonly Mount[]): Mount | undefined {
+  return known
+    .filter((candidate) => candidate.kv_version && `${path}/`.startsWith(mountPath(candidate)))
+    .sort((left, right) => mountPath(right).length - mountPath(left).length)[0];
+}
+
 /** Browsers resolve `.` and `..`, and a trailing slash marks a directory. Such paths have their slashes encoded. */
 function encode(path: string): string {
   const segments = path.split("/");
@@ -37,9 +77,7 @@ export interface SecretsLocation {
 /** Finds what a route's path names. `undefined` if it is in none of the KV mounts. */
 export function resolveRoute(routePath: string, known: readonly Mount[]): SecretsLocation | undefined {
   const path = decodePath(routePath.slice(PREFIX.length));
-  const mount = known
-    .filter((candidate) => candidate.kv_version && `${path}/`.startsWith(mountPath(candidate)))
-    .sort((left, right) => mountPath(right).length - mountPath(left).length)[0];
+  const mount = findMount(path, known);
   if (!mount) return undefined;
   const name = path.slice(mountPath(mount).length);
   return { mount, ref: refIn(mount, name), isDirectory: name === "" || routePath.endsWith("/") };

@@ -1,11 +1,13 @@
 // The search of all mounts, which the Secrets page and the command palette share.
 
 import { useLayoutEffect, useState } from "preact/hooks";
+import { type Mount, mounts } from "../../api/mounts";
 import { type SecretMatch, searchSecrets } from "../../api/secrets";
 import { SafeText } from "../../components";
 import { useResource } from "../../lib/hooks";
 import { splitInvisible } from "../../lib/invisible";
-import { splitName } from "./paths";
+import { looksLikeCredential } from "../audit/filters";
+import { splitName, typedPaths } from "./paths";
 
 /**
  * Searches as the user types. Each search is audited and scans all names, so only one runs at a time, and keystrokes
@@ -23,6 +25,12 @@ export function useSecretSearch(typed: string, limit: number) {
     if (!results.isLoading || !wanted) setQuery(wanted);
   }, [wanted, results.isLoading]);
   return { ...results, isLoading: results.isLoading || query !== wanted };
+}
+
+/** The paths that the typed text spells and the search did not find. A user may be allowed to read what they cannot list. */
+export function unlistedPaths(typed: string, matches: readonly SecretMatch[] = [], usualMount?: Mount): string[] {
+  const paths = looksLikeCredential(typed) ? [] : typedPaths(typed, mounts.value, usualMount);
+  return paths.filter((path) => !matches.some((match) => match.path === path));
 }
 
 /** A path with its directory dimmed and the matched characters marked. */
