@@ -136,10 +136,11 @@ test("a secret is created and edited as fields, text and a file", async ({ page,
   await page.getByRole("textbox", { name: "Value" }).fill("two\nlines\n");
   await page.keyboard.press("Escape");
   await confirmDialog(page, "Cancel");
+  await page.getByLabel("Store it as it is").check();
   await button(page, "Review changes").click();
   await page.getByLabel("Activate immediately").uncheck();
   await confirmDialog(page, "Save");
-  await expect(versionRow(page, 3)).toContainText("Staged");
+  await expect(versionRow(page, 3)).toContainText("Newer, inactive");
   await button(page, "Activate").click();
   await confirmDialog(page, "Activate");
   expect(String(await cluster.get("edit/db"))).toBe("two\nlines\n");

@@ -14,12 +14,13 @@ export interface Resource<T> {
 /**
  * Loads data when the component appears and when `keys` change, and aborts the previous request. It never polls,
  * because most requests are audited. With `keepPrevious`, the old data stays until that of the new keys arrives.
+ * `update` changes the data without a load.
  */
 export function useResource<T>(
   load: (signal: AbortSignal) => Promise<T>,
   keys: readonly unknown[],
   { keepPrevious = false } = {},
-): Resource<T> {
+): Resource<T> & { update: (change: (data: T) => T) => void } {
   const [attempt, setAttempt] = useState(0);
   const [result, setResult] = useState<{ key: string; attempt: number; data?: T; error?: Error }>();
   const key = JSON.stringify(keys);
@@ -39,6 +40,7 @@ export function useResource<T>(
     error: isLoading ? undefined : result.error,
     isLoading,
     reload,
+    update: (change) => setResult((last) => (last?.data === undefined ? last : { ...last, data: change(last.data) })),
   };
 }
 
@@ -122,14 +124,4 @@ export function useScrollFocus<E extends HTMLElement>(): RefObject<E | null> {
     return () => observer.disconnect();
   }, []);
   return scroller;
-}
-
-/** Makes the browser ask before it reloads or leaves a page with unsaved changes. */
-export function useUnloadWarning(hasChanges: boolean): void {
-  useEffect(() => {
-    if (!hasChanges) return;
-    const warn = (event: Event) => event.preventDefault();
-    addEventListener("beforeunload", warn);
-    return () => removeEventListener("beforeunload", warn);
-  }, [hasChanges]);
 }

@@ -5,22 +5,46 @@ import { useMemo, useState } from "preact/hooks";
 import { ignoreStatus } from "../../api/errors";
 import type { Mount } from "../../api/mounts";
 import { getInfo, type SecretRef, writeValue } from "../../api/secrets";
-import { Banner, Button, Checkbox, confirm, Dialog, SafeText, toast } from "../../components";
+import { Banner, Button, Checkbox, confirmDiscard, Dialog, SafeText, toast } from "../../components";
 import { areEqual } from "../../lib/bytes";
-import { useAction, useUnloadWarning } from "../../lib/hooks";
+import { useAction } from "../../lib/hooks";
 import { navigate } from "../../lib/router";
 import { option } from "../../lib/shell";
+import { interruptedState, useUnsavedWork } from "../../lib/unsaved";
 import { DiffView } from "./DiffView";
 import { DraftEditor } from "./DraftEditor";
-import { type Draft, draftBytes, draftOf, rebaseDraft } from "./draft";
+import { type Draft, draftBytes, draftOf, lostFieldsProblem, rebaseDraft } from "./draft";
 import { type ChosenPath, PathFields } from "./PathFields";
-import { refIn, secretCommand, secretHref, secretPath } from "./paths";
+import { directoryProblem, nameProblem, refIn, secretCommand, secretHref, secretPath } from "./paths";
 import { findVersion, type OpenSecret, readVersion, type VersionValue } from "./reading";
 
 export type EditorTarget =
   | { secret?: undefined; mount: Mount; name: string }
   /** Without `base`, the current value was not read. */
   | { secret: OpenSecret; base: VersionValue | undefined };
+
+/** What the editor needs to resume after a new login. */
+interface EditorState {
+  target: EditorTarget;
+  path: ChosenPath;
+  base: VersionValue | undefined;
+  cas: number | undefined;
+  draft: Draft;
+  activate: boolean;
+}
+
+const WORK_NAME = "value";
+
+/** The target of the editor that was open on this page when the session ended. */
+export const interruptedTarget = () => interruptedState<EditorState>(WORK_NAME)?.target;
+
+function initialState(target: EditorTarget): EditorState {
+  const { secret } = target;
+  if (!secret) return { target, path: target, base: undefined, cas: 0, draft: draftOf(undefined), activate: true };
+  const [{ base }, path] = [target, { mount: secret.mount, name: secret.ref.name }];
+  const cas = secret.info ? (secret.info.active ?? 0) : base?.version;
+  return { target, path, base, cas, draft: draftOf(base?.bytes), activate: true };
+}
 
 interface EditorDialogProps {
   target: EditorTarget;
@@ -30,21 +54,23 @@ interface EditorDialogProps {
 
 export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
   const { secret } = target;
-  const [path, setPath] = useState<ChosenPath>(
-    target.secret ? { mount: target.secret.mount, name: target.secret.ref.name } : target,
-  );
-  const [base, setBase] = useState(secret ? target.base : undefined);
-  const [cas, setCas] = useState(secret ? (secret.info ? (secret.info.active ?? 0) : target.base?.version) : 0);
-  const [draft, setDraft] = useState(() => draftOf(base?.bytes));
-  const [activate, setActivate] = useState(true);
+  const [initial] = useState(() => interruptedState<EditorState>(WORK_NAME) ?? initialState(target));
+  const [path, setPath] = useState(initial.path);
+  const [base, setBase] = useState(initial.base);
+  const [cas, setCas] = useState(initial.cas);
+  const [draft, setDraft] = useState(initial.draft);
+  const [activate, setActivate] = useState(initial.activate);
+  const [acceptsNoFields, setAcceptsNoFields] = useState(false);
   const [step, setStep] = useState<"edit" | "review" | "conflict" | "rebased">("edit");
   const ref = refIn(path.mount, path.name);
   const bytes = useMemo(() => draftBytes(draft), [draft]);
   const isUntouched = base ? !!bytes && areEqual(base.bytes, bytes) : bytes?.length === 0;
   const isUnchanged = isUntouched && !!base && base.version === cas;
-  const isNamed = !!secret || (path.name !== "" && !path.name.endsWith("/"));
+  const isNamed = !!secret || (path.name !== "" && !nameProblem(path.name));
+  const fieldsProblem = useMemo(() => bytes && lostFieldsProblem(base?.bytes, bytes), [base, bytes]);
   const canStage = !!secret && path.mount.kv_version === 2;
-  useUnloadWarning(!isUntouched);
+  const state: EditorState = { target, path, base, cas, draft, activate };
+  useUnsavedWork(WORK_NAME, isUntouched ? undefined : state, close);
 
   async function save() {
     if (!bytes) return;
@@ -54,10 +80,10 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
       setStep("conflict");
     });
     if (!written) return;
-    const state = written.is_active ? "active" : "staged";
+    const status = written.is_active ? "active" : "staged";
     if (!secret) toast(`${secretPath(ref)} is created.`);
-    else if (written.is_new) toast(`Version ${written.version} is saved and ${state}.`);
-    else toast(`Version ${written.version} already has this value, and is ${state}.`);
+    else if (written.is_new) toast(`Version ${written.version} is saved and ${status}.`);
+    else toast(`Version ${written.version} already has this value, and is ${status}.`);
     onClose();
     onSaved?.();
     navigate(secretHref(ref, { version: !written.is_active && written.version }), { replace: !!secret });
@@ -81,15 +107,16 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
     if (step === "edit") setStep("review");
     else await (step === "conflict" ? rebase() : save());
   });
-  async function close() {
-    const question = { title: "Discard your changes?", message: "They have not been saved.", confirmLabel: "Discard" };
-    if (!submitting.isRunning && (isUntouched || (await confirm({ ...question, isDangerous: true })))) onClose();
+  async function close(): Promise<boolean> {
+    const mayClose = !submitting.isRunning && (isUntouched || (await confirmDiscard()));
+    if (mayClose) onClose();
+    return mayClose;
   }
   function goBack() {
     submitting.clearError();
     setStep("edit");
   }
-  const canSubmit = !!bytes && isNamed && !isUnchanged;
+  const canSubmit = !!bytes && isNamed && !isUnchanged && (!fieldsProblem || acceptsNoFields);
   const labels = { edit: "Review changes", conflict: "Load their version", review: "Save", rebased: "Save" };
   return (
     <Dialog
@@ -117,7 +144,13 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
       }
     >
       {step === "edit" && !secret && (
-        <PathFields label="Name" placeholder="app/database" path={path} onPath={setPath} />
+        <PathFields
+          label="Name"
+          placeholder="app/database"
+          path={path}
+          problem={path.name.endsWith("/") && isUntouched ? directoryProblem(path.name) : nameProblem(path.name)}
+          onPath={setPath}
+        />
       )}
       {secret && !base && <Banner>The current value was not read. The new version replaces all of it.</Banner>}
       {base && !!cas && base.version !== cas && (
@@ -140,6 +173,16 @@ export function EditorDialog({ target, onSaved, onClose }: EditorDialogProps) {
         <DraftEditor draft={draft} onDraft={setDraft} />
       ) : (
         bytes && <DiffView before={base?.bytes} after={bytes} />
+      )}
+      {fieldsProblem && (
+        <Banner tone="warning" title="This is not a valid JSON object">
+          <div class="stack tight">
+            <p>{fieldsProblem}. Vault clients would get the whole value as one field.</p>
+            <Checkbox checked={acceptsNoFields} onValue={setAcceptsNoFields}>
+              Store it as it is, without fields
+            </Checkbox>
+          </div>
+        </Banner>
       )}
       {step !== "edit" && bytes?.length === 0 && <Banner tone="warning">The value is empty.</Banner>}
       {step !== "edit" && secret && path.mount.kv_version === 1 && (

@@ -12,7 +12,7 @@ import { toError, useAction } from "../../lib/hooks";
 import { command, option } from "../../lib/shell";
 import { MASK } from "./DiffView";
 import { type ChosenPath, PathFields } from "./PathFields";
-import { mountOptions, refIn, secretPath } from "./paths";
+import { directoryProblem, mountOptions, refIn, secretPath } from "./paths";
 
 /** The limit of `env/parse`. */
 const FILE_BYTES_MAX = 256 << 10;
@@ -53,11 +53,12 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
   const [variables, setVariables] = useState<Variable[]>();
   const [isDone, setDone] = useState(false);
   const directory = refIn(path.mount, path.name.replace(/([^/])$/, "$1/"));
+  const problem = directoryProblem(path.name);
   const included = variables?.filter((variable) => variable.isIncluded) ?? [];
 
   const submitting = useAction(async () => {
     if (isDone) return onClose();
-    if (!variables) return file && setVariables(await preview(file, directory));
+    if (!variables) return file && !problem && setVariables(await preview(file, directory));
     setVariables(await mapConcurrently(included, write));
     setDone(true);
     onImported();
@@ -90,7 +91,7 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
             type="submit"
             variant="primary"
             isBusy={submitting.isRunning}
-            disabled={variables ? included.length === 0 : !file}
+            disabled={variables ? included.length === 0 : !file || !!problem}
           >
             {isDone ? "Done" : variables ? `Import ${plural(included.length, "variable")}` : "Preview"}
           </Button>
@@ -99,7 +100,7 @@ export function EnvImportDialog({ start, onImported, onClose }: EnvImportProps) 
     >
       {!variables && (
         <>
-          <PathFields label="Directory" placeholder="app/production/" path={path} onPath={setPath} />
+          <PathFields label="Directory" placeholder="app/production/" path={path} problem={problem} onPath={setPath} />
           <FileDrop
             label={file?.name ?? "Choose a .env file, or drop it here"}
             hint="You see a preview before anything is stored."

@@ -9,20 +9,26 @@ import {
   Button,
   Card,
   Checkbox,
+  confirmDiscard,
   Dialog,
   Field,
   Input,
   Properties,
   type Property,
   SafeText,
+  TextArea,
   Time,
   toast,
 } from "../../components";
 import { formatDuration, parseDuration } from "../../lib/format";
 import { useAction } from "../../lib/hooks";
 import { type Argument, option } from "../../lib/shell";
+import { interruptedState, useUnsavedWork } from "../../lib/unsaved";
 import { secretCommand } from "./paths";
 import type { OpenSecret } from "./reading";
+import { formatTags, parseTags } from "./tags";
+
+const WORK_NAME = "metadata";
 
 interface MetadataProps {
   secret: OpenSecret;
@@ -30,7 +36,7 @@ interface MetadataProps {
 }
 
 export function MetadataCard({ secret, info }: MetadataProps) {
-  const [isEditing, setEditing] = useState(false);
+  const [isEditing, setEditing] = useState(() => !!interruptedState(WORK_NAME));
   const { mount, allowed } = secret;
   const custom = Object.entries(info.custom).map(
     ([key, value]): Property => [<SafeText text={key} />, <SafeText text={value} />],
@@ -74,7 +80,7 @@ export function Tags({ tags, wraps }: { tags: readonly string[]; wraps?: boolean
 function toDraft(info: SecretInfo) {
   return {
     description: info.description,
-    tags: info.tags.join(", "),
+    tags: formatTags(info.tags),
     custom: Object.entries(info.custom),
     maxVersions: String(info.max_versions ?? ""),
     ttl: info.version_ttl_ms ? formatDuration(info.version_ttl_ms, 4) : "",
@@ -85,16 +91,22 @@ function toDraft(info: SecretInfo) {
 
 type Draft = ReturnType<typeof toDraft>;
 
+/** What the dialog needs to resume after a new login. */
+interface DialogState {
+  before: Draft;
+  cas: number;
+  draft?: Draft;
+}
+
 /** Only what the user changed, so that the rest needs no permission and is not rewritten. */
 function toEdit(before: Draft, draft: Draft): MetadataEdit {
   const ifChanged = <T,>(key: keyof Draft, value: T) => (draft[key] === before[key] ? undefined : value);
   const [oldPairs, newPairs] = [new Map(before.custom), new Map(draft.custom.filter(([key, value]) => key || value))];
   const keys = [...new Set([...oldPairs.keys(), ...newPairs.keys()])];
   const changedKeys = keys.filter((key) => oldPairs.get(key) !== newPairs.get(key));
-  const tags = draft.tags.split(",").map((tag) => tag.trim());
   return {
     description: ifChanged("description", draft.description),
-    tags: ifChanged("tags", tags.filter(Boolean)),
+    tags: ifChanged("tags", parseTags(draft.tags)),
     custom: Object.fromEntries(changedKeys.map((key) => [key, newPairs.get(key) ?? null])),
     max_versions: ifChanged("maxVersions", Number(draft.maxVersions)),
     version_ttl_ms: ifChanged("ttl", parseDuration(draft.ttl) ?? 0),
@@ -119,12 +131,15 @@ function toOptions(edit: MetadataEdit): Argument[] {
 }
 
 function MetadataDialog({ secret, info, onClose }: MetadataProps & { onClose: () => void }) {
-  const [opened] = useState({ before: toDraft(info), cas: info.metadata_version });
-  const [draft, setDraft] = useState(opened.before);
+  const [opened] = useState<DialogState>(
+    () => interruptedState(WORK_NAME) ?? { before: toDraft(info), cas: info.metadata_version },
+  );
+  const [draft, setDraft] = useState(opened.draft ?? opened.before);
   const change = (fields: Partial<Draft>) => setDraft({ ...draft, ...fields });
   const edit = toEdit(opened.before, draft);
   const keys = draft.custom.map(([key]) => key).filter(Boolean);
   const problems = {
+    tags: parseTags(draft.tags) ? undefined : "A quoted tag must end with its closing quote.",
     custom: new Set(keys).size < keys.length ? "Two entries have the same key." : undefined,
     maxVersions: /^\s*\d{0,9}\s*$/.test(draft.maxVersions) ? undefined : "Enter a whole number.",
     ttl:
@@ -133,7 +148,10 @@ function MetadataDialog({ secret, info, onClose }: MetadataProps & { onClose: ()
         : "Enter a duration such as 12h or 90d.",
   };
   const isValid = Object.values(problems).every((problem) => !problem);
+  const isUntouched = JSON.stringify(draft) === JSON.stringify(opened.before);
   const saving = useAction(async () => {
+    // Even an empty edit would change the secret's update time.
+    if (isUntouched) return onClose();
     await editMetadata(secret.ref, edit, opened.cas).catch((error: Error) => {
       if (!error.message.includes("check-and-set")) throw error;
       secret.reload();
@@ -143,18 +161,28 @@ function MetadataDialog({ secret, info, onClose }: MetadataProps & { onClose: ()
     secret.reload();
     onClose();
   });
+  async function close() {
+    const mayClose = isUntouched || (await confirmDiscard());
+    if (mayClose) onClose();
+    return mayClose;
+  }
+  useUnsavedWork(WORK_NAME, isUntouched ? undefined : { ...opened, draft }, close);
+  // The CLI splits tags at every comma.
+  const hasCommand = !edit.tags?.some((tag) => tag.includes(","));
+  // An `<input>` drops line breaks.
+  const DescriptionControl = /[\r\n]/.test(opened.before.description) ? TextArea : Input;
   return (
     <Dialog
       title="Edit the metadata"
       description="Metadata is visible to users who may not read the value."
       size="medium"
-      onClose={onClose}
+      onClose={close}
       onSubmit={() => isValid && saving.run()}
       error={saving.error}
-      cli={secretCommand("metadata", secret.ref, { options: isValid ? toOptions(edit) : [] })}
+      cli={hasCommand ? secretCommand("metadata", secret.ref, { options: isValid ? toOptions(edit) : [] }) : undefined}
       footer={
         <>
-          <Button onClick={onClose}>Cancel</Button>
+          <Button onClick={close}>Cancel</Button>
           <Button type="submit" variant="primary" isBusy={saving.isRunning} disabled={!isValid}>
             Save
           </Button>
@@ -162,10 +190,18 @@ function MetadataDialog({ secret, info, onClose }: MetadataProps & { onClose: ()
       }
     >
       <Field label="Description">
-        <Input value={draft.description} onValue={(description) => change({ description })} autofocus />
+        <DescriptionControl
+          value={draft.description}
+          onValue={(description: string) => change({ description })}
+          autofocus
+        />
       </Field>
-      <Field label="Tags">
-        <Input value={draft.tags} onValue={(tags) => change({ tags })} placeholder="Separated by commas" />
+      <Field label="Tags" error={problems.tags}>
+        <Input
+          value={draft.tags}
+          onValue={(tags) => change({ tags })}
+          placeholder='Separated by commas, such as: prod, "a, b"'
+        />
       </Field>
       <Pairs pairs={draft.custom} problem={problems.custom} onPairs={(custom) => change({ custom })} />
       <div class="columns">

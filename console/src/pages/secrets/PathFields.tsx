@@ -11,11 +11,13 @@ interface PathFieldsProps {
   label: string;
   placeholder: string;
   path: ChosenPath;
+  /** What is wrong with the name. */
+  problem: string | undefined;
   onPath: (path: ChosenPath) => void;
 }
 
 /** A choice of KV mount, and a name in it. */
-export function PathFields({ label, placeholder, path, onPath }: PathFieldsProps) {
+export function PathFields({ label, placeholder, path, problem, onPath }: PathFieldsProps) {
   const mounts = useMounts().filter((mount) => mount.kv_version);
   const hint = visibleText(path.name) !== path.name && (
     <>
@@ -33,7 +35,7 @@ export function PathFields({ label, placeholder, path, onPath }: PathFieldsProps
           }
         />
       </Field>
-      <Field label={label} hint={hint}>
+      <Field label={label} hint={hint} error={problem}>
         <Input value={path.name} onValue={(name) => onPath({ ...path, name })} placeholder={placeholder} autofocus />
       </Field>
     </div>

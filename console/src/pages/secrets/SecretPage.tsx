@@ -2,7 +2,7 @@
 
 import { FilePlus, Link, Pencil, Plus, SearchX, ShieldCheck } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useLayoutEffect, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useState } from "preact/hooks";
 import { ApiError, hasStatus } from "../../api/errors";
 import { getInfo, getPermissions, type SecretRef } from "../../api/secrets";
 import { useSession } from "../../api/session";
@@ -14,10 +14,18 @@ import { AccessTab } from "../secret-tabs/AccessTab";
 import { ConsumersTab } from "../secret-tabs/ConsumersTab";
 import { HistoryTab } from "../secret-tabs/HistoryTab";
 import { breadcrumbs } from "./breadcrumbs";
-import { EditorDialog, type EditorTarget } from "./EditorDialog";
+import { EditorDialog, type EditorTarget, interruptedTarget } from "./EditorDialog";
 import { MetadataCard } from "./Metadata";
-import { directoryHref, type SecretsLocation, secretCommand, secretHref, secretPath, splitName } from "./paths";
-import { findVersion, type OpenSecret, readVersion, type VersionValue } from "./reading";
+import {
+  directoryHref,
+  nameProblem,
+  type SecretsLocation,
+  secretCommand,
+  secretHref,
+  secretPath,
+  splitName,
+} from "./paths";
+import { findVersion, type OpenSecret, prepareRead, readAgreed, type VersionValue } from "./reading";
 import { ValueCard } from "./ValueCard";
 import { VersionsCard } from "./VersionsCard";
 import { activateItem, destroySecretItem, softDeleteItem } from "./versions";
@@ -45,28 +53,55 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
   const { query } = useRoute();
   const { can_audit } = useSession().caller;
   const loaded = useResource((signal) => load(ref, signal), [ref]);
+  async function refresh() {
+    const shown = loaded.data?.info;
+    if (!shown) return undefined;
+    const current = await getInfo(ref).catch((error) => {
+      if (hasStatus(error, 404)) loaded.reload();
+      throw error;
+    });
+    if (current.active !== shown.active) toast("The active version has changed since you opened this page.", "warning");
+    loaded.update((data) => ({ ...data, info: current }));
+    return current;
+  }
   const secret: OpenSecret | undefined = loaded.data?.exists
-    ? { ref, mount, ...loaded.data, reload: loaded.reload }
+    ? { ref, mount, ...loaded.data, reload: loaded.reload, refresh }
     : undefined;
   const info = secret?.info;
   const tab = can_audit ? AUDIT_TABS.find(({ id }) => id === query.get("tab")) : undefined;
-  const version = info && (Number.parseInt(query.get("version") ?? "", 10) || info.active || undefined);
+  const chosen = (info && Number.parseInt(query.get("version") ?? "", 10)) || undefined;
+  const version = chosen ?? info?.active ?? undefined;
 
-  const [revealed, setRevealed] = useState<{ of: number | undefined; value: VersionValue | undefined }>();
-  const value = revealed?.of === version ? revealed?.value : undefined;
-  useLayoutEffect(() => setRevealed(undefined), [version, tab]);
+  const [revealed, setRevealed] = useState<VersionValue>();
+  const value = !info || revealed?.version === version ? revealed : undefined;
+  useLayoutEffect(() => setRevealed((last) => (last?.version === version ? last : undefined)), [version]);
+  useLayoutEffect(() => setRevealed(undefined), [tab]);
 
-  const [editor, setEditor] = useState<EditorTarget>();
+  const [editor, setEditor] = useState<EditorTarget | undefined>(interruptedTarget);
+  useEffect(() => {
+    // A new active version hides the revealed value, which a limited read might not return again.
+    if (editor || tab || (value && findVersion(info, version)?.reads_left !== null)) return;
+    const onFocus = () => refresh().catch(() => undefined);
+    addEventListener("focus", onFocus);
+    return () => removeEventListener("focus", onFocus);
+  }, [info, value, editor, tab]);
+
   const canRead = secret?.allowed.has("get") && (!info || findVersion(info, version)?.state === "enabled");
+  const create = () => setEditor({ mount, name: ref.name });
   const opening = useAction(async () => {
     if (!secret) return;
+    if (value || !canRead) return setEditor({ secret, base: value });
     try {
-      const base = value ?? (canRead ? await readVersion(secret, version) : undefined);
+      const read = await prepareRead(secret, chosen);
+      if (!read) return;
+      const base = await readAgreed(read.secret, read.version);
       // If the user cancels, a limited read must not be lost.
-      if (base && findVersion(info, version)?.reads_left !== null) setRevealed({ of: version, value: base });
-      if (base || !canRead) setEditor({ secret, base });
+      if (findVersion(read.secret.info, read.version)?.reads_left !== null) setRevealed(base);
+      setEditor({ secret: read.secret, base });
     } catch (error) {
-      toast(sentence(toError(error).message), "danger");
+      // Without the metadata, only the read shows that there is no value.
+      if (!info && hasStatus(error, 404)) setEditor({ secret, base: undefined });
+      else toast(sentence(toError(error).message), "danger");
     }
   });
   function onSaved() {
@@ -83,6 +118,11 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
           Edit
         </Button>
       )}
+      {!info && secret.allowed.has("create") && !canWrite && (
+        <Button variant="primary" icon={Plus} onClick={create}>
+          Create it
+        </Button>
+      )}
       <MoreActions
         secret={secret}
         onReplace={canWrite && canRead ? () => setEditor({ secret, base: undefined }) : undefined}
@@ -96,12 +136,7 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
     content = (
       <div class={info ? "secret-layout" : undefined}>
         <div class="stack">
-          <ValueCard
-            secret={secret}
-            version={version}
-            revealed={value}
-            onRevealed={(read) => setRevealed({ of: version, value: read })}
-          />
+          <ValueCard secret={secret} version={version} chosen={chosen} revealed={value} onRevealed={setRevealed} />
           {info && mount.kv_version === 2 && <VersionsCard secret={secret} info={info} selected={version} />}
         </div>
         {info && <MetadataCard secret={secret} info={info} />}
@@ -110,13 +145,8 @@ export function SecretPage({ location }: { location: SecretsLocation }) {
   } else {
     content = (
       <Card flush>
-        <Async resource={loaded} denied="Your policies allow nothing on this secret.">
-          {({ allowed }) => (
-            <Missing
-              secret={ref}
-              onCreate={allowed.has("create") ? () => setEditor({ mount, name: ref.name }) : undefined}
-            />
-          )}
+        <Async resource={loaded} denied={nameProblem(ref.name) ?? "Your policies allow nothing on this secret."}>
+          {({ allowed }) => <Missing secret={ref} onCreate={allowed.has("create") ? create : undefined} />}
         </Async>
       </Card>
     );

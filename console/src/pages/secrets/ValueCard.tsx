@@ -23,7 +23,7 @@ import { option } from "../../lib/shell";
 import { MASK } from "./DiffView";
 import { parseFields, type SecretField } from "./fields";
 import { secretCommand, splitName } from "./paths";
-import { agreesToRead, findVersion, type OpenSecret, readAgreed, readVersion, type VersionValue } from "./reading";
+import { findVersion, type OpenSecret, prepareRead, readAgreed, type VersionValue } from "./reading";
 import { activateItem, StateBadge, stateOf, undeleteItem } from "./versions";
 
 /** A revealed value is masked again after this time, unless reading it again would use up a read. */
@@ -38,11 +38,13 @@ interface ValueCardProps {
   secret: OpenSecret;
   /** `undefined`: the active version, whose number is not known. */
   version: number | undefined;
+  /** The same version if the user chose it, as opposed to following the active one. */
+  chosen: number | undefined;
   revealed: VersionValue | undefined;
   onRevealed: (value: VersionValue | undefined) => void;
 }
 
-export function ValueCard({ secret, version, revealed, onRevealed }: ValueCardProps) {
+export function ValueCard({ secret, version, chosen, revealed, onRevealed }: ValueCardProps) {
   const { ref, info, allowed, mount } = secret;
   const described = findVersion(info, version);
   const [view, setView] = useState<"fields" | "text">("fields");
@@ -51,8 +53,12 @@ export function ValueCard({ secret, version, revealed, onRevealed }: ValueCardPr
   const isReadable = allowed.has("get") && (!info || described?.state === "enabled");
 
   const reading = useAction(async (purpose: "reveal" | "copy") => {
-    if (purpose === "reveal") onRevealed(await readVersion(secret, version));
-    else if (await agreesToRead(secret, version)) await copyOrReveal(readAgreed(secret, version), onRevealed);
+    const preparing = prepareRead(secret, chosen);
+    // The clipboard must not wait for the user's response to a question.
+    if (described?.reads_left !== null && !(await preparing)) return;
+    const value = preparing.then((read) => read && readAgreed(read.secret, read.version));
+    if (purpose === "reveal") onRevealed(await value);
+    else await copyOrReveal(value, onRevealed);
   });
   const toggle = () => (revealed ? onRevealed(undefined) : isReadable && reading.run("reveal"));
   useShortcut("v", toggle);
@@ -141,17 +147,22 @@ export function ValueCard({ secret, version, revealed, onRevealed }: ValueCardPr
 }
 
 /** Copies a value that is being read. If that is not possible, it reveals the value, so that the read is not lost. */
-async function copyOrReveal(reading: Promise<VersionValue>, reveal: (value: VersionValue) => void): Promise<void> {
-  const blob = reading.then(({ bytes }) => {
-    if (decodeText(bytes) === undefined) throw new Error("the value is not text");
-    return new Blob([bytes], { type: "text/plain" });
+async function copyOrReveal(
+  reading: Promise<VersionValue | undefined>,
+  reveal: (value: VersionValue) => void,
+): Promise<void> {
+  const blob = reading.then((value) => {
+    if (!value || decodeText(value.bytes) === undefined) throw new Error("there is no text to copy");
+    return new Blob([value.bytes], { type: "text/plain" });
   });
   try {
     // Safari allows writing only during the click, so the clipboard gets a promise.
     await Promise.all([blob, navigator.clipboard.write([new ClipboardItem({ "text/plain": blob })])]);
     toast("The value is copied.");
   } catch {
-    reveal(await reading);
+    const value = await reading;
+    if (!value) return;
+    reveal(value);
     toast("The value could not be copied, so it is revealed.", "warning");
   }
 }

@@ -17,6 +17,8 @@ export interface OpenSecret {
   allowed: Set<SecretAction>;
   /** Loads the metadata again. */
   reload: () => void;
+  /** The same, but it returns the metadata, and a failure leaves the page as it is. */
+  refresh: () => Promise<SecretInfo | undefined>;
 }
 
 export interface VersionValue {
@@ -49,10 +51,29 @@ export async function agreesToRead({ ref, info }: OpenSecret, version: number | 
  */
 export async function readAgreed(secret: OpenSecret, version: number | undefined): Promise<VersionValue> {
   try {
-    return await readValue(secret.ref, secret.mount.kv_version === 1 ? undefined : version);
+    const value = await readValue(secret.ref, secret.mount.kv_version === 1 ? undefined : version);
+    if (secret.info && value.version !== version) secret.reload();
+    return value;
   } finally {
     if (findVersion(secret.info, version)?.reads_left) secret.reload();
   }
+}
+
+/** A read to which the user has agreed, with the metadata of that moment. */
+export interface AgreedRead {
+  secret: OpenSecret;
+  version: number | undefined;
+}
+
+/**
+ * Prepares a read of the version that the user chose, or otherwise of the one that is active now. The page may have been
+ * open for long, so the metadata is loaded again. `undefined` if the user declines, or the version cannot be read.
+ */
+export async function prepareRead(opened: OpenSecret, chosen: number | undefined): Promise<AgreedRead | undefined> {
+  const info = await opened.refresh();
+  const [secret, version] = [{ ...opened, info }, chosen ?? info?.active ?? undefined];
+  if (info && findVersion(info, version)?.state !== "enabled") return undefined;
+  return (await agreesToRead(secret, version)) ? { secret, version } : undefined;
 }
 
 /** Reads a version, unless the user declines. */

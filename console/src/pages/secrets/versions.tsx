@@ -15,11 +15,11 @@ import { navigate } from "../../lib/router";
 import { directoryHref, secretCommand, secretPath, splitName } from "./paths";
 import type { OpenSecret } from "./reading";
 
-/** The CLI's names for the states. */
+/** A version above the active one was staged or rolled back. The node does not record which. */
 export function stateOf({ state, version }: VersionInfo, { active }: SecretInfo): [label: string, tone: Tone] {
   if (state === "enabled") {
     if (version === active) return ["Active", "success"];
-    return version > (active ?? 0) ? ["Staged", "accent"] : ["Inactive", "neutral"];
+    return version > (active ?? 0) ? ["Newer, inactive", "accent"] : ["Inactive", "neutral"];
   }
   const label = state.charAt(0).toUpperCase() + state.slice(1).replace("-", " ");
   return [label, state === "destroyed" ? "danger" : "warning"];
