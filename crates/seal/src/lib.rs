@@ -49,7 +49,7 @@ pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
 pub use key_files::KeyFiles;
 pub use keyring::{DecryptError, Keyring};
-pub use offline::{EncryptedKeyring, NoSlotOpens, describe_seal_key};
+pub use offline::{EncryptedKeyring, NoSlotOpens, describe_seal, describe_seal_key};
 pub use pgp_key::{Delivery, PgpKey, PgpKeyError, PgpMessage};
 pub use provider::{ConfiguredSlot, ProviderError, SealProvider, SealSource, SlotKind};
 pub use reason::SealedReason;
@@ -60,7 +60,7 @@ pub use shares::{
     Share, ShareError, ShareProgress, SplitRequest, VerificationResult,
 };
 pub use slots::{
-    CheckOutcome, MemberChecks, NodeSealSource, SLOTS_MAX, Slot, SlotCheck, SlotOptions, SlotOverview,
-    is_valid_slot_name,
+    BackupSlotCheck, CheckOutcome, MemberChecks, NodeSealSource, SLOTS_MAX, Slot, SlotCheck, SlotOptions,
+    SlotOverview, is_valid_slot_name,
 };
-pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of, seal_slots_of};
+pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of, seal_slot_keys_of, seal_slots_of};

@@ -5,7 +5,7 @@ use super::{
     keyring_lock::KeyringLock,
     provider::{SealProvider, SealSource},
     shares::parameters_from_id,
-    slots::{self, CheckOutcome, SlotCheck},
+    slots::{self, CheckOutcome, Slot, SlotCheck},
     stored_keyring::{KeyringLookup, KeyringSlot, StoredKeyring},
 };
 use conclave_cluster::state::StateView;
@@ -35,6 +35,11 @@ impl EncryptedKeyring {
     /// The ID of the seal key that opens it.
     pub fn seal_key_id(&self) -> &str {
         self.0.seal_key_id()
+    }
+
+    /// Its slots. A single seal key counts as one.
+    pub fn slots(&self) -> Vec<Slot> {
+        self.0.slots().iter().cloned().collect()
     }
 
     /// Whether that key is split into Shamir shares.
@@ -103,6 +108,25 @@ impl EncryptedKeyring {
     fn decrypt(&self, provider: &dyn SealProvider) -> Result<Keyring, String> {
         block_on(self.0.decrypt(provider)).map_err(|reason| reason.to_string())
     }
+}
+
+/// Like [`describe_seal_key`], with the kind and the key ID of each slot.
+pub fn describe_seal(id: &str, slots: &[Slot]) -> String {
+    if !id.starts_with(slots::ID_PREFIX) || slots.is_empty() {
+        return describe_seal_key(id);
+    }
+    let describe = |slot: &Slot| match slot.sharing() {
+        Some(sharing) => format!(
+            "{}: {} of {} unseal keys {}",
+            slot.name,
+            sharing.threshold(),
+            sharing.shares(),
+            slot.key_id
+        ),
+        None => format!("{}: {} key {}", slot.name, slot.kind.as_str(), slot.key_id),
+    };
+    let slots: Vec<String> = slots.iter().map(describe).collect();
+    format!("{id} (any one of {})", slots.join("; "))
 }
 
 /// A seal key's ID with the form that the key has, for messages.

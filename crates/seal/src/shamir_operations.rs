@@ -6,8 +6,8 @@ use super::{
     reason::SealedReason,
     sealer::Sealer,
     shares::{
-        NewKey, Rekey, RekeyRequest, RekeyResult, RekeyStatus, RekeyStep, RootTokenRequest, ShamirKeyInfo,
-        ShamirParameters, Share, ShareError, ShareProgress, VerificationResult,
+        NewKey, Rekey, RekeyMode, RekeyRequest, RekeyResult, RekeyStatus, RekeyStep, RootTokenRequest,
+        ShamirKeyInfo, ShamirParameters, Share, ShareError, ShareProgress, VerificationResult,
     },
     stored_keyring::{KeyringSlot, StoredKeyring},
 };
@@ -175,6 +175,10 @@ impl Sealer {
     /// Starts a rekey.
     pub async fn begin_rekey(&self, new: RekeyRequest, deadline: Instant) -> Result<RekeyStatus, ShareError> {
         let present = self.current_shamir_key(deadline).await?;
+        if new.replacing == RekeyMode::AfterLeak {
+            // Fail before the key holders are asked.
+            self.require_every_slot().await?;
+        }
         let mut rekey = self.in_hand.rekey();
         if rekey.as_ref().is_some_and(|rekey| !rekey.is_over()) {
             return Err(ShareError::AlreadyBegun);
@@ -240,7 +244,15 @@ impl Sealer {
         let stored = self
             .rekey_to_shares((&dealt, &key), &replaces, after_leak, deadline)
             .await;
+        // Only a failed proposal can still take effect.
+        if stored
+            .as_ref()
+            .is_err_and(|error| !matches!(error, SealError::Propose(_)))
+        {
+            self.in_hand.record_rekey_not_stored(&begun);
+        }
         self.end_rekey_if_superseded(&begun, stored)?;
+        self.in_hand.record_entered(&dealt);
         self.in_hand.end_rekey(&begun);
         Ok(VerificationResult::InForce)
     }
@@ -281,7 +293,7 @@ impl Sealer {
     }
 
     /// Returns the cluster's current Shamir seal key, after a read barrier. The node must be unsealed.
-    async fn current_shamir_key(&self, deadline: Instant) -> Result<ShamirKeyInfo, ShareError> {
+    pub(super) async fn current_shamir_key(&self, deadline: Instant) -> Result<ShamirKeyInfo, ShareError> {
         if self.shared_seal().is_none() {
             return Err(ShareError::NotShared);
         }

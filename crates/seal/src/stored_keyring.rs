@@ -20,7 +20,7 @@ use super::{
     keyring_lock::KeyringLock,
     provider::{ProviderError, SealProvider},
     reason::SealedReason,
-    slots::SlotList,
+    slots::{Slot, SlotList},
 };
 use bytes::Bytes;
 use conclave_cluster::{
@@ -102,18 +102,47 @@ pub(super) struct Envelope {
 
 /// The ID of the seal key that opens a stored keyring value. `None` if the value is not a keyring.
 pub fn seal_key_id_of(value: &Ciphertext) -> Option<String> {
-    let envelope: Envelope = codec::decode(&value.ciphertext).ok()?;
-    Some(envelope.seal_key)
+    Some(Envelope::read(value)?.seal_key)
 }
 
 /// The names of the seal slots that open a stored keyring value. Empty if the value is not a keyring.
 pub fn seal_slots_of(value: &Ciphertext) -> Vec<String> {
-    let Ok(envelope) = codec::decode::<Envelope>(&value.ciphertext) else {
-        return Vec::new();
-    };
-    let lock = KeyringLock::read(&envelope.seal_key, &envelope.wrapped_key);
-    let slots = KeyringLock::to_slots(lock.as_ref(), &envelope.seal_key);
-    slots.iter().map(|slot| slot.name.clone()).collect()
+    seal_slot_keys_of(value)
+        .into_iter()
+        .map(|slot| slot.name)
+        .collect()
+}
+
+/// Like [`seal_slots_of`], with each slot's kind and key ID.
+pub fn seal_slot_keys_of(value: &Ciphertext) -> Vec<Slot> {
+    let slots = Envelope::read(value).map(|envelope| envelope.slots());
+    slots.iter().flat_map(SlotList::iter).cloned().collect()
+}
+
+impl Envelope {
+    /// `None` if the value is not a keyring.
+    pub(super) fn read(value: &Ciphertext) -> Option<Self> {
+        codec::decode(&value.ciphertext).ok()
+    }
+
+    pub(super) fn seal_key_id(&self) -> &str {
+        &self.seal_key
+    }
+
+    /// `None` if a key file alone wraps the keyring.
+    pub(super) fn lock(&self) -> Option<KeyringLock> {
+        KeyringLock::read(&self.seal_key, &self.wrapped_key)
+    }
+
+    pub(super) fn slots(&self) -> SlotList {
+        KeyringLock::to_slots(self.lock().as_ref(), &self.seal_key)
+    }
+
+    /// Whether `provider` unwraps the key that encrypts the keyring. The wrapping is authenticated.
+    pub(super) async fn unwraps_with(&self, provider: &dyn SealProvider) -> bool {
+        let context = wrapping_context(&self.keyring);
+        provider.unwrap(&self.wrapped_key, &context).await.is_ok()
+    }
 }
 
 impl KeyringLookup {
@@ -204,12 +233,12 @@ impl StoredKeyring {
 
     /// Returns the lock, or `None` if a key file alone wraps the keyring.
     pub fn lock(&self) -> Option<KeyringLock> {
-        KeyringLock::read(&self.envelope.seal_key, &self.envelope.wrapped_key)
+        self.envelope.lock()
     }
 
     /// Its seal as a list of slots.
     pub fn slots(&self) -> SlotList {
-        KeyringLock::to_slots(self.lock().as_ref(), self.seal_key_id())
+        self.envelope.slots()
     }
 
     /// Whether the envelope names the same keyring and generation as `keyring`.

@@ -28,6 +28,8 @@ pub struct ShareAttempts {
     rekey: Mutex<Option<Rekey>>,
     /// A description of a change of the seal slots, and the keys that approve it.
     approval: Mutex<Option<(String, ShareCollector)>>,
+    /// The ID of the last key of which a threshold of shares was entered on this node.
+    entered: Mutex<Option<String>>,
 }
 
 /// Whether a threshold of unseal keys has approved a change of the seal slots.
@@ -85,7 +87,18 @@ impl ShareAttempts {
         let mut opening = lock(&self.opening);
         opening.take_if(|entering| entering.key() != key);
         let entering = opening.get_or_insert_with(|| ShareCollector::of(key.clone()));
-        entering.submit(share, from)
+        let combined = entering.submit(share, from)?;
+        Ok(combined.inspect(|_| self.record_entered(key)))
+    }
+
+    /// Records that a threshold of this key's shares was entered.
+    pub fn record_entered(&self, key: &ShamirKeyInfo) {
+        *lock(&self.entered) = Some(key.id().to_owned());
+    }
+
+    /// The ID of the last key of which a threshold of shares was entered.
+    pub fn entered(&self) -> Option<String> {
+        lock(&self.entered).clone()
     }
 
     /// Discards the unseal keys that were submitted from an address.
@@ -130,6 +143,9 @@ impl ShareAttempts {
         let RootTokenAttempt { entering, to } = proof.as_mut().ok_or(ShareError::NotBegun)?;
         entering.check_nonce(nonce)?;
         let is_proven = entering.submit(share, from)?.is_some();
+        if is_proven {
+            self.record_entered(entering.key());
+        }
         Ok(is_proven.then(|| (entering.key().id().to_owned(), to.clone())))
     }
 
@@ -179,7 +195,10 @@ impl ShareAttempts {
             approval.get_or_insert_with(|| (change.to_owned(), self.expiring_collector(key.clone())));
         for share in shares {
             match collector.submit(share, from) {
-                Ok(Some(key)) => return Ok(Approval::Given(Box::new(key))),
+                Ok(Some(combined)) => {
+                    self.record_entered(key);
+                    return Ok(Approval::Given(Box::new(combined)));
+                }
                 Ok(None) | Err(ShareError::SameShare) => {}
                 Err(error) => return Err(error),
             }
@@ -223,6 +242,13 @@ impl ShareAttempts {
                 in_hand.end_rekey(&nonce);
             }
         });
+    }
+
+    /// Records that a write of the rekey with this nonce definitely stored nothing.
+    pub fn record_rekey_not_stored(&self, nonce: &str) {
+        if let Some(rekey) = self.rekey().as_mut().filter(|rekey| rekey.nonce() == nonce) {
+            rekey.record_not_stored();
+        }
     }
 
     /// Discards the rekey with this nonce.

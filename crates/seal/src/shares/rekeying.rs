@@ -79,9 +79,8 @@ pub struct Rekey {
     wanted: RekeyRequest,
     present: ShareCollector,
     stage: Stage,
-    /// Whether verification has reached the threshold at least once, so that the new key may have been
-    /// stored.
-    is_tried: bool,
+    /// How many writes of the verified key have begun and are not known to have failed.
+    unresolved_writes: u32,
 }
 
 enum Stage {
@@ -117,7 +116,7 @@ impl Rekey {
             wanted,
             present: ShareCollector::of(present),
             stage: Stage::Begun,
-            is_tried: false,
+            unresolved_writes: 0,
         }
     }
 
@@ -162,14 +161,19 @@ impl Rekey {
     pub fn uncertain(&self) -> Option<&str> {
         match &self.stage {
             Stage::Storing(new) => Some(new.dealt.id()),
-            Stage::Verifying(new) if self.is_tried => Some(new.key().id()),
+            Stage::Verifying(new) if self.unresolved_writes > 0 => Some(new.key().id()),
             _ => None,
         }
     }
 
     /// Records that verification succeeded and the new key is about to be stored.
     pub fn try_verified(&mut self) {
-        self.is_tried = true;
+        self.unresolved_writes = self.unresolved_writes.saturating_add(1);
+    }
+
+    /// Records that one such write definitely stored nothing. An earlier one may still be uncertain.
+    pub fn record_not_stored(&mut self) {
+        self.unresolved_writes = self.unresolved_writes.saturating_sub(1);
     }
 
     /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators

@@ -4,12 +4,14 @@
 
 use super::{MemberChecks, SLOTS_MAX, Slot, SlotCheck, SlotList, SlotOverview, keys};
 use crate::{
-    Delivery, Key, Keyring, SealError, Sealer, Share, ShareError, ShareProgress, SlotKind, SplitRequest,
+    ConfiguredSlot, Delivery, Key, Keyring, SealError, Sealer, Share, ShareError, ShareProgress, SlotKind,
+    SplitRequest,
     rotation::Wrapping,
     shares::{Approval, ShamirKeyInfo, ShareLock},
     stored_keyring::KeyringSlot,
 };
 use conclave_cluster::apply::SEAL_SLOTS;
+use futures::future::join_all;
 use std::{net::IpAddr, time::Duration};
 use tokio::time::Instant;
 
@@ -44,7 +46,7 @@ fn rejection(reason: String) -> ShareError {
 
 impl Sealer {
     /// Adds a slot for the key of this name in the node's configuration. Returns the progress instead if more unseal keys are
-    /// needed. It succeeds if the slot exists with that key, so it can be repeated after an unknown outcome.
+    /// needed. If the slot exists, the key must open it, and wraps it again. So the call can be repeated after an unknown outcome.
     pub async fn add_slot(
         &self,
         name: &str,
@@ -64,16 +66,10 @@ impl Sealer {
         let unusable = |reason: String| keys::unusable_slot_error(name, &reason);
         let provider = configured.provider.clone().map_err(unusable)?;
         let new = Slot::unwrapped(name, configured.kind, provider.id());
-        match slots.get(name) {
-            Some(slot) if slot.key_id == new.key_id => return Ok(None),
-            Some(slot) => {
-                return Err(rejection(format!(
-                    "the seal slot {name} exists with the key {}; add the new key under another name, or remove the slot first",
-                    slot.key_id
-                )));
-            }
-            None => require_room(&slots)?,
+        if let Some(existing) = slots.get(name) {
+            return self.rewrap_slot(&slots, existing, &new).await.map(|()| None);
         }
+        require_room(&slots)?;
         let has_no_keys = shares.is_empty();
         let pending = self.approve(&slots, &format!("add {name} {}", new.key_id), shares, from)?;
         if pending.is_none() {
@@ -84,6 +80,76 @@ impl Sealer {
             keys::probe(&configured, &keyring).await.map_err(unusable)?;
         }
         Ok(pending)
+    }
+
+    /// Wraps an existing slot with the newest version of its key. That needs no approval, because the key has just opened the slot.
+    ///
+    /// A key that does not open the slot never replaces it: other members may have the right key under the same name.
+    async fn rewrap_slot(
+        &self,
+        slots: &SlotList,
+        existing: &Slot,
+        configured: &Slot,
+    ) -> Result<(), ShareError> {
+        let Slot {
+            name, kind, key_id, ..
+        } = existing;
+        if *kind == SlotKind::File && configured.kind == SlotKind::File {
+            // The ID of a key file is a hash of its key, which has no versions.
+            return match configured.key_id == *key_id {
+                true => Ok(()),
+                false => Err(rejection(other_key_file_reason(slots, key_id))),
+            };
+        }
+        let check = keys::check_slot(&*self.source, existing, &*self.keyring()?).await;
+        if !check.opens(existing) {
+            let reason = check
+                .outcome
+                .error()
+                .unwrap_or("it is not in the node's configuration");
+            return Err(rejection(format!(
+                "the seal slot {name} exists, but this node's key does not open it: {reason}; nothing was changed. If the key was \
+                 lost or replaced, restart no node: configure the new key under another name, add that slot, and remove {name}"
+            )));
+        }
+        let edit = SlotEdit::Add(Slot::unwrapped(name, *kind, key_id));
+        Ok(self.edit_slots(slots, edit).await?)
+    }
+
+    /// Fails unless this node can wrap and open every automatic slot, as a leak rotation must.
+    pub(crate) async fn require_every_slot(&self) -> Result<(), SealError> {
+        let loaded = self.loaded_keyring()?;
+        let (slots, configured) = (loaded.slots(), self.source.slots());
+        let mut attempts = Vec::new();
+        for slot in slots.automatic() {
+            let key = configured.iter().find(|key| key.name == slot.name);
+            attempts.push(self.slot_problem(slot, key, &loaded.keyring));
+        }
+        let problems: Vec<String> = join_all(attempts).await.into_iter().flatten().collect();
+        if problems.is_empty() {
+            return Ok(());
+        }
+        Err(SealError::Slot(format!(
+            "a rekey after a leak needs the key of every seal slot on this node ({}); nothing was started. Configure those keys \
+             here, or remove their slots and add them again after the rekey",
+            problems.join("; ")
+        )))
+    }
+
+    async fn slot_problem(
+        &self,
+        slot: &Slot,
+        key: Option<&ConfiguredSlot>,
+        keyring: &Keyring,
+    ) -> Option<String> {
+        let check = keys::check_slot(&*self.source, slot, keyring).await;
+        if !check.opens(slot) {
+            return Some(SlotCheck::describe_failures([&check]));
+        }
+        // A credential may allow unwrapping alone.
+        let key = key.filter(|_| slot.kind != SlotKind::File)?;
+        let reason = keys::probe(key, keyring).await.err()?;
+        Some(format!("{}: {reason}", slot.name))
     }
 
     /// Creates unseal keys for a new slot. Nothing is stored until [`Self::add_shares_slot`] gets a threshold of them, because a
@@ -223,6 +289,19 @@ impl Sealer {
     }
 }
 
+/// Says how to replace the key file, whose slot cannot have another name.
+fn other_key_file_reason(slots: &SlotList, key_id: &str) -> String {
+    let remedy = match slots.share_lock() {
+        Some(_) => {
+            "run `conclave seal remove file` and then `conclave seal add file`, and restart no node in between"
+        }
+        None => "run `conclave seal rekey`",
+    };
+    format!(
+        "the seal slot file exists with the key {key_id}, which seal.key_file does not have; to replace it, {remedy}"
+    )
+}
+
 fn require_room(slots: &SlotList) -> Result<(), ShareError> {
     if slots.iter().count() < SLOTS_MAX {
         return Ok(());
@@ -303,8 +382,8 @@ mod tests {
             (silent, true, Some("did not respond")),
         ] {
             let overview = SlotOverview {
-                slots: Vec::new(),
                 members: vec![member(true, true), second],
+                ..SlotOverview::default()
             };
             let remaining = SlotList::new([b.clone()].into_iter().chain(has_shares.then(|| shares.clone())));
             match (require_remaining_slot(&overview, &a, &remaining), expected) {

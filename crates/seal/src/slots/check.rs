@@ -7,7 +7,7 @@ use super::{
     reports::{self, SlotReport},
 };
 use crate::{Keyring, Sealer, loaded_keyring::LoadedKeyring, stored_keyring::KeyringSlot};
-use conclave_cluster::model::Version;
+use conclave_cluster::{apply::RECORDED_GAPS, model::Version};
 use futures::future::{join, join_all};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -28,6 +28,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RECHECK_MAX: Duration = Duration::from_secs(60);
 /// An unchanged result is reported again after this time.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
+/// How late a report may be, because of a slow key, an election or another clock.
+const REPORT_SLACK: Duration = Duration::from_secs(300);
 
 /// The settings that a node needs for seal slots.
 pub struct SlotOptions {
@@ -62,6 +64,8 @@ pub enum CheckOutcome {
 pub struct SlotState {
     pub node_name: String,
     pub marker: SealedMarker,
+    /// An unsealed member reports again within this time.
+    pub report_age_max: Duration,
     reloads: AtomicU64,
     latest: Mutex<LatestCheck>,
 }
@@ -80,6 +84,7 @@ struct CheckTrigger {
     keyring: Version,
     request: Option<Version>,
     reloads: u64,
+    must_report: bool,
 }
 
 impl SlotCheck {
@@ -100,7 +105,10 @@ impl SlotCheck {
     pub(crate) fn describe_failures<'a>(checks: impl IntoIterator<Item = &'a Self>) -> String {
         let describe = |check: &Self| match &check.outcome {
             CheckOutcome::Failed(reason) => Some(format!("{}: {reason}", check.slot)),
-            CheckOutcome::NotConfigured => Some(format!("{}: not in the node's configuration", check.slot)),
+            CheckOutcome::NotConfigured => Some(format!(
+                "{}: its key {} is not in the node's configuration",
+                check.slot, check.key_id
+            )),
             CheckOutcome::Usable | CheckOutcome::NotAdded(_) => None,
         };
         let failures: Vec<String> = checks.into_iter().filter_map(describe).collect();
@@ -123,6 +131,7 @@ impl SlotState {
         Self {
             node_name: options.node_name.clone(),
             marker: SealedMarker::in_directory(&options.data_dir),
+            report_age_max: options.check_every.saturating_add(REPORT_INTERVAL + REPORT_SLACK),
             reloads: AtomicU64::new(0),
             latest: Mutex::default(),
         }
@@ -139,14 +148,19 @@ impl SlotState {
 
     /// Stores new results, and returns the previous ones.
     pub fn record(&self, checks: Vec<SlotCheck>, warning: Option<String>) -> LatestCheck {
-        let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let new = LatestCheck {
-            checked_ms: u64::try_from(since_1970.as_millis()).ok(),
+            checked_ms: Some(now_ms()),
             checks,
             warning,
         };
         std::mem::replace(&mut *self.latest(), new)
     }
+}
+
+/// This node's time in milliseconds since 1970.
+pub(super) fn now_ms() -> u64 {
+    let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Checks the slots while the node is unsealed, until the sealer is dropped.
@@ -181,8 +195,7 @@ pub async fn run_checks(sealer: Weak<Sealer>, every: Duration) {
                     every
                 };
             seen = Some(trigger);
-            // A cluster that uses no slots stores nothing about them.
-            let is_wanted = trigger.request.is_some() || sealer.has_slots();
+            let is_wanted = trigger.request.is_some() || trigger.must_report;
             if is_wanted && (is_triggered || has_changed || Instant::now() >= report_at) {
                 unreported = Some(report);
             }
@@ -195,6 +208,12 @@ pub async fn run_checks(sealer: Weak<Sealer>, every: Duration) {
                     retry_at = Instant::now() + Sealer::QUORUM_TIMEOUT;
                 }
             }
+        }
+        if Instant::now() >= retry_at
+            && let Err(error) = sealer.store_entered_keys().await
+        {
+            tracing::debug!(target: LOG_TARGET, %error, "failed to record that the unseal keys were entered; will retry");
+            retry_at = Instant::now() + Sealer::QUORUM_TIMEOUT;
         }
     }
 }
@@ -221,9 +240,16 @@ impl Sealer {
             .unwrap_or_default()
     }
 
-    /// Whether the keyring in memory is wrapped in slots.
-    fn has_slots(&self) -> bool {
-        self.loaded_keyring().is_ok_and(|held| held.has_slots())
+    /// Whether this member reports its checks without a request. Without slots only a standby does: clients rarely use it, so only a
+    /// missing report shows that it is sealed.
+    pub(super) fn must_report(&self, member_name: &str) -> bool {
+        if self.loaded_keyring().is_ok_and(|held| held.has_slots()) {
+            return true;
+        }
+        let receiver = self.cluster.status();
+        let is_standby = (receiver.borrow().raft.members.values())
+            .any(|member| member.record.name == member_name && member.record.is_standby());
+        is_standby && self.cluster.state_machine_version() >= RECORDED_GAPS
     }
 
     /// `None` while the node is sealed.
@@ -232,6 +258,7 @@ impl Sealer {
             keyring: self.loaded_keyring().ok()?.number,
             request: reports::last_request(&self.cluster.view()).ok()?,
             reloads: state.reloads.load(Ordering::Relaxed),
+            must_report: self.must_report(&state.node_name),
         })
     }
 

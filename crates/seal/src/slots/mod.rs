@@ -15,8 +15,11 @@
 //! | `reports` | the members' check results, and requests for new ones |
 //! | `overview` | slots, results and warnings for operators |
 //! | `change` | adds and removes slots |
+//! | `unseal_keys` | tests the unseal keys, and remembers that they were entered |
+//! | `backup` | tries the slots of a backup |
 //! | `marker` | the file that keeps a manually sealed node sealed |
 
+mod backup;
 mod change;
 mod check;
 mod keys;
@@ -25,7 +28,9 @@ mod marker;
 mod overview;
 mod reports;
 mod source;
+mod unseal_keys;
 
+pub use backup::BackupSlotCheck;
 pub(super) use change::SlotEdit;
 pub use check::{CheckOutcome, SlotCheck, SlotOptions};
 pub(super) use check::{SlotState, run_checks};

@@ -1,12 +1,14 @@
 //! The slots, each member's results and the warnings that follow from them.
 
-use super::{CheckOutcome, Slot, SlotCheck, SlotList, keys::KEY_TIMEOUT, reports};
+use super::{CheckOutcome, Slot, SlotCheck, SlotList, check::now_ms, keys::KEY_TIMEOUT, reports};
 use crate::{SealError, SealedReason, Sealer, SlotKind, stored_keyring::KeyringSlot};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep};
 
 /// How long members have to respond to a request for a check.
 const RESPONSE_TIMEOUT: Duration = KEY_TIMEOUT.saturating_add(Duration::from_secs(3));
+/// The same after a change, whose response must not wait long for a sealed member.
+const CHANGE_RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member that the leader has not heard from for this long is not waited for.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -18,6 +20,10 @@ pub struct SlotOverview {
     pub slots: Vec<Slot>,
     /// In the order of their names.
     pub members: Vec<MemberChecks>,
+    /// The members whose report is missing or too old, so that they may be sealed.
+    pub unreported: Vec<String>,
+    /// Whether a threshold of the current unseal keys was ever entered. `None` if there are none, or it is unknown.
+    pub were_unseal_keys_entered: Option<bool>,
 }
 
 /// One member's latest check.
@@ -32,6 +38,16 @@ pub struct MemberChecks {
 impl MemberChecks {
     pub(super) fn opens(&self, slot: &Slot) -> bool {
         self.checks.iter().any(|check| check.opens(slot))
+    }
+
+    /// Whether the member has reported that its configuration lacks this slot's key.
+    fn lacks_key(&self, slot: &Slot) -> bool {
+        self.checks
+            .contains(&SlotCheck::of(slot, CheckOutcome::NotConfigured))
+    }
+
+    fn has_reported_since(&self, time_ms: u64) -> bool {
+        self.checked_ms.is_some_and(|checked_ms| checked_ms >= time_ms)
     }
 }
 
@@ -48,9 +64,31 @@ impl SlotOverview {
                 only.name
             ));
         }
+        if self.were_unseal_keys_entered == Some(false) {
+            warnings.push(
+                "there is no record that the current unseal keys were ever entered in this cluster, so they may be lost. Their \
+                 holders run `conclave seal test --unseal-keys`"
+                    .to_owned(),
+            );
+        }
+        warnings.extend(self.unreported.iter().map(|name| {
+            format!("{name} has not reported a recent check of its seal, so it may be sealed or down. Run `conclave seal status` with its address")
+        }));
+        let automatic = || self.slots.iter().filter(|slot| slot.is_automatic());
+        for slot in automatic() {
+            if !self.members.is_empty() && self.members.iter().all(|member| member.lacks_key(slot)) {
+                warnings.push(format!(
+                    "no member has the key of the seal slot {name}, but that key ({}) still opens the cluster and its new backups. \
+                     Configure it, or run `conclave seal remove {name}`",
+                    slot.key_id,
+                    name = slot.name
+                ));
+            }
+        }
         let mut unused: BTreeSet<&String> = BTreeSet::new();
-        for MemberChecks { name, checks, .. } in &self.members {
-            for SlotCheck { slot, outcome, .. } in checks {
+        for member in &self.members {
+            let name = &member.name;
+            for SlotCheck { slot, outcome, .. } in &member.checks {
                 match outcome {
                     CheckOutcome::Failed(reason) => {
                         warnings.push(format!("{name} cannot open the seal slot {slot}: {reason}"));
@@ -59,10 +97,8 @@ impl SlotOverview {
                     CheckOutcome::Usable | CheckOutcome::NotConfigured => {}
                 }
             }
-            let has = |wanted: fn(&CheckOutcome) -> bool| checks.iter().any(|check| wanted(&check.outcome));
-            if has(|outcome| *outcome == CheckOutcome::NotConfigured)
-                && !has(|outcome| matches!(outcome, CheckOutcome::Usable | CheckOutcome::Failed(_)))
-            {
+            // A check from before a slot was added says nothing about that slot.
+            if automatic().next().is_some() && automatic().all(|slot| member.lacks_key(slot)) {
                 warnings.push(format!(
                     "{name} has the key of no seal slot in its configuration, and will not unseal automatically"
                 ));
@@ -100,11 +136,46 @@ impl Sealer {
         for member in &mut overview.members {
             member.checks.retain(is_current);
         }
+        overview.unreported = self.overdue_members(&overview.members);
         Ok(overview)
+    }
+
+    /// The other members that should have reported by now. A sealed node cannot read their reports, and names none.
+    fn overdue_members(&self, members: &[MemberChecks]) -> Vec<String> {
+        let Some(state) = self.slot_state.as_ref().filter(|_| self.keyring().is_ok()) else {
+            return Vec::new();
+        };
+        let age_max_ms = u64::try_from(state.report_age_max.as_millis()).unwrap_or(u64::MAX);
+        let since_ms = now_ms().saturating_sub(age_max_ms);
+        let is_overdue = |member: &&MemberChecks| {
+            member.name != state.node_name
+                && !member.has_reported_since(since_ms)
+                && self.must_report(&member.name)
+        };
+        members
+            .iter()
+            .filter(is_overdue)
+            .map(|member| member.name.clone())
+            .collect()
     }
 
     /// Has every member check its slots now. A member that does not respond has no results.
     pub async fn test_slots(&self, deadline: Instant) -> Result<SlotOverview, SealError> {
+        self.test_slots_within(RESPONSE_TIMEOUT, deadline).await
+    }
+
+    /// Returns the overview after a change of the slots, with new results from the members that respond quickly.
+    pub async fn slot_overview_after_change(&self, deadline: Instant) -> SlotOverview {
+        // The change is stored, so a failure here must not fail it.
+        let tested = self.test_slots_within(CHANGE_RESPONSE_TIMEOUT, deadline).await;
+        tested.unwrap_or_else(|_| self.slot_overview().unwrap_or_default())
+    }
+
+    async fn test_slots_within(
+        &self,
+        timeout: Duration,
+        deadline: Instant,
+    ) -> Result<SlotOverview, SealError> {
         self.require_slot_support()?;
         let index = reports::request(self, deadline).await?;
         self.cluster.wait_applied(index, deadline).await;
@@ -116,7 +187,7 @@ impl Sealer {
                 let is_silent = |silent: &BTreeSet<String>| silent.contains(&member.name);
                 member.checked_ms.is_some() || silent.as_ref().is_some_and(is_silent)
             };
-            if overview.members.iter().all(is_settled) || began.elapsed() >= RESPONSE_TIMEOUT {
+            if overview.members.iter().all(is_settled) || began.elapsed() >= timeout {
                 return Ok(overview);
             }
             if silent.is_none() && began.elapsed() >= SILENCE_MAX + POLL_INTERVAL * 10 {
@@ -164,10 +235,15 @@ impl Sealer {
                 checks: report.map(|report| report.checks).unwrap_or_default(),
             }
         });
+        let members: Vec<MemberChecks> = members.collect();
+        let unreported = members.iter().filter(|member| member.checked_ms.is_none());
+        let unreported = unreported.map(|member| member.name.clone()).collect();
         let slots = self.stored_slots()?;
         Ok(SlotOverview {
             slots: slots.iter().flat_map(SlotList::iter).cloned().collect(),
-            members: members.collect(),
+            members,
+            unreported,
+            were_unseal_keys_entered: self.were_unseal_keys_entered(),
         })
     }
 

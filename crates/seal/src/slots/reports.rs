@@ -1,5 +1,5 @@
-//! The members' results of checking their slots, and the requests for a new check. Both are records in the state, so that any node
-//! can answer for all members.
+//! The members' results of checking their slots, the requests for a new check, and which unseal keys were entered. All are records
+//! in the state, so that any node can answer for all members.
 //!
 //! They share the store of the audit signatures: like those, they are written by the nodes themselves, need no audit entry, and
 //! are not bound to a revision. A report is encrypted and names its cluster, its node and the log index at which the check began,
@@ -14,7 +14,7 @@ use conclave_cluster::{
 };
 use conclave_raft::codec;
 use conclave_types::{plaintext::Plaintext, random::random_bytes};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 use std::io;
 use tokio::time::Instant;
@@ -31,8 +31,17 @@ pub struct SlotReport {
     pub checks: Vec<SlotCheck>,
 }
 
+/// The unseal keys of which a threshold was entered. A restored cluster has another ID, and may have older keys.
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+pub struct EnteredKeys {
+    pub cluster_id: String,
+    pub key_id: String,
+}
+
 /// No node has an empty name.
 const REQUEST_RECORD: &str = "";
+/// No node has a space in its name.
+const ENTERED_KEYS_RECORD: &str = "entered keys";
 
 fn name_key(node: &str) -> NameKey {
     let hash = Sha256::new_with_prefix(b"conclave slot report 1\0").chain_update(node);
@@ -69,7 +78,20 @@ pub fn read(
     cluster_id: &str,
     node: &str,
 ) -> io::Result<Option<SlotReport>> {
-    let Some((secret, number)) = active_version(view, node)? else {
+    let report = read_record::<SlotReport>(view, keyring, node)?;
+    Ok(report.filter(|report| report.cluster_id == cluster_id && report.node == node))
+}
+
+pub fn read_entered_keys(view: &StateView, keyring: &Keyring) -> io::Result<Option<EnteredKeys>> {
+    read_record(view, keyring, ENTERED_KEYS_RECORD)
+}
+
+fn read_record<T: DeserializeOwned>(
+    view: &StateView,
+    keyring: &Keyring,
+    name: &str,
+) -> io::Result<Option<T>> {
+    let Some((secret, number)) = active_version(view, name)? else {
         return Ok(None);
     };
     let value = view.encrypted_value(&secret, number)?;
@@ -77,8 +99,13 @@ pub fn read(
     let plaintext = value
         .zip(digest)
         .and_then(|(value, digest)| keyring.decrypt_value(secret, &value, &digest).ok());
-    let report = plaintext.and_then(|plaintext| codec::decode::<SlotReport>(plaintext.as_bytes()).ok());
-    Ok(report.filter(|report| report.cluster_id == cluster_id && report.node == node))
+    Ok(plaintext.and_then(|plaintext| codec::decode(plaintext.as_bytes()).ok()))
+}
+
+pub async fn publish_entered_keys(sealer: &Sealer, keys: &EnteredKeys) -> Result<(), SealError> {
+    let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
+    let written = write(sealer, ENTERED_KEYS_RECORD, codec::encode(keys), deadline).await;
+    written.map(drop)
 }
 
 pub async fn publish(sealer: &Sealer, report: &SlotReport) -> Result<(), SealError> {
