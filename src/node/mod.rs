@@ -29,7 +29,7 @@ pub use runtime_file::RuntimeFile;
 use crate::{allocator, backends::BACKENDS, router::router_with};
 use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
 use conclave_audit_search::AuditSearch;
-use conclave_backup::ScheduledBackups;
+use conclave_backup::{BackupTester, ScheduledBackups};
 use conclave_cluster::{
     command::AuditRetention,
     node::{Cluster, ClusterOptions, RejoinPolicy, StartError},
@@ -330,9 +330,13 @@ impl Node {
             }),
             archive,
         );
+        let backup_tester = BackupTester::new(sealer.clone(), &config);
+        let checked_source = source.clone();
         let app = Arc::new(AppState {
             audit_search: Arc::new(audit_search),
             backups,
+            backup_tester: backup_tester.map_err(|error| RunError::Start(error.to_string()))?,
+            check_config: Box::new(move || checked_source.checklist()),
             leases,
             devices,
             mounts,

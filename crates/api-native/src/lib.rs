@@ -16,6 +16,7 @@
 //! | `backup` | downloading a backup |
 //! | `seal` | seal status and key rotation |
 //! | `seal_slots` | listing, testing, adding and removing seal slots |
+//! | `doctor` | the production checklist, and the test of the newest backup |
 //! | `secrets` | adding an inactive version; deleting a secret |
 //! | `store` | the secrets of any mount and namespace |
 //! | `views` | read-only views of the caller, mounts, namespaces, policies and grants |
@@ -44,6 +45,7 @@ mod cluster;
 mod cors;
 mod denial;
 mod devices;
+mod doctor;
 mod env_file;
 mod errors;
 mod export;
@@ -173,6 +175,8 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("backup/status", Operate, get(backup::status))
         .route("backup/locate", Operate, post(store::recover::locate))
         .route("backup/recover", Operate, post(store::recover::recover))
+        .route("backup/test", Operate, post(doctor::test_backup))
+        .route("checklist", Operate, get(doctor::checklist))
         .route("seal", Operate, get(seal::show))
         .route("seal/retry", Operate, post(seal::retry))
         .route("seal/seal", Operate, post(seal::seal_node))
@@ -181,6 +185,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("seal/rekey", Operate, post(seal::rekey))
         .route("seal/slots", Operate, get(seal_slots::list))
         .route("seal/slots/test", Operate, post(seal_slots::test))
+        .route("seal/slots/test-keys", Operate, post(seal_slots::test_keys))
         .route("seal/slots/add", Operate, post(seal_slots::add))
         .route("seal/slots/remove", Operate, post(seal_slots::remove))
         .route("certificates", Operate, get(certificates::list))

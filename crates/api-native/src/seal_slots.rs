@@ -8,7 +8,7 @@ use conclave_proto::{
     messages::ErrorCode,
     seal_slots::{
         AddSlot, KeysEntered, MemberSlots, RemoveSlot, SHARES_SLOT, SealSlots, SlotChange, SlotCheck,
-        SlotDescription, SlotState,
+        SlotDescription, SlotState, TestUnsealKeys, UnsealKeysTest,
     },
 };
 use conclave_seal::{
@@ -31,13 +31,22 @@ pub(super) async fn test(call: Call) -> Result<Json<SealSlots>, NativeError> {
     )))
 }
 
+pub(super) async fn test_keys(call: Call) -> Result<Json<UnsealKeysTest>, NativeError> {
+    let request: TestUnsealKeys = call.parse_body()?;
+    let shares = parse_unseal_keys(&request.unseal_keys)?;
+    let pending = call.app.operator.test_unseal_keys(&call.caller, shares).await;
+    let mut response = UnsealKeysTest::default();
+    response.pending = pending.map_err(to_error)?.as_ref().map(describe_progress);
+    Ok(Json(response))
+}
+
 pub(super) async fn add(call: Call) -> Result<Json<SlotChange>, NativeError> {
     call.require_unlimited_root("seal add").await?;
     let request: AddSlot = call.parse_body()?;
     let (operator, shares) = (&call.app.operator, parse_unseal_keys(&request.unseal_keys)?);
     if request.shares.is_none() && request.threshold.is_none() && request.pgp_keys.is_empty() {
         let pending = operator.add_seal_slot(&call.caller, &request.name, shares).await;
-        return Ok(Json(change_response(&call, pending.map_err(to_error)?)));
+        return Ok(Json(change_response(&call, pending.map_err(to_error)?).await));
     }
     if request.name != SHARES_SLOT || !shares.is_empty() {
         return Err(invalid(
@@ -50,7 +59,7 @@ pub(super) async fn add(call: Call) -> Result<Json<SlotChange>, NativeError> {
         .deal_slot_shares(&call.caller, sharing, request.pgp_keys.clone())
         .await;
     let (keys, progress) = dealt.map_err(to_error)?;
-    let mut response = change_response(&call, Some(progress));
+    let mut response = change_response(&call, Some(progress)).await;
     response.unseal_keys = keys
         .iter()
         .map(|key| std::mem::take(&mut *key.to_base64()))
@@ -67,7 +76,7 @@ pub(super) async fn remove(call: Call) -> Result<Json<SlotChange>, NativeError> 
         .operator
         .remove_seal_slot(&call.caller, &request.name, shares)
         .await;
-    Ok(Json(change_response(&call, pending.map_err(to_error)?)))
+    Ok(Json(change_response(&call, pending.map_err(to_error)?).await))
 }
 
 fn parse_unseal_keys(keys: &[String]) -> Result<Vec<Share>, NativeError> {
@@ -102,16 +111,26 @@ fn to_error(error: SharesError) -> NativeError {
     }
 }
 
-fn change_response(call: &Call, pending: Option<ShareProgress>) -> SlotChange {
+async fn change_response(call: &Call, pending: Option<ShareProgress>) -> SlotChange {
+    let overview = match pending {
+        Some(_) => call.app.sealer.slot_overview().unwrap_or_default(),
+        None => {
+            call.app
+                .sealer
+                .slot_overview_after_change(call.app.deadline())
+                .await
+        }
+    };
     let mut response = SlotChange::default();
-    response.pending = pending.map(|pending| {
-        let mut entered = KeysEntered::default();
-        (entered.progress, entered.threshold) = (pending.progress, pending.sharing.threshold());
-        entered
-    });
-    // The change is stored, so a failure to read the slots must not fail the request.
-    response.seal = to_message(&call.app.sealer.slot_overview().unwrap_or_default());
+    response.pending = pending.as_ref().map(describe_progress);
+    response.seal = to_message(&overview);
     response
+}
+
+fn describe_progress(progress: &ShareProgress) -> KeysEntered {
+    let mut entered = KeysEntered::default();
+    (entered.progress, entered.threshold) = (progress.progress, progress.sharing.threshold());
+    entered
 }
 
 fn to_message(overview: &SlotOverview) -> SealSlots {
@@ -119,10 +138,11 @@ fn to_message(overview: &SlotOverview) -> SealSlots {
     message.slots = overview.slots.iter().map(describe_slot).collect();
     message.members = overview.members.iter().map(describe_member).collect();
     message.warnings = overview.warnings();
+    message.unseal_keys_entered = overview.were_unseal_keys_entered;
     message
 }
 
-fn describe_slot(slot: &Slot) -> SlotDescription {
+pub(super) fn describe_slot(slot: &Slot) -> SlotDescription {
     let mut description = SlotDescription::default();
     description.name.clone_from(&slot.name);
     description.kind = slot.kind.as_str().to_owned();
@@ -139,14 +159,18 @@ fn describe_member(member: &MemberChecks) -> MemberSlots {
     for result in &member.checks {
         let mut check = SlotCheck::default();
         check.slot.clone_from(&result.slot);
-        check.state = match result.outcome {
-            CheckOutcome::Usable => SlotState::Usable,
-            CheckOutcome::Failed(_) => SlotState::Failed,
-            CheckOutcome::NotConfigured => SlotState::NotConfigured,
-            CheckOutcome::NotAdded(_) => SlotState::NotAdded,
-        };
+        check.state = describe_outcome(&result.outcome);
         check.error = result.outcome.error().map(str::to_owned);
         description.checks.push(check);
     }
     description
+}
+
+pub(super) fn describe_outcome(outcome: &CheckOutcome) -> SlotState {
+    match outcome {
+        CheckOutcome::Usable => SlotState::Usable,
+        CheckOutcome::Failed(_) => SlotState::Failed,
+        CheckOutcome::NotConfigured => SlotState::NotConfigured,
+        CheckOutcome::NotAdded(_) => SlotState::NotAdded,
+    }
 }

@@ -2,12 +2,13 @@
 
 use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
 use conclave_audit_search::AuditSearch;
-use conclave_backup::ScheduledBackups;
+use conclave_backup::{BackupTester, ScheduledBackups};
 use conclave_cluster::node::Cluster;
 use conclave_config::{ConsoleSection, LimitsSection, ScalewaySection};
 use conclave_identity::{Authenticator, CrudSettings, Revocations};
 use conclave_monitor::TrafficHistory;
 use conclave_process::telemetry::in_current_span;
+use conclave_proto::doctor::NodeChecklist;
 use conclave_seal::{KeyFiles, Sealer};
 use conclave_server::{ApiCaFiles, Slots};
 use conclave_service::{
@@ -40,6 +41,10 @@ pub struct AppState {
     pub audit_search: Arc<AuditSearch>,
     /// Scheduled backups, for their status.
     pub backups: Arc<ScheduledBackups>,
+    /// Tests the newest backup for `conclave doctor --recovery`.
+    pub backup_tester: BackupTester,
+    /// Checks the configuration file for the production checklist. It blocks.
+    pub check_config: Box<dyn Fn() -> NodeChecklist + Send + Sync>,
     /// The cluster node, for its status and read barriers.
     pub cluster: Cluster,
     /// The seal and the keyring.

@@ -11,6 +11,7 @@
 //! | `history` | which files this cluster's own history wrote |
 //! | `data_directory` | notices that a node runs on a copy of its data |
 //! | `transfer` | writes one backup at a limited rate, and reads it back |
+//! | `tester` | reads a recorded backup again, and tries its seal slots |
 //! | `signature` | checks the signed statement at the end of a backup |
 //! | `catalog` | file names, and finding the backups at an address |
 //! | `latest` | chooses the latest backup, unless histories have diverged |
@@ -27,11 +28,13 @@ mod record;
 mod retention;
 mod schedule;
 mod signature;
+mod tester;
 mod transfer;
 
 pub use catalog::{Catalog, FoundBackup, find_backups};
 pub use latest::{LatestBackup, LatestError, LatestSearch, SkippedBackup};
 pub use schedule::ScheduledBackups;
 pub use signature::check_signature;
+pub use tester::BackupTester;
 
 const LOG_TARGET: &str = "conclave::backup";

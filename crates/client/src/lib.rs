@@ -86,6 +86,7 @@
 mod audit_exports;
 mod audit_searches;
 mod backup;
+mod doctor;
 mod error;
 mod follow;
 mod import;

@@ -1,7 +1,9 @@
 //! Lists, tests, adds and removes seal slots.
 
 use super::{Client, ClientError, Repetition, store_client::explain_unknown_route};
-use conclave_proto::seal_slots::{AddSlot, RemoveSlot, SealSlots, SlotChange};
+use conclave_proto::seal_slots::{
+    AddSlot, RemoveSlot, SealSlots, SlotChange, TestUnsealKeys, UnsealKeysTest,
+};
 use serde::{Serialize, de::DeserializeOwned};
 
 impl Client {
@@ -16,6 +18,12 @@ impl Client {
     /// Has every member check its seal slots now, which can take 15 s. Requires `operate`.
     pub async fn test_seal_slots(&self) -> Result<SealSlots, ClientError> {
         self.post_slots("seal/slots/test", &serde_json::json!({})).await
+    }
+
+    /// Checks that unseal keys are the current ones, and at the threshold that they decrypt the keyring. Requires `operate`. A node
+    /// collects the keys across calls, so choose it with [`Self::at`].
+    pub async fn test_unseal_keys(&self, request: &TestUnsealKeys) -> Result<UnsealKeysTest, ClientError> {
+        self.post_slots("seal/slots/test-keys", request).await
     }
 
     /// Adds a seal slot, which can take 20 s. Requires `operate` and all permissions on all secrets. A node collects unseal keys

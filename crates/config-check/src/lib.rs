@@ -486,7 +486,7 @@ impl<'a> Checker<'a> {
         if Exposure::of(&metadata) == Exposure::ToGroupOfRoot {
             self.warning("seal.key_file", group_readable_warning(key_file));
         }
-        if device_of(&config.data_dir).is_ok_and(|device| device == metadata.dev()) {
+        if is_seal_key_beside_data(config) {
             self.warning(
                 "seal.key_file",
                 "is on the same file system as data_dir: anyone who steals that disk can decrypt the data",
@@ -719,6 +719,16 @@ impl<'a> Checker<'a> {
             may_pass: false,
         });
     }
+}
+
+/// Whether `seal.key_file` is on the same file system as `data_dir`.
+pub fn is_seal_key_beside_data(config: &Config) -> bool {
+    let metadata = config
+        .seal
+        .key_file
+        .as_ref()
+        .and_then(|path| fs::metadata(path).ok());
+    metadata.is_some_and(|metadata| device_of(&config.data_dir).is_ok_and(|device| device == metadata.dev()))
 }
 
 fn group_readable_warning(path: &Path) -> String {

@@ -11,6 +11,7 @@ pub mod audit_search;
 pub mod backups;
 pub mod browse;
 pub mod bundle;
+pub mod doctor;
 pub mod events;
 pub mod identity;
 pub mod messages;

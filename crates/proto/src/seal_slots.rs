@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `GET seal/slots` | | [`SealSlots`] |
 //! | `POST seal/slots/test` | | [`SealSlots`] |
+//! | `POST seal/slots/test-keys` | [`TestUnsealKeys`] | [`UnsealKeysTest`] |
 //! | `POST seal/slots/add` | [`AddSlot`] | [`SlotChange`] |
 //! | `POST seal/slots/remove` | [`RemoveSlot`] | [`SlotChange`] |
 
@@ -23,6 +24,9 @@ pub struct SealSlots {
     pub members: Vec<MemberSlots>,
     /// What an operator should fix, each as a sentence.
     pub warnings: Vec<String>,
+    /// Whether a threshold of the current unseal keys was ever entered in this cluster. `None` if there are none, or the node
+    /// cannot tell.
+    pub unseal_keys_entered: Option<bool>,
 }
 
 /// One slot.
@@ -117,6 +121,24 @@ pub struct RemoveSlot {
     pub unseal_keys: Vec<String>,
 }
 
+/// Tests unseal keys without changing anything.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct TestUnsealKeys {
+    /// As in [`AddSlot`].
+    #[serde(default)]
+    pub unseal_keys: Vec<String>,
+}
+
+/// The result of a test in which every given unseal key is a current one.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Deserialize, Serialize)]
+#[non_exhaustive]
+pub struct UnsealKeysTest {
+    /// Set if more unseal keys are needed. Otherwise they have decrypted the keyring.
+    pub pending: Option<KeysEntered>,
+}
+
 /// The result of adding or removing a slot.
 #[derive(Default, Deserialize, Serialize)]
 #[non_exhaustive]
@@ -144,6 +166,12 @@ impl Drop for AddSlot {
 }
 
 impl Drop for RemoveSlot {
+    fn drop(&mut self) {
+        self.unseal_keys.zeroize();
+    }
+}
+
+impl Drop for TestUnsealKeys {
     fn drop(&mut self) {
         self.unseal_keys.zeroize();
     }

@@ -1,4 +1,4 @@
-//! Creates Vault root tokens for administrators.
+//! Creates and counts Vault root tokens for administrators.
 
 use super::Operator;
 use crate::{
@@ -7,7 +7,33 @@ use crate::{
 };
 use conclave_types::name::NamespacePath;
 
+const ROOT_TOKEN_PATH: &str = "auth/token/root";
+/// Counting stops at this number.
+const COUNTED_MAX: u32 = 100;
+
 impl Operator {
+    /// Counts the valid root tokens that were created without a parent token. `None` if the node is sealed or has no quorum.
+    pub async fn count_root_tokens(&self, caller: &Caller) -> Result<Option<u32>, OperationError> {
+        self.audit_operation(caller, "checklist", AuditMode::WhenPossible)
+            .await?;
+        Ok(self.scan_root_tokens().await.ok())
+    }
+
+    async fn scan_root_tokens(&self) -> Result<u32, OperationError> {
+        // A sealed node must not wait for a quorum in vain.
+        self.sealer.keyring()?;
+        let (directory, deadline) = (format!("{ROOT_TOKEN_PATH}/"), self.deadline());
+        let mut scan = self
+            .leases
+            .scan::<Token>(&NamespacePath::root(), &directory, deadline)
+            .await?;
+        let mut count = 0;
+        while count < COUNTED_MAX && scan.next_lease(deadline).await?.is_some() {
+            count += 1;
+        }
+        Ok(count)
+    }
+
     /// Creates a root token without an expiry. Besides `operate`, the caller needs all permissions on all
     /// secrets, because the token has them.
     pub async fn make_root_token(&self, caller: &Caller) -> Result<GrantedLease<Token>, OperationError> {
@@ -37,7 +63,7 @@ pub(crate) fn root_token_lease(creator: &Caller) -> NewLease<Token> {
         content: Token {
             policies: vec![Token::ROOT.to_owned()],
             display_name: Token::ROOT.to_owned(),
-            path: "auth/token/root".to_owned(),
+            path: ROOT_TOKEN_PATH.to_owned(),
             is_orphan: true,
             identity: Some(Token::child_identity(creator, None).into()),
             ..Token::default()

@@ -29,6 +29,25 @@ impl Operator {
             .map_err(ShareError::from)?)
     }
 
+    /// Tests unseal keys. Returns the progress if more are needed.
+    pub async fn test_unseal_keys(
+        &self,
+        caller: &Caller,
+        shares: Vec<Share>,
+    ) -> Result<Option<ShareProgress>, SharesError> {
+        const WHAT: &str = "seal test, unseal keys";
+        self.audit_operation(caller, WHAT, AuditMode::Required).await?;
+        let entered = (shares, caller.remote.ip());
+        let tested = self.sealer.test_unseal_keys(entered, self.deadline()).await;
+        self.audit_slot_change(caller, WHAT, tested)
+    }
+
+    /// Authorizes and audits a test of the newest backup, which needs a crate above this one.
+    pub async fn authorize_backup_test(&self, caller: &Caller) -> Result<(), OperationError> {
+        self.audit_operation(caller, "backup test", AuditMode::Required)
+            .await
+    }
+
     /// Adds the slot for a key in this node's configuration, or for the unseal keys from [`Self::deal_slot_shares`]. Returns the
     /// progress instead if more unseal keys are needed.
     pub async fn add_seal_slot(

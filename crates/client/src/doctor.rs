@@ -1,0 +1,26 @@
+//! The requests of `conclave doctor` for the production checklist and the recovery test.
+
+use super::{Client, ClientError, Repetition, store_client::explain_unknown_route};
+use conclave_proto::doctor::{BackupTest, NodeChecklist};
+
+impl Client {
+    /// Returns a node's facts for the production checklist. Requires `operate`.
+    pub async fn checklist(&self) -> Result<NodeChecklist, ClientError> {
+        let response = self.get_json("checklist").await;
+        response
+            .map_err(explain_unknown_route)
+            .map_err(ClientError::of_reading)
+    }
+
+    /// Has a node read the newest scheduled backup, verify it and try its seal slots. The timeout must allow for the backup's
+    /// size. Requires `operate`.
+    pub async fn test_backup(&self) -> Result<BackupTest, ClientError> {
+        // It is sent once, so that it gets the whole timeout.
+        let response = self
+            .post_json("backup/test", &serde_json::json!({}), Repetition::Harmful)
+            .await;
+        response
+            .map_err(explain_unknown_route)
+            .map_err(ClientError::of_reading)
+    }
+}
