@@ -6,21 +6,28 @@
 //! | `nodes` | evaluates the probes: DNS, connection, TLS, clock, seal and quorum |
 //! | `credential` | asks the nodes who the caller is |
 //! | `operator` | the checks that need `operate`: versions, members and the nodes' own warnings |
+//! | `facts` | what those checks learned, for the next two |
+//! | `recovery` | tries the seal slots, the unseal keys and the newest backup |
+//! | `checklist` | evaluates the production checklist |
 //! | `report` | the findings and their output |
 
+mod checklist;
 mod credential;
+mod facts;
 mod nodes;
 mod operator;
 mod probe;
+mod recovery;
 mod report;
 
 use super::{CliError, connection::Connection, output::Format, progress::Progress};
 use clap::Args;
 use conclave_client::Settings;
+use facts::ClusterFacts;
 use futures::future::join_all;
 use probe::Prober;
 use report::{Check, Finding, Report};
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 /// A node that hangs must not delay the report for long.
 const NODE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -28,13 +35,24 @@ const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Diagnose problems with the connection, the cluster and your credential
 ///
 /// Checks DNS, TCP, TLS, clocks, seal and quorum at each address, and then your credential, and says what to do about each
-/// problem. It changes nothing and needs no permission. With `operate` it also compares the nodes' versions and reports their
-/// warnings.
+/// problem. It changes nothing and needs no permission. With `operate` it also compares the nodes' versions, reports their
+/// warnings, and warns about what the production checklist lacks.
 ///
-/// Exits with 0 if there are at most warnings. Otherwise the first failure decides: 2 for the configuration, 6 for a node, and 4
-/// for the credential.
+/// Exits with 0 if there are at most warnings. Otherwise the first failure decides: 2 for the configuration, 4 for the
+/// credential, and 6 for anything else.
 #[derive(Args, Debug)]
 pub struct Doctor {
+    /// Fail if the production checklist is incomplete or another check warns, and list what only a person can check. Requires
+    /// `operate`, and every member in the addresses
+    #[arg(long)]
+    production: bool,
+    /// Prove that every member opens a seal slot, that the entered unseal keys are the current ones, and that the newest scheduled
+    /// backup exists and opens with each slot. Requires `operate`
+    #[arg(long)]
+    recovery: bool,
+    /// Read unseal keys from this file, one per line ("-" is standard input). Default: a hidden prompt on a terminal
+    #[arg(long, value_name = "FILE", requires = "recovery")]
+    unseal_keys: Option<PathBuf>,
     #[command(flatten)]
     connection: Connection,
 }
@@ -43,16 +61,35 @@ impl Doctor {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let mut report = Report::default();
         let progress = Progress::start(format, "checking".into());
-        if let Err(error) = self.examine(&mut report).await {
+        let facts = self.examine(&mut report).await.unwrap_or_else(|error| {
             let advice = "Correct this, and run `conclave doctor` again. `conclave context list` shows the stored settings.";
             report.add(Finding::fail(Check::Config, error.to_string(), advice));
-        }
+            None
+        });
         drop(progress);
+        if let Some(mut facts) = facts {
+            if self.recovery {
+                facts.seal = recovery::check(&facts, self.unseal_keys.as_deref(), format, &mut report)
+                    .await
+                    .or(facts.seal);
+            }
+            operator::check_seal(facts.seal.as_ref(), &mut report);
+            let _progress = Progress::start(format, "checking the production checklist".into());
+            checklist::check(&facts, self.production, &mut report).await;
+        }
+        for (is_required, check) in [
+            (self.recovery, Check::Recovery),
+            (self.production, Check::Checklist),
+        ] {
+            if is_required {
+                report.require(check);
+            }
+        }
         report.finish(format)
     }
 
-    /// Fails if the configuration allows no request.
-    async fn examine(&self, report: &mut Report) -> Result<(), CliError> {
+    /// Returns what the nodes reported to an operator. Fails if the configuration allows no request.
+    async fn examine(&self, report: &mut Report) -> Result<Option<ClusterFacts>, CliError> {
         let mut resolved = self.connection.resolve()?;
         resolved.settings.timeout = resolved.settings.timeout.min(NODE_TIMEOUT);
         let anonymous = Settings {
@@ -72,11 +109,12 @@ impl Doctor {
         ));
         let probes = join_all(urls.iter().map(|url| prober.probe(url))).await;
         nodes::check(&probes, report);
-        if let Some(client) = credential::check(&resolved, &probes, report).await {
-            operator::check(&client, &probes, report).await;
-        }
+        let facts = match credential::check(&resolved, &probes, report).await {
+            Some(client) => operator::check(&client, &probes, report).await,
+            None => None,
+        };
         nodes::conclude_quorum(&probes, report);
-        Ok(())
+        Ok(facts)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The checks that need `operate`: the nodes' versions and warnings, and members that the leader does not hear from.
 
 use super::{
+    facts::ClusterFacts,
     nodes::IS_LEARNER,
     probe::Probe,
     report::{Check, Finding, Report},
@@ -11,7 +12,10 @@ use crate::{
     status::{differing_grants, fetch_standbys, node_warnings, pending_upgrade},
 };
 use conclave_client::{Client, ClientError};
-use conclave_proto::messages::{HealthState, Standbys, Status};
+use conclave_proto::{
+    messages::{HealthState, Standbys, Status},
+    seal_slots::SealSlots,
+};
 use futures::future::join_all;
 use std::collections::BTreeSet;
 
@@ -19,7 +23,8 @@ const CLI_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Far above any heartbeat interval.
 const SILENCE_MAX_MS: u64 = 10_000;
 
-pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
+/// Returns what the nodes reported, unless none did.
+pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) -> Option<ClusterFacts> {
     let requests = probes.iter().enumerate().map(|(position, probe)| async move {
         match probe.state() {
             Some(_) => client.at(position).status().await,
@@ -37,7 +42,7 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
             report.conclude(Finding::skip(Check::Nodes, "needs the `operate` permission"));
             report.conclude(Finding::skip(Check::Backups, "needs the `operate` permission"));
         }
-        return;
+        return None;
     }
     if let Some(note) = pending_upgrade(client, &responses).await {
         report.add(Finding::warn(
@@ -78,31 +83,30 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) {
     }
     report.conclude(Finding::ok(Check::Nodes, "no warnings, and the same grants"));
 
-    for warning in crate::seal::fetch_slots(client, &responses)
-        .await
-        .unwrap_or_default()
-        .warnings
-    {
-        let advice =
-            "`conclave seal test` checks every slot on every member. See the page Seal slots in the manual.";
-        report.add(Finding::warn(Check::Seal, warning, advice));
-    }
+    let seal = crate::seal::fetch_slots(client, &responses).await;
     check_standbys(
         &fetch_standbys(client, &responses).await,
         &addresses,
         &responses,
         report,
     );
-    check_backups(
-        &BackupStatuses::fetch(client, &responses).await,
-        &addresses,
-        report,
-    );
+    let backups = BackupStatuses::fetch(client, &responses).await;
+    check_backups(&backups, &addresses, report);
     if let Some(position) = probes
         .iter()
         .position(|probe| probe.state() == Some(HealthState::Leader))
     {
         check_members(&client.at(position), report).await;
+    }
+    Some(ClusterFacts::new(client, responses, &backups, seal))
+}
+
+/// Reports the warnings about the seal slots. It runs after the recovery test, which may have newer results.
+pub fn check_seal(seal: Option<&SealSlots>, report: &mut Report) {
+    let advice =
+        "`conclave seal test` checks every slot on every member. See the page Seal slots in the manual.";
+    for warning in seal.iter().flat_map(|seal| &seal.warnings) {
+        report.add(Finding::warn(Check::Seal, warning, advice));
     }
 }
 

@@ -24,9 +24,11 @@ pub enum Check {
     Versions,
     Nodes,
     Backups,
+    Recovery,
+    Checklist,
 }
 
-const CHECKS: [(Check, &str); 11] = [
+const CHECKS: [(Check, &str); 13] = [
     (Check::Config, "config"),
     (Check::Dns, "dns"),
     (Check::Connection, "connection"),
@@ -38,12 +40,16 @@ const CHECKS: [(Check, &str); 11] = [
     (Check::Versions, "versions"),
     (Check::Nodes, "nodes"),
     (Check::Backups, "backups"),
+    (Check::Recovery, "recovery"),
+    (Check::Checklist, "checklist"),
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Outcome {
     Passed,
     Skipped,
+    /// Only a person can check it.
+    Manual,
     Warning,
     Failed,
 }
@@ -53,6 +59,8 @@ enum Outcome {
 pub struct Finding {
     check: Check,
     outcome: Outcome,
+    /// The part of a check that has several.
+    item: Option<&'static str>,
     address: Option<String>,
     message: String,
     advice: Option<String>,
@@ -71,6 +79,10 @@ impl Finding {
         Self::new(check, Outcome::Skipped, reason.to_owned(), None)
     }
 
+    pub fn manual(check: Check, message: impl Into<String>) -> Self {
+        Self::new(check, Outcome::Manual, message.into(), None)
+    }
+
     pub fn warn(check: Check, message: impl Into<String>, advice: &str) -> Self {
         Self::new(check, Outcome::Warning, message.into(), Some(advice))
     }
@@ -83,6 +95,7 @@ impl Finding {
         Self {
             check,
             outcome,
+            item: None,
             address: None,
             message,
             advice: advice.map(str::to_owned),
@@ -95,6 +108,12 @@ impl Finding {
         self
     }
 
+    /// Names the part of the check that the finding is about.
+    pub fn about(mut self, item: &'static str) -> Self {
+        self.item = Some(item);
+        self
+    }
+
     pub fn check(&self) -> Check {
         self.check
     }
@@ -104,19 +123,26 @@ impl Finding {
         let (result, tone) = match self.outcome {
             Outcome::Passed => ("ok", Some(Tone::Success)),
             Outcome::Skipped => ("skip", None),
+            Outcome::Manual => ("manual", None),
             Outcome::Warning => ("warn", Some(Tone::Warning)),
             Outcome::Failed => ("fail", Some(Tone::Failure)),
         };
         if format == Format::Json {
             let line = json!({
                 "check": name, "result": result, "address": self.address, "message": self.message, "advice": self.advice,
+                "item": self.item,
             });
             return format.print(&line, String::new);
         }
         let address = self.address.as_ref().map(|address| format!("{address}: "));
+        let item = self.item.map(|item| format!("{item}: "));
         let label = format!("{result:RESULT_WIDTH$}");
+        // "manual" fills its column.
+        let gap = if result.len() < RESULT_WIDTH { "" } else { " " };
+        let name = format!("{gap}{name}");
         let text = format!(
-            "{name:CHECK_WIDTH$}{}{}",
+            "{name:CHECK_WIDTH$}{}{}{}",
+            item.unwrap_or_default(),
             address.unwrap_or_default(),
             self.message
         );
@@ -151,11 +177,32 @@ impl Report {
         }
     }
 
+    /// Makes a check fail unless it ran. Otherwise a missing permission would pass for success.
+    pub fn require(&mut self, check: Check) {
+        let advice =
+            "It needs the `operate` permission, a token without a use limit, and a node that responds.";
+        self.conclude(Finding::fail(check, "could not be checked", advice));
+    }
+
+    /// The names of the checks that have a warning.
+    pub fn checks_with_warnings(&self) -> Vec<&'static str> {
+        let has_warning = |check: Check| {
+            self.0
+                .iter()
+                .any(|finding| finding.check == check && finding.outcome == Outcome::Warning)
+        };
+        let checks = CHECKS.into_iter().filter(|(check, _)| has_warning(*check));
+        checks.map(|(_, name)| name).collect()
+    }
+
     /// Prints every check, and returns an error if one failed.
     pub fn finish(mut self, format: Format) -> Result<(), CliError> {
         let mut failed = Vec::new();
         for (check, name) in CHECKS {
-            self.conclude(Finding::skip(check, "could not be checked"));
+            // The recovery test runs only on request.
+            if check != Check::Recovery {
+                self.conclude(Finding::skip(check, "could not be checked"));
+            }
             let findings: Vec<_> = self.0.iter().filter(|finding| finding.check == check).collect();
             for (position, finding) in findings.iter().enumerate() {
                 let next = findings.get(position + 1);

@@ -1,0 +1,51 @@
+//! What the nodes have reported to an operator, for the checklist and the recovery test.
+
+use crate::backup::BackupStatuses;
+use conclave_client::{Client, ClientError};
+use conclave_proto::{backups::BackupStatus, messages::Status, seal_slots::SealSlots};
+
+pub struct ClusterFacts {
+    /// The nodes that responded, in the order of their addresses.
+    pub nodes: Vec<NodeFacts>,
+    /// `None` if the request failed.
+    pub seal: Option<SealSlots>,
+}
+
+pub struct NodeFacts {
+    /// Sends requests to this node only.
+    pub client: Client,
+    pub status: Status,
+    pub backups: BackupStatus,
+}
+
+impl ClusterFacts {
+    pub fn new(
+        client: &Client,
+        responses: Vec<Result<Status, ClientError>>,
+        backups: &BackupStatuses,
+        seal: Option<SealSlots>,
+    ) -> Self {
+        let nodes = responses
+            .into_iter()
+            .enumerate()
+            .filter_map(|(position, response)| {
+                Some(NodeFacts {
+                    client: client.at(position),
+                    status: response.ok()?,
+                    backups: backups.of_node(position).cloned().unwrap_or_default(),
+                })
+            });
+        Self {
+            nodes: nodes.collect(),
+            seal,
+        }
+    }
+
+    pub fn node(&self, name: &str) -> Option<&NodeFacts> {
+        self.nodes.iter().find(|node| node.status.node_name == name)
+    }
+
+    pub fn unsealed(&self) -> impl Iterator<Item = &NodeFacts> {
+        self.nodes.iter().filter(|node| !node.status.sealed)
+    }
+}
