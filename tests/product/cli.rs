@@ -312,7 +312,7 @@ async fn operator_commands_cover_every_node() {
     let status = succeed(run(&["status", "--json"], b"")).stdout;
     assert_eq!(String::from_utf8(status).expect("text").lines().count(), 3);
     let seal = String::from_utf8(succeed(run(&["seal", "status"], b"")).stdout).expect("text");
-    assert_eq!(seal.matches("open").count(), 3, "{seal}");
+    assert_eq!(seal.matches("unsealed").count(), 3, "{seal}");
     let before = cluster.leader().await;
     succeed(run(&["cluster", "transfer"], b""));
     cluster.wait_for_new_leader(before).await;

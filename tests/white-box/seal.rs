@@ -133,7 +133,7 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
         .expect("it runs");
     assert_eq!(output.status.code(), Some(6), "{output:?}");
     let shown = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(shown.matches("open").count(), 2, "{shown}");
+    assert_eq!(shown.matches("unsealed").count(), 2, "{shown}");
     assert!(shown.contains("0644"), "{shown}");
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(said.contains("stays sealed") && said.contains("0644"), "{said}");
@@ -151,7 +151,9 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
         .expect("it runs");
     assert!(output.status.success(), "{output:?}");
     assert_eq!(
-        String::from_utf8_lossy(&output.stdout).matches("open").count(),
+        String::from_utf8_lossy(&output.stdout)
+            .matches("unsealed")
+            .count(),
         3,
         "{output:?}"
     );

@@ -34,7 +34,7 @@ use conclave_backup::{FoundBackup, SkippedBackup, check_signature};
 use conclave_cluster::backup::{self, BackupError, Contents, Header};
 use conclave_config::is_url;
 use conclave_object_storage::Storage;
-use conclave_seal::{describe_seal_key, seal_key_id_of, seal_slots_of};
+use conclave_seal::{describe_seal, seal_key_id_of, seal_slot_keys_of};
 use serde::Serialize;
 use serde_json::json;
 use source::{VerifiedFile, of_cluster, read_catalog};
@@ -120,6 +120,8 @@ struct BackupSummary<'c> {
     seal_key_id: Option<String>,
     /// The seal slots, any of which opens it.
     seal_slots: Vec<String>,
+    /// The same slots, each with its kind and key ID.
+    seal_slot_keys: serde_json::Value,
     /// Whether a file was replaced, and where it was saved if it was not a backup of this cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     replaced: bool,
@@ -383,6 +385,11 @@ fn print(
         } => (Some(*is_signed), location.clone(), None),
     };
     let header = &contents.header;
+    let slots = contents
+        .keyring
+        .as_ref()
+        .map(seal_slot_keys_of)
+        .unwrap_or_default();
     let described = BackupSummary {
         location,
         skipped: match &origin {
@@ -399,7 +406,8 @@ fn print(
         audit_records: checkpoint.roots.size,
         signed: is_signed == Some(true),
         seal_key_id: contents.keyring.as_ref().and_then(seal_key_id_of),
-        seal_slots: contents.keyring.as_ref().map(seal_slots_of).unwrap_or_default(),
+        seal_slots: slots.iter().map(|slot| slot.name.clone()).collect(),
+        seal_slot_keys: crate::bootstrap::slots_to_json(&slots),
         replaced: replaced.is_some(),
         replaced_saved_as: match replaced {
             Some(ReplacedFile::Preserved(saved)) => Some(saved.display().to_string()),
@@ -413,7 +421,7 @@ fn print(
             Some(false) => "\nthe signature was not verified: pass --key to verify it".to_owned(),
         };
         let seal_key = described.seal_key_id.as_deref();
-        let seal_key = seal_key.map_or_else(|| "none".to_owned(), describe_seal_key);
+        let seal_key = seal_key.map_or_else(|| "none".to_owned(), |id| describe_seal(id, &slots));
         let replaced = match replaced {
             Some(ReplacedFile::EarlierBackup { time_ms }) => format!("\nreplaced the backup of {}", format_time_ms(*time_ms)),
             _ => String::new(),

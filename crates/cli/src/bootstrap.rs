@@ -6,7 +6,7 @@ mod lease_kinds;
 mod seal_key;
 
 pub use credentials::{CredentialCounts, CredentialOptions, CredentialRetention};
-pub use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck};
+pub use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck, slots_to_json};
 
 use super::{CliError, config::ConfigOptions, output::Format};
 use conclave_audit::format_time_ms;
@@ -77,6 +77,7 @@ pub fn report(
         "cluster_id": cluster_id, "entry": founded.entry, "time_ms": founded.time_ms, "digest": digest,
         "living_leases": founded.living_leases, "set_aside": set_aside,
         "seal_key_id": seal.seal_key_id, "seal_key_verified": seal.keyring().is_some(),
+        "seal_slot_keys": slots_to_json(&seal.slots),
         "credentials": counts.to_json()
     });
     format.print(&printed, || {

@@ -76,6 +76,7 @@ impl Restore {
             unsound @ BackupError::Unsound(_) => backup_error(&path, unsound),
         })??;
         let (seal, counts) = reviewed.expect("a restore is reviewed before it takes effect");
+        seal.warn_about_earlier_keys(format);
         bootstrap::report(&founded, &seal, &counts, format)
     }
 }

@@ -4,7 +4,7 @@ mod init;
 mod slots;
 mod unseal;
 
-pub use slots::{fetch_slots, summarize_slots};
+pub use slots::{KEY_TIMEOUT, fetch_slots, summarize_slots, test_unseal_keys};
 pub use unseal::UnsealProgress;
 
 use super::{
@@ -40,7 +40,8 @@ enum Action {
     /// Enter unseal keys at every sealed node. Exits with 6 while a node stays sealed
     ///
     /// Each key is sent to all addresses, so list the nodes themselves and not a load balancer. The nodes remember the keys, so
-    /// that each holder can run the command on their own host. It needs no credential.
+    /// that each holder can run the command on their own host. It needs no credential. An unsealed node checks no key;
+    /// `conclave seal test --unseal-keys` does that.
     Unseal(unseal::Unseal),
     /// Seal every node in the addresses: it discards its keys and serves no client
     ///
@@ -54,15 +55,14 @@ enum Action {
     /// Make every member try its seal slots now. Exits with 6 if a key fails or a member does not respond
     ///
     /// It also tries configured keys that have no slot yet. A failure seals no node.
-    Test {
-        #[command(flatten)]
-        connection: Connection,
-    },
+    Test(slots::Test),
     /// Add a seal slot. Exits with 6 while more unseal keys must approve it
     ///
     /// Put the key into every node's configuration and reload the nodes first. A slot opens all data, so this requires `operate`
     /// and all permissions on all secrets. If the cluster has unseal keys, a threshold of them must approve: the node collects
     /// them, so that each holder can run the same command on their own host.
+    ///
+    /// If the slot exists, the configured key must open it, and then wraps it again with its newest version.
     Add(slots::Add),
     /// Remove a seal slot, if every member opens a remaining one. Exits with 6 while more unseal keys must approve it
     ///
@@ -123,7 +123,7 @@ impl Seal {
             Action::Unseal(command) => command.run(format).await,
             Action::Seal(command) => command.run(format).await,
             Action::List { connection } => slots::list(&connection, format).await,
-            Action::Test { connection } => slots::test(&connection, format).await,
+            Action::Test(command) => command.run(format).await,
             Action::Add(command) => command.run(format).await,
             Action::Remove(command) => command.run(format).await,
             Action::GenerateKey { output, file } => {
@@ -144,7 +144,7 @@ impl Seal {
                     }
                 };
                 format.print_to(stream, &json!({"file": file, "seal_key_id": id}), || {
-                    format!("{} holds the seal key {id}", file.display())
+                    format!("wrote the seal key {id} to {}", file.display())
                 })
             }
             Action::Status { connection } => {
@@ -195,7 +195,10 @@ impl Seal {
                     let term = status
                         .key_term
                         .map_or_else(|| "?".to_owned(), |term| term.to_string());
-                    format!("data-key term {term}; {}", describe_reencryption(&status))
+                    format!(
+                        "rotated the data key to term {term}; {}",
+                        describe_reencryption(&status)
+                    )
                 })
             }
             Action::Rekey { key_file, connection } => {
@@ -225,7 +228,7 @@ impl Seal {
                     &json!({"address": address, "seal": status, "warning": warning}),
                     || {
                         format!(
-                            "{address}: the keyring is wrapped under the seal key {}",
+                            "{address}: the keyring is now encrypted with the seal key {}",
                             status.seal_key_id.as_deref().unwrap_or("?")
                         )
                     },
@@ -235,11 +238,15 @@ impl Seal {
     }
 }
 
+/// The Raft log, snapshots and free blocks keep earlier versions of the keyring for an unknown time. The remedy follows this text.
+const DISKS_KEEP_OLD_KEYRING: &str =
+    "The nodes' disks still hold a keyring that the old key opens. So that it cannot decrypt new data,";
+
 fn earlier_backups_warning(previous_key_id: Option<String>) -> String {
     let id = previous_key_id.map(|id| format!(" {id}")).unwrap_or_default();
     format!(
         "earlier backups can only be restored with the previous seal key{id}. Keep it as long as you keep them, and \
-         take a new backup now."
+         take a new backup now. {DISKS_KEEP_OLD_KEYRING} run `conclave seal rotate --after-leak`."
     )
 }
 
@@ -293,7 +300,7 @@ fn show(answers: &[NodeResponse], format: Format) -> Result<(), CliError> {
                 .iter()
                 .map(|node| row(&node.address, &node.answer))
                 .collect();
-            super::output::write_line(&table(["ADDRESS", "SEAL", "KEY", "TERM", "NOTE"], &rows))
+            super::output::write_line(&table(["ADDRESS", "SEAL", "SEAL-KEY", "KEY-TERM", "NOTE"], &rows))
         }
     }
 }
@@ -331,9 +338,9 @@ fn require_all_unsealed(nodes: &[(String, SealStatus)]) -> Result<(), CliError> 
 /// seal key is fine.
 pub(super) fn seal_state(sealed: bool, reason: Option<&String>, waits_for: Option<&String>) -> &'static str {
     match (reason, waits_for) {
-        (None, Some(_)) => "waits",
+        (None, Some(_)) => "waiting",
         _ if sealed => "sealed",
-        _ => "open",
+        _ => "unsealed",
     }
 }
 
@@ -363,12 +370,12 @@ fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
 
 fn describe_reencryption(status: &SealStatus) -> String {
     match &status.reseal {
-        None => "nothing is being sealed again".to_owned(),
-        Some(reseal) if reseal.finished => format!("everything is sealed under term {}", reseal.key_term),
+        None => "no re-encryption is running on this node".to_owned(),
+        Some(reseal) if reseal.finished => format!("all data is encrypted with key term {}", reseal.key_term),
         Some(reseal) => {
             let (seen, replaced) = (reseal.secrets_seen, reseal.parts_resealed);
             format!(
-                "sealing again under term {}: {seen} secrets seen, {replaced} parts replaced",
+                "re-encrypting with key term {}: {seen} secrets scanned, {replaced} ciphertexts replaced",
                 reseal.key_term
             )
         }
@@ -478,7 +485,7 @@ mod tests {
             ..unsealed_status()
         };
         let row = row("a", &Ok(waiting.clone()));
-        assert_eq!((row[1].as_str(), row[4].as_str()), ("waits", help));
+        assert_eq!((row[1].as_str(), row[4].as_str()), ("waiting", help));
         let failure = require_all_unsealed(&[("a".to_owned(), waiting)]).unwrap_err();
         let said = failure.to_string();
         assert!(said.contains("a is not sealed") && said.contains(help), "{said}");

@@ -104,8 +104,8 @@ async fn a_lone_first_node_reports_missing_peers_and_not_a_missing_key() {
         let said = String::from_utf8_lossy(&said.stdout);
         let standing = said
             .split_whitespace()
-            .find(|word| ["waits", "sealed", "open"].contains(word));
-        assert_eq!(standing, Some("waits"), "{said}");
+            .find(|word| ["waiting", "sealed", "unsealed"].contains(word));
+        assert_eq!(standing, Some("waiting"), "{said}");
     }
     assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 0.0);
     // Client requests get the same explanation.

@@ -1,8 +1,11 @@
 //! Seal slots, with a shell script in place of a KMS. The real providers are tested in `seal_providers`.
 
 mod changes;
+mod doctor;
+mod old_keys;
 mod outages;
 mod recovery_keys;
+mod unchecked;
 
 use conclave_testkit::{
     TIMEOUT, TestCluster, eventually,
@@ -12,7 +15,8 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::{fs, path::PathBuf};
 
-/// The files `mode` and `mode-NODE` in the key's directory select its behavior.
+/// The files `mode` and `mode-NODE` in the key's directory select its behavior. A `rotated` key wraps with a new version, and a
+/// `replaced` one also cannot unwrap the first version.
 const SCRIPT: &str = r#"
 directory=$1 node=$2 operation=$3
 mode() { cat "$directory/mode-$node" 2>/dev/null || cat "$directory/mode"; }
@@ -21,6 +25,9 @@ while [ "$(mode)" = hang ] && [ -d "$directory" ]; do sleep 0.05; done
 case $(mode)-$operation in
   denied-* | wrap-only-unwrap) echo "access denied" >&2; exit 1 ;;
   garbage-*) head -c 32 /dev/urandom ;;
+  rotated-wrap | replaced-wrap) printf '!'; base64 ;;
+  rotated-unwrap) tr -d '!' | base64 -d ;;
+  replaced-unwrap) wrapped=$(grep '!') || { echo "unknown key" >&2; exit 1; }; echo "${wrapped#?}" | base64 -d ;;
   *-wrap) base64 ;;
   *-unwrap) base64 -d ;;
 esac
@@ -110,6 +117,38 @@ fn start_with_only_a_script_key() -> (TestCluster, ScriptKey) {
     (cluster, key)
 }
 
+/// Initializes a cluster whose nodes have the key `kms`. Returns the file of its recovery keys, and the root token.
+async fn initialize(cluster: &TestCluster) -> (String, String) {
+    let keys = file(cluster, "keys");
+    wait_until_sealed(cluster, 0, "conclave seal init").await;
+    let printed = json_of(cluster, &["seal", "init", "--output", &keys]);
+    cluster.wait_until_serving().await;
+    (keys, printed["root_token"].as_str().expect("a token").to_owned())
+}
+
+/// Removes a key of the kind `command` from a node's configuration file.
+fn forget_script_key(cluster: &TestCluster, node: usize, name: &str) {
+    configure(cluster, node, |config| {
+        drop(section(section(config, "seal"), "command").remove(name))
+    });
+}
+
+/// Runs a command, and returns its exit code and all that it printed.
+fn run(cluster: &TestCluster, arguments: &[&str]) -> (Option<i32>, String) {
+    let output = cluster.run(arguments);
+    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    (output.status.code(), printed)
+}
+
+/// Repeats a command until it prints `part`.
+async fn wait_for_output(cluster: &TestCluster, arguments: &[&str], part: &str) {
+    eventually(part, TIMEOUT, async || {
+        let (_, printed) = run(cluster, arguments);
+        printed.contains(part).then_some(()).ok_or(printed)
+    })
+    .await;
+}
+
 fn forget_key_file(cluster: &TestCluster, node: usize) {
     configure(cluster, node, |config| {
         drop(section(config, "seal").remove("key_file"))
@@ -155,11 +194,9 @@ async fn slot_names(cluster: &TestCluster) -> String {
 /// Runs a command that must exit with `code` and print `part`.
 #[track_caller]
 fn expect(cluster: &TestCluster, arguments: &[&str], code: i32, part: &str) {
-    let output = cluster.run(arguments);
-    let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    let (actual, printed) = run(cluster, arguments);
     assert!(
-        output.status.code() == Some(code) && printed.contains(part),
-        "{arguments:?}: expected {code} and {part:?}, got {}: {printed}",
-        output.status
+        actual == Some(code) && printed.contains(part),
+        "{arguments:?}: expected {code} and {part:?}, got {actual:?}: {printed}"
     );
 }

@@ -70,7 +70,7 @@ async fn recovery_keys_open_a_node_and_a_backup_when_the_key_is_lost() {
 }
 
 /// Enters the keys, and returns the last response.
-async fn enter(root: &Vault, path: &str, keys: &Value, nonce: &Value) -> Value {
+pub(super) async fn enter(root: &Vault, path: &str, keys: &Value, nonce: &Value) -> Value {
     let mut response = Value::Null;
     for key in keys.as_array().expect("keys") {
         let entered = root.post(path, json!({"key": key, "nonce": nonce})).await;

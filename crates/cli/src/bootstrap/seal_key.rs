@@ -5,9 +5,10 @@ use super::super::{CliError, output::Format};
 use conclave_cluster::state::StateView;
 use conclave_config::Config;
 use conclave_seal::{
-    EncryptedKeyring, KeyFile, KeyFiles, Keyring, NodeSealSource, SealProvider, SealSource, Share,
-    describe_seal_key,
+    EncryptedKeyring, KeyFile, KeyFiles, Keyring, NodeSealSource, SealProvider, SealSource, Share, Slot,
+    SlotKind, describe_seal,
 };
+use serde_json::{Value, json};
 use std::{
     fs::File,
     io::Read,
@@ -30,6 +31,7 @@ pub struct ConfiguredSeal {
 pub struct SealCheck {
     /// The seal key that the state needs. `None` if the cluster was never initialized.
     pub seal_key_id: Option<String>,
+    pub slots: Vec<Slot>,
     pub access: KeyringAccess,
 }
 
@@ -59,6 +61,7 @@ impl ConfiguredSeal {
         let Some(locked) = EncryptedKeyring::read(view)? else {
             return Ok(SealCheck {
                 seal_key_id: None,
+                slots: Vec::new(),
                 access: KeyringAccess::Unavailable("the cluster has no keyring".to_owned()),
             });
         };
@@ -93,6 +96,7 @@ impl ConfiguredSeal {
         };
         Ok(SealCheck {
             seal_key_id: Some(locked.seal_key_id().to_owned()),
+            slots: locked.slots(),
             access,
         })
     }
@@ -132,7 +136,7 @@ impl SealCheck {
     /// The seal key that the state needs, for messages.
     pub fn required_key_description(&self) -> String {
         let id = self.seal_key_id.as_deref();
-        id.map_or_else(|| "none".to_owned(), describe_seal_key)
+        id.map_or_else(|| "none".to_owned(), |id| describe_seal(id, &self.slots))
     }
 
     pub fn keyring(&self) -> Option<&Keyring> {
@@ -159,6 +163,24 @@ impl SealCheck {
             ));
         }
     }
+
+    /// Warns that a restore has undone later changes of the seal. A key file alone is evident, because it had to be configured.
+    pub fn warn_about_earlier_keys(&self, format: Format) {
+        if format == Format::Text && self.slots.iter().any(|slot| slot.kind != SlotKind::File) {
+            format.print_stderr(
+                "Warning: the seal slots and unseal keys are now those of the backup. A slot that was removed since opens the \
+                 cluster and its new backups again, and so do unseal keys that were replaced since; their successors do not. \
+                 Check `conclave seal list`, and repeat those changes.",
+            );
+        }
+    }
+}
+
+/// Each slot's name, kind and key ID, for `--json`.
+pub fn slots_to_json(slots: &[Slot]) -> Value {
+    let describe =
+        |slot: &Slot| json!({"name": slot.name, "kind": slot.kind.as_str(), "key_id": slot.key_id});
+    slots.iter().map(describe).collect()
 }
 
 /// Reads unseal keys, one per line, in hexadecimal or base64.

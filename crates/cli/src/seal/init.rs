@@ -122,7 +122,8 @@ impl Init {
         print_stderr(&match keys.is_automatic {
             true => format!(
                 "\n{location}. The nodes unseal automatically. Give each key to its holder: if the seal's key is lost, \
-                 {threshold} of the {shares} open the cluster and its backups."
+                 {threshold} of the {shares} open the cluster and its backups.\nNext, the holders run `conclave seal test \
+                 --unseal-keys`."
             ),
             false => format!(
                 "\n{location}. Give each to its holder: without {threshold} of the {shares}, neither the cluster nor its \

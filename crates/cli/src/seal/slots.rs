@@ -1,6 +1,6 @@
 //! `conclave seal list`, `test`, `add` and `remove`.
 
-use super::{init::read_pgp_key, unseal::read_keys};
+use super::{DISKS_KEEP_OLD_KEYRING, init::read_pgp_key, unseal::read_keys};
 use crate::{
     CliError,
     connection::Connection,
@@ -10,8 +10,12 @@ use crate::{
 };
 use clap::{Args, value_parser};
 use conclave_client::{Client, ClientError};
-use conclave_proto::seal_slots::{
-    AddSlot, KeysEntered, RemoveSlot, SHARES_SLOT, SealSlots, SlotChange, SlotState,
+use conclave_proto::{
+    messages::Status,
+    seal_slots::{
+        AddSlot, KeysEntered, RemoveSlot, SHARES_SLOT, SealSlots, SlotChange, SlotState, TestUnsealKeys,
+        UnsealKeysTest,
+    },
 };
 use conclave_types::{credential, plaintext};
 use serde_json::json;
@@ -27,7 +31,18 @@ use zeroize::Zeroizing;
 /// A node that is down must not delay the command for long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Added to the timeout, because a node waits for the members' checks and for the keys.
-const KEY_TIMEOUT: Duration = Duration::from_secs(30);
+pub const KEY_TIMEOUT: Duration = Duration::from_secs(30);
+
+// No doc comment: the subcommand has the description.
+#[derive(Args, Debug)]
+pub struct Test {
+    /// Also check that unseal keys are the current ones and decrypt the keyring. They are read from FILE, one per line ("-" is
+    /// standard input), or without FILE at a hidden prompt. Exits with 5 for a wrong key, and with 6 while more are needed
+    #[arg(long, value_name = "FILE")]
+    unseal_keys: Option<Option<PathBuf>>,
+    #[command(flatten)]
+    connection: Connection,
+}
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
@@ -80,7 +95,40 @@ pub async fn list(connection: &Connection, format: Format) -> Result<(), CliErro
     show(&connection.client()?.seal_slots().await?, format)
 }
 
-pub async fn test(connection: &Connection, format: Format) -> Result<(), CliError> {
+impl Test {
+    pub async fn run(self, format: Format) -> Result<(), CliError> {
+        let Some(file) = &self.unseal_keys else {
+            return test_members(&self.connection, format).await;
+        };
+        let node = first_unsealed_node(&self.connection).await?;
+        if let Some(pending) = test_unseal_keys(&node, file.as_deref()).await? {
+            return Err(pending_error(
+                pending,
+                "the test is not complete",
+                "test --unseal-keys",
+                format,
+            ));
+        }
+        if format == Format::Text {
+            write_line("the unseal keys are the current ones, and decrypt the keyring")?;
+        }
+        test_members(&self.connection, format).await
+    }
+}
+
+/// Sends the keys in the file, or those entered at a prompt, to one node. Returns the progress if more are needed.
+pub async fn test_unseal_keys(node: &Client, file: Option<&Path>) -> Result<Option<KeysEntered>, CliError> {
+    let send = async |keys: Vec<String>| {
+        let mut request = TestUnsealKeys::default();
+        request.unseal_keys = keys;
+        node.test_unseal_keys(&request).await
+    };
+    Ok(submit_keys(file, send, |test: &UnsealKeysTest| test.pending)
+        .await?
+        .pending)
+}
+
+async fn test_members(connection: &Connection, format: Format) -> Result<(), CliError> {
     let client = connection.client()?;
     let progress = Progress::start(format, "checking the seal slots on every member".into());
     let seal = client
@@ -228,48 +276,64 @@ impl Remove {
         if matches!(remaining.as_slice(), [only] if only.kind == SHARES_SLOT) {
             format.print_stderr("Warning: the nodes no longer unseal automatically.");
         }
-        format.print_stderr(
-            "Earlier backups still open only with the slots that they had, so take a new backup now. If the removed key may have \
-             leaked, also run `conclave seal rotate --after-leak`.",
-        );
+        let remedy = match remaining.iter().any(|slot| slot.kind == SHARES_SLOT) {
+            true => {
+                "replace the unseal keys with a rekey that sets `after_leak`; see Rekey in the manual's page Operations"
+            }
+            false => "run `conclave seal rotate --after-leak`",
+        };
+        format.print_stderr(&format!(
+            "Earlier backups still open only with the slots that they had, so take a new backup. {DISKS_KEEP_OLD_KEYRING} first {remedy}."
+        ));
         Ok(())
     }
 }
 
 impl Approval {
-    /// Sends a change with the keys in the file. On a terminal, it then prompts for as many keys as the user has.
     async fn submit(
         &self,
         send: impl AsyncFn(Vec<String>) -> Result<SlotChange, ClientError>,
     ) -> Result<SlotChange, CliError> {
-        if let Some(path) = &self.unseal_keys {
-            let text = read_keys(Some(path.as_path()).filter(|path| *path != Path::new("-")))?;
-            let keys = text.lines().map(credential::trim).filter(|key| !key.is_empty());
-            return Ok(send(keys.map(str::to_owned).collect()).await?);
-        }
-        let mut change = send(Vec::new()).await?;
-        while let Some(KeysEntered {
-            progress, threshold, ..
-        }) = change.pending.filter(|_| io::stdin().is_terminal())
-        {
-            let prompt = format!(
-                "Unseal key {} of {threshold} (Enter to stop): ",
-                progress.saturating_add(1)
-            );
-            let key = Zeroizing::new(rpassword::prompt_password(prompt)?);
-            if credential::trim(&key).is_empty() {
-                break;
-            }
-            match send(vec![credential::trim(&key).to_owned()]).await {
-                // A typing error is easy at a hidden prompt.
-                Err(ClientError::Invalid(reason)) if reason.starts_with("invalid request") => {
-                    print_stderr(&reason)
-                }
-                response => change = response?,
-            }
-        }
-        Ok(change)
+        submit_keys(self.unseal_keys.as_deref(), send, |change: &SlotChange| {
+            change.pending
+        })
+        .await
     }
+}
+
+/// Sends a request with the keys in the file. Without a file, on a terminal, it prompts for as many keys as the user has.
+async fn submit_keys<T>(
+    file: Option<&Path>,
+    send: impl AsyncFn(Vec<String>) -> Result<T, ClientError>,
+    pending: fn(&T) -> Option<KeysEntered>,
+) -> Result<T, CliError> {
+    if let Some(path) = file {
+        let text = read_keys(Some(path).filter(|path| *path != Path::new("-")))?;
+        let keys = text.lines().map(credential::trim).filter(|key| !key.is_empty());
+        return Ok(send(keys.map(str::to_owned).collect()).await?);
+    }
+    let mut latest = send(Vec::new()).await?;
+    while let Some(KeysEntered {
+        progress, threshold, ..
+    }) = pending(&latest).filter(|_| io::stdin().is_terminal())
+    {
+        let prompt = format!(
+            "Unseal key {} of {threshold} (Enter to stop): ",
+            progress.saturating_add(1)
+        );
+        let key = Zeroizing::new(rpassword::prompt_password(prompt)?);
+        if credential::trim(&key).is_empty() {
+            break;
+        }
+        match send(vec![credential::trim(&key).to_owned()]).await {
+            // A typing error is easy at a hidden prompt.
+            Err(ClientError::Invalid(reason)) if reason.starts_with("invalid request") => {
+                print_stderr(&reason)
+            }
+            response => latest = response?,
+        }
+    }
+    Ok(latest)
 }
 
 /// The node that collects the unseal keys. Every key holder gets the same one from the same addresses.
@@ -296,15 +360,20 @@ fn finish(change: &SlotChange, command: &str, format: Format) -> Result<(), CliE
     let Some(pending) = change.pending else {
         return format.print(&change.seal, || summarize_slots(&change.seal, true).join("\n"));
     };
-    if format == Format::Json {
-        format.print(&json!({"pending": pending}), String::new)?;
+    Err(pending_error(pending, "nothing was changed yet", command, format))
+}
+
+/// The error of a command that awaits more unseal keys. With `--json`, the progress is printed first.
+fn pending_error(pending: KeysEntered, state: &str, command: &str, format: Format) -> CliError {
+    if let Err(error) = format.print(&json!({"pending": pending}), String::new) {
+        return error;
     }
-    Err(ClientError::Unavailable(format!(
-        "nothing was changed yet, with {} of {} unseal keys; within an hour, the next key holder runs `conclave seal {command}` \
-         with the same addresses",
+    ClientError::Unavailable(format!(
+        "{state}, with {} of {} unseal keys; within an hour, the next key holder runs `conclave seal {command}` with the same \
+         addresses",
         pending.progress, pending.threshold
     ))
-    .into())
+    .into()
 }
 
 fn show(seal: &SealSlots, format: Format) -> Result<(), CliError> {
@@ -343,11 +412,14 @@ fn show(seal: &SealSlots, format: Format) -> Result<(), CliError> {
     }
     write_line(&table(["SLOT", "KIND", "KEY", "OPENED-BY", "FAILS-ON"], &rows))?;
     for member in &seal.members {
-        if member.checked_ms.is_none() {
-            write_line(&format!(
-                "{} has not reported; `conclave seal test` asks every member",
-                member.name
-            ))?;
+        let unreported = format!("{} has not reported", member.name);
+        if member.checked_ms.is_none()
+            && !seal
+                .warnings
+                .iter()
+                .any(|warning| warning.starts_with(&unreported))
+        {
+            write_line(&format!("{unreported}; `conclave seal test` asks every member"))?;
         }
         for check in member
             .checks
@@ -374,9 +446,13 @@ pub fn summarize_slots(seal: &SealSlots, with_names: bool) -> Vec<String> {
     names.into_iter().chain(warnings).collect()
 }
 
-/// Returns the slots from the first of these nodes, for `status` and `doctor`. `None` if it does not report them.
-pub async fn fetch_slots<T, E>(client: &Client, responses: &[Result<T, E>]) -> Option<SealSlots> {
-    let node = client.at(responses.iter().position(Result::is_ok)?);
+/// Returns the slots for `status` and `doctor`, from an unsealed node if there is one: only it can read the members' reports.
+/// `None` if the node does not report them.
+pub async fn fetch_slots(client: &Client, responses: &[Result<Status, ClientError>]) -> Option<SealSlots> {
+    let unsealed = responses
+        .iter()
+        .position(|response| response.as_ref().is_ok_and(|status| !status.sealed));
+    let node = client.at(unsealed.or_else(|| responses.iter().position(Result::is_ok))?);
     node.with_timeout(client.timeout().min(LIST_TIMEOUT))
         .seal_slots()
         .await

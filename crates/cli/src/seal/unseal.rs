@@ -95,9 +95,14 @@ impl Unseal {
             return require_responses(&nodes);
         }
         let file = self.file.as_deref().filter(|path| *path != Path::new("-"));
-        if file.is_none() && io::stdin().is_terminal() {
+        if !nodes.iter().any(Node::is_sealed) {
+            format.print_stderr(
+                "Warning: every node that responded is already unsealed, so no key was read or checked. `conclave seal test \
+                 --unseal-keys` checks them.",
+            );
+        } else if file.is_none() && io::stdin().is_terminal() {
             prompt_for_keys(&mut nodes).await?;
-        } else if nodes.iter().any(Node::is_sealed) {
+        } else {
             let keys = read_keys(file)?;
             for key in keys.lines().map(credential::trim).filter(|key| !key.is_empty()) {
                 submit_key(&mut nodes, key).await;
