@@ -53,7 +53,7 @@ impl Exposure {
 /// `ci`.
 async fn start() -> (TestCluster, Vault) {
     let builder = TestCluster::builder().nodes(1).grant("tag:ci", &["get"], &["*"]);
-    let cluster = builder.grant("cn:operator", &["operate"], &[]).start().await;
+    let cluster = builder.start().await;
     let root = Vault::root(&cluster);
     for name in ["db", "other"] {
         root.put(name, json!({ "password": "hunter2" })).await;
@@ -208,12 +208,8 @@ async fn a_secret_id_is_followed_without_the_other_logins_of_its_role() {
 async fn a_device_that_joined_with_its_auth_key_is_followed() {
     let (cluster, _) = start().await;
     let (key_file, home) = (cluster.path().join("ci.key"), cluster.path().join("device"));
-    let mut create = cluster.command_as(Some(&cluster.identity("cn:operator")));
-    let output = create
-        .args(["keys", "create", "--tag", "tag:ci", "--out"])
-        .arg(&key_file)
-        .output();
-    assert!(output.as_ref().expect("it runs").status.success(), "{output:?}");
+    let key_path = key_file.to_str().expect("a UTF-8 path");
+    cluster.succeed(&["keys", "create", "--tag", "tag:ci", "--out", key_path]);
     let on_device = |command: &mut Command| {
         let command = command.env_remove("CONCLAVE_ADDRESSES").env_remove("CONCLAVE_CA");
         let output = command
@@ -228,7 +224,7 @@ async fn a_device_that_joined_with_its_auth_key_is_followed() {
     on_device(join.arg("--key-file").arg(&key_file));
     on_device(cluster.command_as(None).args(["get", "db"]));
 
-    let exposure = Exposure::of(&cluster, "cn:operator").await;
+    let exposure = Exposure::of(&cluster, "uri:conclave-dev://client").await;
     assert_eq!(exposure.reads(), [("secret/db", 1)]);
     assert_eq!(exposure.statuses("device:"), [CredentialStatus::Valid]);
 }

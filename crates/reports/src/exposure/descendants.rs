@@ -103,12 +103,12 @@ impl Descendants {
                 },
             )?;
         }
-        if !generation.rewrapped.is_empty() {
-            let spent = self.wrapping.find_uses(exposure, generation.rewrapped, output)?;
-            generation.spent.extend(spent);
-        }
         let mut wrapping = mem::take(&mut self.wrapping);
         let mut follow = |found: &FoundEntry, details: &PlainRecord| self.add_created(found, details);
+        if !generation.rewrapped.is_empty() {
+            let spent = wrapping.find_uses(exposure, generation.rewrapped, output, &mut follow)?;
+            generation.spent.extend(spent);
+        }
         wrapping.find_contents(exposure, generation.spent, output, &mut follow)?;
         self.wrapping = wrapping;
         Ok(())
@@ -161,7 +161,8 @@ impl Descendants {
         output: &mut ReportOutput,
     ) -> Result<(), ReportError> {
         let accessors = BTreeSet::from([accessor.to_owned()]);
-        let (mut is_secret_id, mut has_creation) = (false, false);
+        let mut wrapping = mem::take(&mut self.wrapping);
+        let (mut has_creation, mut has_login) = (false, false);
         for selector in exchange_selectors(&exposure.history, &accessors, iter::empty()) {
             let selector = selector.with_actions(&[Action::Grant, Action::Login]);
             scan_log(
@@ -170,22 +171,25 @@ impl Descendants {
                 output,
                 SEARCH_PROGRESS,
                 &mut |found, _, _| {
-                    is_secret_id = true;
                     has_creation |= found.entry.action == Action::Grant;
+                    has_login |= found.entry.action == Action::Login;
                     Ok(())
                 },
             )?;
         }
-        if is_secret_id {
+        if has_creation || has_login {
             self.add_secret_id(accessor);
             if !has_creation {
                 self.unfollowed.secret_ids.add(format!("secret-id {accessor}"));
             }
         } else {
-            let spent = self.wrapping.find_uses(exposure, accessors, output)?;
+            // This also finds a secret ID that is older than the index.
+            let mut follow = |found: &FoundEntry, details: &PlainRecord| self.add_created(found, details);
+            let spent = wrapping.find_uses(exposure, accessors, output, &mut follow)?;
             self.next.spent.extend(spent);
         }
-        self.is_root_indirect = is_secret_id || !self.wrapping.command_times_ms().is_empty();
+        self.is_root_indirect = self.secret_ids.contains(accessor) || !wrapping.command_times_ms().is_empty();
+        self.wrapping = wrapping;
         Ok(())
     }
 

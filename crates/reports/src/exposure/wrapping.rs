@@ -5,7 +5,7 @@
 
 use super::{
     Exposure,
-    credential_entries::{created_wrapping_token, credential_name, spent_wrapping_token},
+    credential_entries::{created_secret_id, created_wrapping_token, credential_name, spent_wrapping_token},
     descendants::SEARCH_PROGRESS,
 };
 use crate::{
@@ -56,12 +56,13 @@ const REQUEST_DURATION_MAX_MS: u64 = 60 * 60 * 1000;
 
 impl WrappingTokens {
     /// Finds the commands that created and spent these tokens, and those that rewrapping replaced them with. Returns
-    /// the accessors of the spent ones.
+    /// the accessors of the spent ones. An entry that shows one of them to be a secret ID is passed to `follow`.
     pub fn find_uses(
         &mut self,
         exposure: &Exposure,
         mut accessors: BTreeSet<String>,
         output: &mut ReportOutput,
+        follow: &mut dyn FnMut(&FoundEntry, &PlainRecord),
     ) -> Result<BTreeSet<String>, ReportError> {
         let selector = exposure.history.with_index_keys(None);
         let selector = selector.with_actions(&[Action::Grant, Action::Redeem]);
@@ -77,6 +78,8 @@ impl WrappingTokens {
                 && self.add_command(found)
             {
                 accessors.insert(accessor.to_owned());
+            } else if created_secret_id(found, details).is_some_and(|accessor| accessors.contains(accessor)) {
+                follow(found, details);
             }
             Ok(())
         };
