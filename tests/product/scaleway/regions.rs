@@ -17,11 +17,12 @@ async fn a_rejected_request_creates_no_mount() {
     let key = key.expect(200).json();
     let secret_key = key["secret_key"].as_str().expect("a key");
 
-    for (secret, status) in [
+    for (mut secret, status) in [
         (json!({"path": "/other", "name": "x"}), 403),
         (json!({"path": "/app"}), 400),
         (json!({"path": "/app", "name": "x"}), 200),
     ] {
+        secret["project_id"] = key["project_id"].clone();
         let request = http.bare_request(Method::POST, "/secret-manager/v1beta1/regions/pl-waw/secrets");
         let request = request.header("X-Auth-Token", secret_key);
         send(request.body(secret.to_string())).await.expect(status);
