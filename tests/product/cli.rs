@@ -212,7 +212,13 @@ async fn status_shows_every_node_and_succeeds_if_one_responds() {
     let one = succeed(status_of(&format!("{dead},{alive}"), "5", &[]));
     let shown = String::from_utf8(one.stdout).expect("text");
     assert!(
-        shown.matches("no answer").count() == 2 && shown.contains("node-1"),
+        shown
+            .lines()
+            .take(4)
+            .filter(|row| row.contains(" unavailable "))
+            .count()
+            == 2
+            && shown.contains("node-1"),
         "{shown}"
     );
 }

@@ -78,13 +78,13 @@ async fn every_version_is_imported_with_its_number() {
     // A second import finds nothing to copy. Later versions are added without being activated.
     let again = setec.import(&cluster, &mover, &[]);
     assert!(
-        again.status.success() && stdout_text(&again).contains("alike: 3"),
+        again.status.success() && stdout_text(&again).contains("unchanged: 3"),
         "{again:?}"
     );
     old.put("app/high", b"next").await.expect("a put");
     let more = setec.import(&cluster, &mover, &[]);
     assert!(
-        more.status.success() && stdout_text(&more).contains("copied: 1 (1 versions), alike: 2"),
+        more.status.success() && stdout_text(&more).contains("copied: 1 (1 versions), unchanged: 2"),
         "{more:?}"
     );
     assert_eq!(
@@ -113,7 +113,7 @@ async fn a_partial_import_resumes_and_differing_secrets_are_kept() {
     let refused = setec.import(&cluster, &cluster.administrator(), &["--dry-run"]);
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     assert!(
-        stdout_text(&refused).contains("you may not read it there"),
+        stdout_text(&refused).contains("not readable at the source"),
         "{refused:?}"
     );
     drop(setec);

@@ -278,7 +278,7 @@ async fn a_namespace_is_imported_with_its_mount() {
     assert_eq!(config["data"]["max_versions"], 3);
     let again = import(&[]).await;
     assert!(
-        again.status.success() && stdout_text(&again).contains("alike: 1"),
+        again.status.success() && stdout_text(&again).contains("unchanged: 1"),
         "{again:?}"
     );
 
@@ -432,7 +432,7 @@ async fn server_failures_are_reported_and_the_import_resumes() {
     ended(&import(&old).await, 0, "copied: 2 (1 versions)");
     let read = async || here.get("old/a").await.expect(200).json()["data"]["value"].clone();
     assert_eq!(read().await, "first");
-    ended(&import(&old).await, 0, "alike: 1");
+    ended(&import(&old).await, 0, "unchanged: 1");
     bao.state().old_value = "second";
     ended(&import(&old).await, 0, "copied: 1");
     assert_eq!(read().await, "second");

@@ -55,7 +55,7 @@ pub fn prepare_bootstrap(
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
                 format!(
-                    "an earlier run is finished: cluster {cluster_id} is founded on this node\n{NEXT_STEPS}"
+                    "completed an interrupted run: created cluster {cluster_id} on this node\n{NEXT_STEPS}"
                 )
             })?;
             Ok(None)
@@ -82,7 +82,7 @@ pub fn report(
     });
     format.print(&printed, || {
         let mut text = format!(
-            "cluster {cluster_id} is founded on this node, with everything up to entry {}, of {}\ndigest {digest}\n",
+            "created cluster {cluster_id} on this node, with the data up to log index {} ({})\ndigest {digest}\n",
             founded.entry,
             format_time_ms(founded.time_ms)
         );

@@ -153,7 +153,9 @@ impl Cluster {
                 )
                 .await?;
                 let names = MemberNames::fetch(&client, format).await;
-                report(format, changed, |id| format!("{} votes", names.label(id)))
+                report(format, changed, |id| {
+                    format!("{} is now a voter", names.label(id))
+                })
             }
             Action::Remove {
                 member,
@@ -215,7 +217,9 @@ impl Cluster {
                 )
                 .await?;
                 let names = MemberNames::fetch(&client, format).await;
-                report(format, changed, |id| format!("{} leads", names.label(id)))
+                report(format, changed, |id| {
+                    format!("{} is now the leader", names.label(id))
+                })
             }
             Action::Verify { wait_s, connection } => {
                 let client = waiting_client(&connection, wait_s)?;
@@ -264,8 +268,8 @@ async fn list(client: &Client, format: Format) -> Result<(), CliError> {
                 "ID",
                 "NAME",
                 "ADDRESS",
-                "PART",
-                "DURABLE",
+                "ROLE",
+                "LOG-INDEX",
                 "BEHIND",
                 "LAST HEARD",
                 "DISK",
@@ -313,7 +317,7 @@ async fn best_member_list(client: &Client) -> Result<ClusterMembers, ClientError
 }
 
 fn row(members: &ClusterMembers, member: &MemberEntry, is_standby: bool) -> [String; 8] {
-    let part = match (members.leader_id == Some(member.id), member.voter) {
+    let role = match (members.leader_id == Some(member.id), member.voter) {
         (true, _) => "leader",
         (false, true) => "voter",
         (false, false) if is_standby => "standby",
@@ -326,7 +330,7 @@ fn row(members: &ClusterMembers, member: &MemberEntry, is_standby: bool) -> [Str
         member.id.to_string(),
         member.name.clone(),
         member.address.clone(),
-        part.to_owned(),
+        role.to_owned(),
         known(member.matched_index, ""),
         known(member.behind_bytes, " bytes"),
         known(member.last_acknowledged_ms, " ms ago"),

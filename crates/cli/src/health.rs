@@ -47,7 +47,7 @@ impl Health {
                     let state = if is_refused {
                         "refuses the client certificate"
                     } else {
-                        "no answer"
+                        super::status::failure_label(&error)
                     };
                     format.print(&line, || format!("{address} {state}"))?;
                     complaints.push(match error {

@@ -200,10 +200,10 @@ const HEADINGS: [&str; 11] = [
 fn row(address: &str, answer: &Result<NodeStatus, ClientError>, is_standby: bool) -> [String; 11] {
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     match answer {
-        Err(_) => {
+        Err(error) => {
             let mut row: [String; 11] = std::array::from_fn(|_| "-".to_owned());
             address.clone_into(&mut row[0]);
-            "no answer".clone_into(&mut row[3]);
+            failure_label(error).clone_into(&mut row[3]);
             row
         }
         Ok(status) => [
@@ -231,6 +231,15 @@ fn row(address: &str, answer: &Result<NodeStatus, ClientError>, is_standby: bool
             status.version.clone(),
             status.rules_version.to_string(),
         ],
+    }
+}
+
+/// A node that rejects a request is running, so it must not look like one that is down.
+pub(super) fn failure_label(error: &ClientError) -> &'static str {
+    match error {
+        ClientError::Denied(_) => "denied",
+        ClientError::Invalid(_) | ClientError::NotFound(_) | ClientError::Other(_) => "error",
+        ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_) => "unavailable",
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
     Client, ClientError,
     native::{ROOT, error_from_response},
     tls_diagnosis::CertificateRejection,
-    transport::{BACKOFF_MAX, BACKOFF_MIN, is_retryable_status, origin},
+    transport::{BACKOFF_MAX, BACKOFF_MIN, is_retryable_status, join_reasons, origin},
 };
 use bytes::Bytes;
 use conclave_backoff::Backoff;
@@ -286,7 +286,7 @@ pub(super) async fn connect_with(
         }
         let pause = outbound::jittered(backoff.pause());
         if !was_connected && Instant::now() + pause >= deadline {
-            return Err(ClientError::Unavailable(reasons.join("; ")));
+            return Err(ClientError::Unavailable(join_reasons(reasons)));
         }
         sleep(pause).await;
     }

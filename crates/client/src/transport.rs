@@ -267,7 +267,7 @@ impl Client {
                 });
             }
             if Instant::now() + wait >= deadline {
-                let reasons = reasons.into_values().collect::<Vec<_>>().join("; ");
+                let reasons = join_reasons(reasons.into_values());
                 return Err(if perhaps_done {
                     ClientError::OutcomeUnknown(reasons)
                 } else {
@@ -395,6 +395,27 @@ pub(super) fn is_retryable_status(status: StatusCode, has_retry_after: bool) -> 
 
 pub(super) fn origin(address: &Url) -> &str {
     address.as_str().trim_end_matches('/')
+}
+
+/// Joins reasons of the form `ORIGIN: REASON`. Nodes that cannot be reached for the same reason are listed together.
+pub(super) fn join_reasons(reasons: impl IntoIterator<Item = String>) -> String {
+    const UNREACHABLE: &str = ": cannot connect";
+    let mut groups: Vec<(String, String)> = Vec::new();
+    for mut origin in reasons {
+        let cause = origin.split_off(origin.find(UNREACHABLE).unwrap_or(origin.len()));
+        match groups
+            .iter_mut()
+            .find(|(_, other)| !cause.is_empty() && *other == cause)
+        {
+            Some((origins, _)) => *origins += &format!(", {origin}"),
+            None => groups.push((origin, cause)),
+        }
+    }
+    let groups: Vec<String> = groups
+        .into_iter()
+        .map(|(origins, cause)| origins + &cause)
+        .collect();
+    groups.join("; ")
 }
 
 #[cfg(test)]

@@ -12,8 +12,17 @@ pub fn describe(error: reqwest::Error) -> String {
         Some(TlsError::InvalidCertificate(error)) => {
             format!("the server's certificate {}", certificate_problem(&error))
         }
+        None if error.is_connect() => format!("cannot connect: {}", root_cause(&error.without_url())),
         _ => chain(&error.without_url()),
     }
+}
+
+/// The causes above it only name the layers of the HTTP client.
+fn root_cause<'e>(mut error: &'e (dyn Error + 'static)) -> &'e (dyn Error + 'static) {
+    while let Some(source) = error.source() {
+        error = source;
+    }
+    error
 }
 
 /// An error followed by its causes.

@@ -105,3 +105,42 @@ async fn the_state_machine_version_of_each_member_is_shown() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn status_shows_a_denial_as_a_denial() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let mut command = cluster.command_as(Some(&cluster.identity("cn:visitor")));
+    let output = command.arg("status").output().expect("it runs");
+    let table = String::from_utf8_lossy(&output.stdout);
+    let row = table.lines().nth(1).expect("a row for the node");
+    assert_eq!(row.split_whitespace().nth(3), Some("denied"), "{table}");
+}
+
+#[tokio::test]
+async fn unreachable_nodes_share_one_plain_reason() {
+    let mut cluster = TestCluster::builder().start().await;
+    let addresses: Vec<String> = (0..cluster.len()).map(|node| cluster.api(node)).collect();
+    let mut command = cluster.command();
+    for node in 0..cluster.len() {
+        cluster.kill(node).await;
+    }
+    let output = command
+        .args(["list", "--timeout", "1"])
+        .output()
+        .expect("it runs");
+    let message = String::from_utf8_lossy(&output.stderr);
+    let expected = format!("{}: cannot connect: Connection refused", addresses.join(", "));
+    assert!(message.contains(&expected), "{message}");
+    assert_eq!(message.matches("connect:").count(), 1, "{message}");
+}
+
+#[tokio::test]
+async fn membership_output_uses_the_terms_of_raft() {
+    let cluster = TestCluster::builder().start().await;
+    let members = cluster.succeed(&["cluster", "list"]);
+    let headings: Vec<&str> = members.split_whitespace().take(5).collect();
+    assert_eq!(headings, ["ID", "NAME", "ADDRESS", "ROLE", "LOG-INDEX"]);
+    let follower = format!("node-{}", (cluster.leader().await + 1) % cluster.len() + 1);
+    let transfer = cluster.succeed(&["cluster", "transfer", &follower]);
+    assert!(transfer.ends_with(" is now the leader\n"), "{transfer}");
+}

@@ -13,7 +13,7 @@ pub(super) const TABLE_HEADINGS: [&str; 9] = [
     "SECRET",
     "VERSION",
     "OUTCOME",
-    "TIMES",
+    "COUNT",
     "DETAIL",
 ];
 

@@ -104,9 +104,9 @@ pub(super) fn join_numbers(numbers: &[u32]) -> String {
 fn outcome_text(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Copied => "copied".to_owned(),
-        Outcome::Alike => "alike".to_owned(),
+        Outcome::Alike => "unchanged".to_owned(),
         Outcome::Differs(reason) => format!("differs: {reason}"),
-        Outcome::Unreadable => "you may not read it there".to_owned(),
+        Outcome::Unreadable => "not readable at the source".to_owned(),
         Outcome::Refused(reason) => format!("refused: {reason}"),
         Outcome::Unfinished => "not finished".to_owned(),
     }
@@ -189,7 +189,7 @@ impl Report {
             0 => String::new(),
             others => format!(", {others} need attention"),
         };
-        format!("{copied} copied ({copied_versions} versions), {alike} alike{others}")
+        format!("{copied} copied ({copied_versions} versions), {alike} unchanged{others}")
     }
 
     /// Whether any version was copied without its value.
@@ -304,11 +304,11 @@ impl Summary {
         let copied = if self.dry_run { "to copy" } else { "copied" };
         let mut parts = vec![
             format!("{copied}: {} ({} versions)", self.copied, self.copied_versions),
-            format!("alike: {}", self.alike),
+            format!("unchanged: {}", self.alike),
         ];
         let others = [
             ("differ: ", self.differs),
-            ("not readable there: ", self.unreadable),
+            ("not readable at the source: ", self.unreadable),
             ("refused here: ", self.refused),
             ("not finished: ", self.unfinished),
             ("versions without their value: ", self.only_numbers),
