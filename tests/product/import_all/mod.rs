@@ -12,6 +12,7 @@ use conclave_testkit::{
     vault::Vault,
 };
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 const NAMESPACE: &str = "team/inner";
 
@@ -86,6 +87,37 @@ async fn a_group_is_not_pruned_while_its_denial_restricts_a_live_token() {
     call(&destination, NAMESPACE, "GET", group, Value::Null)
         .await
         .expect(404);
+}
+
+#[tokio::test]
+async fn a_revoked_token_is_reported_even_if_its_record_lacks_the_local_accessor() {
+    let (old, new) = start().await;
+    let (source, destination) = (Vault::root(&old), Vault::root(&new));
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    let (token, accessor) = source
+        .create_token(json!({"policies": ["default"], "ttl": "1h"}))
+        .await;
+    let credentials = import.file(&json!({"auth/token": {"tokens": [token.token()]}}).to_string());
+    import.report(&["--credentials", &credentials], 0).await;
+    // The record as older imports wrote it.
+    let cluster_id = source.get("sys/seal-status").await.json()["cluster_id"].take();
+    let digest = Sha256::digest(cluster_id.as_str().expect("an ID"));
+    let source_id = u64::from_be_bytes(std::array::from_fn(|position| digest[position]));
+    let ledger = format!("sys/import/records/{source_id:016x}");
+    let key = format!("#auth/token/{accessor}");
+    let records = destination.get(&ledger).await.expect(200).json()["data"]["records"].take();
+    assert!(records[&key]["local_accessor"].is_string(), "{records}");
+    destination
+        .post(&ledger, json!({"records": {key: {"namespace": ""}}}))
+        .await
+        .expect(204);
+
+    token.post("auth/token/revoke-self", json!({})).await.expect(204);
+    let report = import.report(&["--prune"], 5).await;
+    assert_eq!(report.status(&format!("auth/token/{accessor}")), "still_active");
+    let holder = destination.with(token.token());
+    holder.post("auth/token/revoke-self", json!({})).await.expect(204);
+    import.report(&["--prune"], 0).await;
 }
 
 #[tokio::test]
