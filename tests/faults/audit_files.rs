@@ -82,6 +82,8 @@ async fn lost_and_corrupt_audit_files_are_detected_and_named() {
     node.put_round().await;
     node.cluster.stop(0).await;
     let (data_dir, intact) = (node.data_dir(), node.cluster.path().join("intact"));
+    // The node would take a lost file from a snapshot.
+    fs::remove_dir_all(data_dir.join("snapshots")).expect("the snapshots are removed");
     copy_directory(&data_dir, &intact);
 
     for kind in FILE_KINDS {
@@ -89,9 +91,13 @@ async fn lost_and_corrupt_audit_files_are_detected_and_named() {
             // The state does not name the output of a pending job, so corrupt every file of the kind.
             let files = node.files(kind);
             files.iter().for_each(|file| corruption.apply(file));
+            // The node would compute the heads file from the pruned file.
+            if kind == "heads" {
+                node.files("pruned").iter().for_each(|file| corruption.apply(file));
+            }
             let reported = match corruption {
                 Corruption::Remove | Corruption::CutHalf => node.failed_start().await,
-                // Startup does not read whole files.
+                // Startup does not read old segments.
                 Corruption::FlipEarly => node.failed_rescan(),
             };
             let is_named = |file: &PathBuf| reported.contains(name_of(file));
