@@ -93,7 +93,9 @@ async fn lost_and_corrupt_audit_files_are_detected_and_named() {
             files.iter().for_each(|file| corruption.apply(file));
             // The node would compute the heads file from the pruned file.
             if kind == "heads" {
-                node.files("pruned").iter().for_each(|file| corruption.apply(file));
+                node.files("pruned")
+                    .iter()
+                    .for_each(|file| corruption.apply(file));
             }
             let reported = match corruption {
                 Corruption::Remove | Corruption::CutHalf => node.failed_start().await,

@@ -10,7 +10,7 @@ use conclave_audit_files::FileId;
 use conclave_raft::{
     formation::{StagedCluster, finish_staged_cluster},
     identity::ClusterId,
-    state_machine::LogPosition,
+    state_machine::{LogPosition, StateMachine},
     storage::{
         directory_lock::DirectoryLock,
         engine::LogDisk,
@@ -138,11 +138,18 @@ impl Survivor {
         let founding = StagedCluster::begin(&directory)?;
         let state = founding.folder().join(state::DIRECTORY);
         state::copy(&founder.data_dir.join(state::DIRECTORY), &state)?;
-        let lost = state::record_loss(&state, &lost_files)?;
-        let store = Store::open(&state)?;
+        let loss = state::record_loss(&state, &lost_files)?;
+        let mut store = Store::open(&state)?;
         log.apply_to(&store)?;
         // Close the log before its directory is moved.
         drop(log);
+        if let Some(leaf) = loss.unknown_before {
+            store.flush()?;
+            drop(store);
+            state::skip_unknown_heads(&state, leaf)?;
+            store = Store::open(&state)?;
+        }
+        let lost = loss.ranges;
         let mut note = format!(
             "recovery of cluster {} up to entry {}",
             was.cluster_id, last.index

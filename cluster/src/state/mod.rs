@@ -79,7 +79,7 @@ pub(crate) use meta::{
     AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, IDENTITIES_SINCE_KEY, JOIN_TIMES_KEY,
     JoinTimes, LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
-pub(crate) use offline_audit::{OfflineAudit, record_loss};
+pub(crate) use offline_audit::{OfflineAudit, record_loss, skip_unknown_heads};
 pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;

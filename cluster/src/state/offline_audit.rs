@@ -124,17 +124,24 @@ impl OfflineAudit {
     }
 }
 
-/// Changes the state in `root` so that it no longer needs these files, and returns the ranges that are lost with them.
-/// The Merkle tree stays as it is.
+/// A loss that a state has recorded.
+#[derive(Default)]
+pub(crate) struct RecordedLoss {
+    /// The ranges that were lost with the files.
+    pub(crate) ranges: Vec<LostRange>,
+    /// The chain head of a name key without an entry from this leaf on is unknown. `None` if all heads are known.
+    pub(crate) unknown_before: Option<u64>,
+}
+
+/// Changes the state in `root` so that it no longer needs these files. The Merkle tree stays as it is.
 ///
 /// This bypasses the Raft log and is not atomic, so `root` must be the staged state of a new cluster, from which all
 /// other nodes get it.
-pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<Vec<LostRange>> {
+pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedLoss> {
     if files.is_empty() {
-        return Ok(Vec::new());
+        return Ok(RecordedLoss::default());
     }
-    let state = OfflineAudit::of(Database::open(&generation::current(root)?)?)?;
-    let mut state = state.ok_or_else(|| io::Error::other("the state has no audit files"))?;
+    let mut state = OfflineAudit::open_to_write(root)?;
     let is_lost = |table: Option<TableRecord>| table.is_some_and(|table| files.contains(&table.file.id));
     let mut lost = state.lose_segments(files)?;
     if is_lost(state.segments.pruned) {
@@ -147,11 +154,13 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<Vec<LostR
             format!("more than {LOST_RANGES_MAX} separate ranges would be lost; restore a backup instead");
         return Err(io::Error::other(refusal));
     }
-    let (heads, has_heads) = (state.segments.heads, !is_lost(state.segments.heads));
-    let has_lost_segment_after_heads = (state.adopted.iter())
-        .any(|record| record.stored_file().is_none() && record.extent.end_leaf > end_leaf(heads));
-    if !has_heads || has_lost_segment_after_heads {
-        state.rewrite_heads(heads.filter(|_| has_heads), &all)?;
+    let are_heads_lost = is_lost(state.segments.heads);
+    let intact_heads = state.segments.heads.filter(|_| !are_heads_lost);
+    let last_lost = all.last().map(|range| range.end_leaf);
+    let unknown_before = last_lost.filter(|leaf| *leaf > end_leaf(intact_heads));
+    if are_heads_lost || unknown_before.is_some() {
+        let heads = state.known_heads(intact_heads)?;
+        state.replace_heads(&heads)?;
     }
     // Older builds must not open this state. The two versions apply the rest of the log in the same way.
     state.meta.rules_version = state.meta.rules_version.max(RECORDED_GAPS);
@@ -159,11 +168,39 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<Vec<LostR
     state.put(Table::Meta, SEGMENTS_KEY, &state.segments)?;
     state.put(Table::Meta, META_KEY, &state.meta)?;
     state.database.flush()?;
-    Ok(LostRange::join(lost))
+    Ok(RecordedLoss {
+        ranges: LostRange::join(lost),
+        unknown_before,
+    })
 }
 
-/// The steps of [`record_loss`].
+/// Has the chain of every name key without an entry from `leaf` on skip the numbers that it can have lost.
+///
+/// This follows [`record_loss`] once the rest of the log is applied. Its entries have been acknowledged, and maybe signed,
+/// so they must get the same hashes as before wherever the last known head is the true one.
+pub(crate) fn skip_unknown_heads(root: &Path, leaf: u64) -> io::Result<()> {
+    let mut state = OfflineAudit::open_to_write(root)?;
+    let mut heads = state.known_heads(state.segments.heads)?;
+    heads.add_loss();
+    state.add_adopted(&mut heads, leaf, u64::MAX)?;
+    for extent in state.unadopted() {
+        heads.add_segment(&load_blocks(&state.database, extent)?)?;
+    }
+    let lost: Vec<LostRange> = state.get(LOST_RANGES_KEY)?.unwrap_or_default();
+    let lost_entries = lost.iter().map(|range| range.end_leaf - range.first_leaf).sum();
+    heads.skip_lost(&state.database, lost_entries)?;
+    state.replace_heads(&heads)?;
+    state.put(Table::Meta, SEGMENTS_KEY, &state.segments)?;
+    state.database.flush()
+}
+
+/// The steps of [`record_loss`] and [`skip_unknown_heads`].
 impl OfflineAudit {
+    fn open_to_write(root: &Path) -> io::Result<Self> {
+        let state = Self::of(Database::open(&generation::current(root)?)?)?;
+        state.ok_or_else(|| io::Error::other("the state has no audit files"))
+    }
+
     fn lose_segments(&mut self, files: &[FileId]) -> io::Result<Vec<LostRange>> {
         let mut lost = Vec::new();
         for position in 0..self.adopted.len() {
@@ -217,26 +254,25 @@ impl OfflineAudit {
         }))
     }
 
-    /// Writes a heads file that covers all adopted segments, so that no start needs a lost one.
-    fn rewrite_heads(&mut self, intact: Option<TableRecord>, lost: &[LostRange]) -> io::Result<()> {
-        let (mut heads, first_leaf) = match intact {
-            Some(table) => {
-                let (mut heads, directory) = (RebuiltHeads::default(), AuditDirectory::new(self.directory()));
-                let file = open_table(&directory, table)?;
-                heads.add_heads(&file)?;
-                (heads, table.file.id.end_leaf)
-            }
-            None => (self.heads_without_file()?, end_leaf(self.segments.pruned)),
+    /// The last known chain heads as of the last adopted segment. `intact` is the heads file, unless that is lost.
+    fn known_heads(&self, intact: Option<TableRecord>) -> io::Result<RebuiltHeads> {
+        let mut heads = match intact {
+            Some(table) => self.heads_in(table)?,
+            None => self.heads_without_file()?,
         };
-        if intact.is_none() && lost.iter().any(|range| range.first_leaf < first_leaf) {
-            heads.add_loss();
-        }
-        self.add_adopted(&mut heads, first_leaf, u64::MAX)?;
-        for extent in self.unadopted() {
-            heads.add_segment(&load_blocks(&self.database, extent)?)?;
-        }
-        let lost_entries = lost.iter().map(|range| range.end_leaf - range.first_leaf).sum();
-        heads.skip_lost(&self.database, lost_entries)?;
+        self.add_adopted(&mut heads, end_leaf(intact.or(self.segments.pruned)), u64::MAX)?;
+        Ok(heads)
+    }
+
+    fn heads_in(&self, table: TableRecord) -> io::Result<RebuiltHeads> {
+        let file = open_table(&AuditDirectory::new(self.directory()), table)?;
+        let mut heads = RebuiltHeads::default();
+        heads.add_heads(&file)?;
+        Ok(heads)
+    }
+
+    /// Writes a heads file that covers all adopted segments, so that no start needs a lost one.
+    fn replace_heads(&mut self, heads: &RebuiltHeads) -> io::Result<()> {
         let last_adopted = self.adopted.last().map(|record| record.extent.end_leaf);
         let id = FileId {
             kind: FileKind::Heads,

@@ -179,8 +179,8 @@ impl Repair {
         }
         if last.index > flushed_index {
             format.print_stderr(&format!(
-                "Warning: the node had not stored the results of its last {} log entries. Without the lost files, their \
-                 audit entries can get other hashes, which checkpoints that were signed since then would not match.",
+                "Warning: the node had not stored the results of its last {} log entries. If one follows a lost audit \
+                 entry of the same secret, or prunes one, hashes change, and checkpoints since then no longer match.",
                 last.index - flushed_index
             ));
         }

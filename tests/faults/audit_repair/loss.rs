@@ -36,7 +36,7 @@ async fn a_lost_segment_shows_in_searches_exports_streams_and_the_archive() {
     for filter in [&[][..], &["--secret", IDLE_SECRET], &["--action", "delete"]] {
         let listed = fixture.run(&[&["audit", "list"][..], filter].concat()).unwrap();
         assert!(
-            listed.contains(&format!("entries {} to {} were {LOST}", lost.start, lost.end - 1)),
+            listed.contains(&format!("Entries {} to {} were {LOST}", lost.start, lost.end - 1)),
             "{listed}"
         );
     }
@@ -116,6 +116,35 @@ async fn a_lost_segment_shows_in_searches_exports_streams_and_the_archive() {
         (&(lost.start + 1).into(), &lost.end.into())
     );
     assert_eq!(events[2]["id"], (lost.end + 1).to_string());
+}
+
+#[tokio::test]
+async fn entries_that_are_applied_again_after_a_crash_keep_their_hashes() {
+    let mut fixture = Fixture::stopped(1).await;
+    fixture.cluster.restart(0).await;
+    // Nothing that remains shows that this secret has no entry in the lost segment.
+    fixture.read(IDLE_SECRET, 1).await;
+    let (previous, old_keys) = (
+        path(&fixture, "previous"),
+        fixture.cluster.succeed(&["audit", "key"]),
+    );
+    fs::write(&previous, fixture.cluster.succeed(&["audit", "checkpoint"])).unwrap();
+    fixture.cluster.kill(0).await;
+    fixture.damage(0, &fixture.file(0, "segment"), Damage::Missing);
+    let printed = fixture.repair(0, &RECORD_LOST).unwrap();
+    assert!(printed.contains("had not stored the results"), "{printed}");
+    fixture.cluster.restart(0).await;
+    fixture.assert_serving().await;
+
+    let (bundle, keys) = (
+        path(&fixture, "bundle"),
+        old_keys + &fixture.cluster.succeed(&["audit", "key"]),
+    );
+    let extends = ["--previous", text(&previous)];
+    fixture
+        .cluster
+        .succeed(&[&["audit", "export", "-o", text(&bundle)][..], &extends].concat());
+    assert_verifies_only_with_loss(&fixture, &bundle, &keys, &extends);
 }
 
 #[tokio::test]

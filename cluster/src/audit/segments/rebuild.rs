@@ -62,10 +62,6 @@ impl RebuiltHeads {
 
     /// Adds a segment. One that is not adopted is newer than the heads file, so it only shows which heads are known.
     pub(crate) fn add_segment(&mut self, segment: &Segment) -> io::Result<()> {
-        if segment.is_lost() {
-            self.add_loss();
-            return Ok(());
-        }
         let is_adopted = segment.file().is_some();
         segment.visit_blocks(&mut |block| {
             for entry in block.entries() {
