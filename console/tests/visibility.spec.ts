@@ -48,7 +48,10 @@ for (const [shape, policy] of Object.entries(SHAPES)) {
     for (const directory of DIRECTORIES) {
       const keys = await vaultKeys(cluster, token, directory);
       await visit(page, `/secrets/secret/${directory}`);
-      if (keys) await expect.poll(() => shownKeys(page), directory).toEqual(keys.toSorted());
+      // A directory that cannot be listed shows only the way to one that the policy names.
+      const leadsToTeam = directory === "shapes/" && !!(await vaultKeys(cluster, token, "shapes/team/"));
+      const expected = keys ?? (leadsToTeam ? ["team/"] : undefined);
+      if (expected) await expect.poll(() => shownKeys(page), directory).toEqual(expected.toSorted());
       else await expect(page.getByText("You may not list this directory")).toBeVisible();
       await expect(page.getByText(/No secrets here|None active|1970/)).toHaveCount(0);
       listed.push(...(keys ?? []).filter((key) => !key.endsWith("/")).map((key) => `secret/${directory}${key}`));

@@ -72,7 +72,7 @@ export interface DirectoryPage {
   directories: string[];
   secrets: DirectorySecret[];
   next: string | null;
-  /** The user may not list the directory. The page then has only directories that their policies name. */
+  /** The page is empty because the user may not list the directory. */
   is_list_denied?: boolean;
 }
 

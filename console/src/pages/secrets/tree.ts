@@ -23,7 +23,7 @@ export type TreeRow = { key: string; depth: number } & (
   | { kind: "pending"; directory: Directory }
   | { kind: "failed"; directory: Directory; error: Error }
   | { kind: "empty" }
-  /** Stands for the names in a directory that the user may not list. It is left out on the way to one that they may. */
+  /** Stands for the names in a directory that the user may not list. */
   | { kind: "denied" }
 );
 
@@ -65,7 +65,7 @@ export class Tree {
       const key = `page ${pages.length} of ${path}`;
       if (error) rows.push({ kind: "failed", key, depth, directory, error });
       else if (pages.at(-1)?.next !== null) rows.push({ kind: "pending", key, depth, directory });
-      else if (pages[0]?.is_list_denied && (count === 0 || depth === 0)) rows.push({ kind: "denied", key, depth });
+      else if (pages[0]?.is_list_denied) rows.push({ kind: "denied", key, depth });
       else if (count === 0) rows.push({ kind: "empty", key, depth });
     };
     for (const root of roots) {
