@@ -40,7 +40,7 @@ test("a selected version is read with its present state", async ({ page, cluster
   await expect(page.getByText("second", { exact: true })).toBeVisible();
   await expect(versionRow(page, 1)).toContainText("Active");
   // It was rolled back, not staged.
-  await expect(versionRow(page, 2)).toContainText("Newer, inactive");
+  await expect(versionRow(page, 2)).toContainText("Inactive");
 });
 
 test("a KV v1 secret that was replaced is revealed with its new value", async ({ page, cluster }) => {

@@ -140,7 +140,7 @@ test("a secret is created and edited as fields, text and a file", async ({ page,
   await button(page, "Review changes").click();
   await page.getByLabel("Activate immediately").uncheck();
   await confirmDialog(page, "Save");
-  await expect(versionRow(page, 3)).toContainText("Newer, inactive");
+  await expect(versionRow(page, 3)).toContainText("Inactive");
   await button(page, "Activate").click();
   await confirmDialog(page, "Activate");
   expect(String(await cluster.get("edit/db"))).toBe("two\nlines\n");

@@ -19,7 +19,7 @@ import type { OpenSecret } from "./reading";
 export function stateOf({ state, version }: VersionInfo, { active }: SecretInfo): [label: string, tone: Tone] {
   if (state === "enabled") {
     if (version === active) return ["Active", "success"];
-    return version > (active ?? 0) ? ["Newer, inactive", "accent"] : ["Inactive", "neutral"];
+    return ["Inactive", version > (active ?? 0) ? "accent" : "neutral"];
   }
   const label = state.charAt(0).toUpperCase() + state.slice(1).replace("-", " ");
   return [label, state === "destroyed" ? "danger" : "warning"];
