@@ -13,7 +13,7 @@ import {
   ShieldCheck,
 } from "lucide";
 import { useLayoutEffect, useMemo, useState } from "preact/hooks";
-import { type ReportSummary, type RunningReport, useReport } from "../../api/reports";
+import { type RunningReport, useReport } from "../../api/reports";
 import {
   Badge,
   Banner,
@@ -36,7 +36,7 @@ import { visibleText } from "../../lib/invisible";
 import { href, setQuery, useRoute } from "../../lib/router";
 import { command, option } from "../../lib/shell";
 import { ActionBadge, Holder, shortPrincipal } from "../audit/cells";
-import type { Coverage } from "../audit/entry";
+import { hasGaps } from "../audit/entry";
 import { PERIODS, withValue } from "../audit/FilterBar";
 import { ALL_TIME, CREDENTIAL_ERROR, looksLikeCredential, toSelection } from "../audit/filters";
 import { secretHref } from "../secrets/paths";
@@ -68,12 +68,6 @@ const mustRevoke = ({ credential_status: status }: ExposureRow) => status !== un
 function describeFields({ exposedFields, nonSecretFields }: ChecklistItem): string {
   const marked = nonSecretFields.map((field) => `${field} (marked not secret)`);
   return [...exposedFields, ...marked].join(", ");
-}
-
-/** Whether the audit log may lack requests of the identity, so that an empty result proves nothing. */
-function hasGaps({ coverage }: ReportSummary): boolean {
-  const { gaps = [], pruned = [], identities_since_ms }: Partial<Coverage> & { gaps?: unknown[] } = coverage ?? {};
-  return gaps.length > 0 || pruned.length > 0 || identities_since_ms !== undefined;
 }
 
 const CHECKLIST_COLUMNS: Column<ChecklistItem>[] = [
@@ -260,8 +254,8 @@ function Result({ identity, since }: { identity: string; since: string | undefin
     <ReportView report={report}>
       {(data) =>
         data.rows.length > 0 ? (
-          <Findings rows={data.rows} isIncomplete={hasGaps(data)} report={report} entriesHref={entriesHref} />
-        ) : hasGaps(data) ? (
+          <Findings rows={data.rows} isIncomplete={hasGaps(data.coverage)} report={report} entriesHref={entriesHref} />
+        ) : hasGaps(data.coverage) ? (
           <Card flush>
             <EmptyState icon={CircleHelp} title="Activity unknown">
               No request of this identity was found, but the report is incomplete.
