@@ -6,6 +6,7 @@ use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 const UNUSED: &str = "conclave_secrets_unused";
 const UNKNOWN: &str = "conclave_secrets_usage_unknown";
 const OVERDUE: &str = "conclave_secrets_rotation_overdue";
+const ROTATION_UNKNOWN: &str = "conclave_secrets_rotation_unknown";
 const EXPIRING: &str = "conclave_secret_versions_expiring";
 const TABLE_BYTES: &str = "conclave_usage_bytes";
 const LOST: &str = "conclave_usage_lost_total";
@@ -16,6 +17,7 @@ pub struct FindingCounts {
     unused: u32,
     unknown: u32,
     overdue: u32,
+    rotation_unknown: u32,
     expiring: u32,
 }
 
@@ -28,7 +30,7 @@ impl FindingCounts {
             Finding::RotationOverdue { .. } | Finding::InvalidRotateEvery => &mut self.overdue,
             Finding::Expiring { .. } => &mut self.expiring,
             // A rotation cannot clear it if older versions are always destroyed, so it must not raise the alert.
-            Finding::RotationUnknown => return,
+            Finding::RotationUnknown => &mut self.rotation_unknown,
         };
         *count = count.saturating_add(1);
     }
@@ -38,12 +40,13 @@ impl FindingCounts {
         gauge!(UNUSED).set(self.unused);
         gauge!(UNKNOWN).set(self.unknown);
         gauge!(OVERDUE).set(self.overdue);
+        gauge!(ROTATION_UNKNOWN).set(self.rotation_unknown);
         gauge!(EXPIRING).set(self.expiring);
     }
 
     /// Sets the gauges to `NaN`, for a node that has no current counts.
     pub fn withdraw() {
-        for name in [UNUSED, UNKNOWN, OVERDUE, EXPIRING] {
+        for name in [UNUSED, UNKNOWN, OVERDUE, ROTATION_UNKNOWN, EXPIRING] {
             gauge!(name).set(f64::NAN);
         }
     }
@@ -66,6 +69,11 @@ pub(crate) fn register() {
         Unit::Count,
         "Secrets whose active value is older than their rotate_every metadata, or whose rotate_every is \
          invalid"
+    );
+    describe_gauge!(
+        ROTATION_UNKNOWN,
+        Unit::Count,
+        "Secrets that may be past their rotate_every, because the versions that would tell are destroyed"
     );
     describe_gauge!(
         EXPIRING,
