@@ -4,6 +4,9 @@ use super::{ClientError, StoreClient};
 use conclave_proto::store::{GetSecrets, NamedValue, SecretPage, SecretSelector};
 use std::{collections::BTreeSet, fmt};
 
+/// How a node's error ends if the active version is disabled. For a deleted one, it ends with the quoted name.
+const IS_DISABLED: &str = " is disabled";
+
 /// The values that could be read, and what was left out.
 #[derive(Default)]
 #[non_exhaustive]
@@ -28,8 +31,10 @@ pub struct Omission {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum OmissionReason {
-    /// The secret is gone, or has no active version that can be read.
+    /// The secret or its active version is deleted, or it has none.
     NoValue,
+    /// The active version is disabled, by a user or by its expiry.
+    Disabled,
     /// The caller may not read the secret.
     ReadDenied,
     /// The token may not list the directory.
@@ -63,6 +68,7 @@ impl fmt::Display for Omission {
         let name = &self.name;
         match self.reason {
             OmissionReason::NoValue => write!(f, "{name:?}: it has no readable active version"),
+            OmissionReason::Disabled => write!(f, "{name:?}: its active version is disabled"),
             OmissionReason::ReadDenied => write!(f, "{name:?}: you may not read it"),
             OmissionReason::ListDenied if name.is_empty() => {
                 f.write_str("the top directory of the mount: you may not list it")
@@ -122,6 +128,9 @@ impl StoreClient {
     /// The secret that made a batch fail. `None` if the error is about the token, the mount or the cluster.
     fn omission_of(&self, error: &ClientError, batch: &[SecretSelector]) -> Option<Omission> {
         let (message, reason) = match error {
+            ClientError::NotFound(message) if message.ends_with(IS_DISABLED) => {
+                (message, OmissionReason::Disabled)
+            }
             ClientError::NotFound(message) => (message, OmissionReason::NoValue),
             ClientError::Denied(message) => (message, OmissionReason::ReadDenied),
             _ => return None,

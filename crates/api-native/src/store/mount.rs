@@ -200,6 +200,13 @@ impl<'c> KvMount<'c> {
         }
     }
 
+    /// The error for a disabled active version. Clients tell it from a deletion by the message's ending.
+    pub(super) fn disabled_error(&self, secret: &str) -> NativeError {
+        let path = format!("{}{secret}", self.shown);
+        let message = format!("{}: {path:?} is disabled", OperationError::NotAvailable);
+        NativeError::new(ErrorCode::NotFound, message)
+    }
+
     /// Converts an error, and names the secret in it.
     pub(super) fn error(&self, error: OperationError, secret: &str) -> NativeError {
         let path = format!("{}{secret}", self.shown);

@@ -111,6 +111,7 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
         .get_many(&reads, GetSecrets::VALUE_BYTES_MAX, app.deadline())
         .await;
     let values = values.map_err(|failure| match failure.position {
+        Some(position) if failure.is_disabled => mount.disabled_error(&request.secrets[position].name),
         Some(position) => mount.error(failure.error, &request.secrets[position].name),
         None if matches!(failure.error, OperationError::TooLarge { .. }) => {
             NativeError::new(ErrorCode::TooLarge, GetSecrets::TOO_LARGE)

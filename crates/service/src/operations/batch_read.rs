@@ -34,6 +34,8 @@ pub struct BatchError {
     pub position: Option<usize>,
     /// The cause.
     pub error: OperationError,
+    /// Whether the read wanted the active version, and that is disabled rather than deleted.
+    pub is_disabled: bool,
 }
 
 /// The number of reads of one batch that run concurrently. Each holds a value in memory.
@@ -63,6 +65,7 @@ impl Operations {
         let of_batch = |error: OperationError| BatchError {
             position: None,
             error,
+            is_disabled: false,
         };
         let _permit = match reads {
             [first, _, ..] => {
@@ -141,13 +144,36 @@ impl Operations {
                     })
                 }
             };
+            let failure = |error, is_disabled| BatchError {
+                position: Some(position),
+                error,
+                is_disabled,
+            };
             match value {
                 Ok(value) => Ok((position, value)),
-                Err(error) => Err(BatchError {
-                    position: Some(position),
-                    error,
-                }),
+                Err(OperationError::NotAvailable) if !matches!(wanted, WantedVersion::Number(_)) => {
+                    Err(match self.has_undeleted_active_version(name, deadline).await {
+                        Ok(is_disabled) => failure(OperationError::NotAvailable, is_disabled),
+                        Err(error) => failure(error, false),
+                    })
+                }
+                Err(error) => Err(failure(error, false)),
             }
         })
+    }
+
+    /// Whether a listing shows an active version for the secret. The barrier makes this node see what rejected the read.
+    async fn has_undeleted_active_version(
+        &self,
+        name: &FullName,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        self.cluster.read_barrier(deadline).await?;
+        let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
+        let Some(secret) = view.secret_at(&keyring.name_key(name))? else {
+            return Ok(false);
+        };
+        let summaries = view.version_summaries(&[secret], view.time_ms())?;
+        Ok(summaries.iter().flatten().any(|summary| summary.active.is_some()))
     }
 }
