@@ -1,7 +1,12 @@
 //! `conclave run --watch`.
 
 use super::{cluster_with, rotate, run_script};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, terminal::Terminal, vault::Vault};
+use conclave_testkit::{
+    TIMEOUT, TestCluster, eventually,
+    scaleway::{Scaleway, id},
+    terminal::Terminal,
+    vault::Vault,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use std::{
@@ -210,6 +215,37 @@ async fn a_deletion_is_confirmed_without_metadata() {
         .expect(204);
     supervisor.wait_for("started one/.").await;
     supervisor.wait_for(r#"left out "app/db/B""#).await;
+}
+
+#[tokio::test]
+async fn a_disabled_version_removes_no_variable_without_metadata() {
+    let cluster = cluster_with(&[("app/A", "one")]).await;
+    let scaleway = Scaleway::full(&cluster).await;
+    let secret = scaleway.create("B", json!({"path": "/app/db"})).await;
+    scaleway.add(id(&secret), b"pw").await;
+    let policy = r#"path "secret/data/app/*" { capabilities = ["read"] }
+                    path "secret/metadata/app/*" { capabilities = ["list"] }"#;
+    let supervisor = watch_with_policy(&cluster, policy).await;
+
+    let disable = format!("secrets/{}/versions/1/disable", id(&secret));
+    scaleway.post(&disable, json!({})).await.expect(200);
+    let warning = supervisor.wait_for("keeps running with its current values").await;
+    assert!(warning.contains(r#""app/db/B" is disabled"#), "{warning}");
+    scaleway.add(id(&secret), b"new").await;
+    supervisor.wait_for("started one/new.").await;
+    assert_eq!(supervisor.starts(), 2, "{}", supervisor.output());
+}
+
+#[tokio::test]
+async fn rotations_are_followed_when_the_prefix_can_no_longer_be_listed() {
+    let cluster = cluster_with(&[("app/A", "one"), ("app/db/B", "pw")]).await;
+    let policy = r#"path "secret/+/app/*" { capabilities = ["read", "list"] }"#;
+    let supervisor = watch_with_policy(&cluster, policy).await;
+    let read_only = r#"path "secret/data/app/*" { capabilities = ["read"] }"#;
+    Vault::root(&cluster).write_policy("app", read_only).await;
+    rotate(&cluster, "app/A", "two").await;
+    supervisor.wait_for("started two/pw.").await;
+    supervisor.wait_for(r#"left out "app/""#).await;
 }
 
 #[tokio::test]

@@ -62,7 +62,7 @@ impl<'a> Fetcher<'a> {
     /// Lists the prefixes, and reads every secret that is new or has changed. Returns whether any was added, changed or
     /// removed. After an error, nothing has changed.
     ///
-    /// A listing also lacks what the caller may no longer see, so a known secret is removed only if a read finds no value.
+    /// A listing also lacks what the caller may no longer see, so a known secret is removed only if a read finds it deleted.
     pub async fn fetch(&mut self) -> Result<bool, ClientError> {
         let mut required = self.selection.named_secrets();
         let (mut listed, mut omissions) = (BTreeSet::new(), BTreeSet::new());
@@ -78,8 +78,8 @@ impl<'a> Fetcher<'a> {
                 }
             }
         }
+        listed.extend(self.secrets.keys().cloned());
         let mut names = &required | &listed;
-        names.extend(self.secrets.keys().cloned());
         let known = &self.secrets;
         let may_omit = |Omission { name, reason, .. }: &Omission| {
             !required.contains(name) && (*reason == OmissionReason::NoValue || !known.contains_key(name))
