@@ -32,6 +32,9 @@ pub struct LatestBackup {
     pub file: Storage,
     pub contents: Contents,
     pub checkpoint: Checkpoint,
+    /// The IDs of the clusters that were passed over because this one was restored from their latest backups. Nothing in a
+    /// backup tells such a restore from a rehearsal.
+    pub replaced_clusters: Vec<String>,
 }
 
 /// An object that was passed over.
@@ -129,6 +132,7 @@ impl LatestSearch<'_> {
                 file: found.file.clone(),
                 contents,
                 checkpoint,
+                replaced_clusters: Vec::new(),
             }),
             Err(reason) => Err(unusable(reason, check_signature(&contents, &[]).ok())),
         })
@@ -223,19 +227,25 @@ impl LatestSearch<'_> {
 
 /// Chooses among the latest backups of several clusters. A restored cluster replaces its original only if it has all the
 /// entries of the original's latest backup. Otherwise it may be a rehearsal.
-fn choose_cluster(mut candidates: Vec<LatestBackup>) -> Result<LatestBackup, LatestError> {
+fn choose_cluster(candidates: Vec<LatestBackup>) -> Result<LatestBackup, LatestError> {
     let checkpoints: Vec<Checkpoint> = candidates
         .iter()
         .map(|backup| backup.checkpoint.clone())
         .collect();
-    candidates.retain(|LatestBackup { checkpoint, .. }| {
+    let is_replaced = |LatestBackup { checkpoint, .. }: &LatestBackup| {
         let mut shared = checkpoints
             .iter()
             .filter_map(|successor| shared_entries(successor, checkpoint));
-        !shared.any(|shared| checkpoint.roots.size <= shared)
-    });
+        shared.any(|shared| checkpoint.roots.size <= shared)
+    };
+    let (replaced, mut candidates): (Vec<_>, Vec<_>) = candidates.into_iter().partition(is_replaced);
     if candidates.len() <= 1 {
-        return candidates.pop().ok_or(LatestError::NoneVerifies);
+        let mut latest = candidates.pop().ok_or(LatestError::NoneVerifies)?;
+        latest.replaced_clusters = replaced
+            .iter()
+            .map(|backup| backup.contents.header.cluster_id.to_string())
+            .collect();
+        return Ok(latest);
     }
     let describe = |LatestBackup {
                         contents, checkpoint, ..

@@ -128,6 +128,8 @@ async fn a_restored_copy_is_the_latest_only_if_the_original_has_no_later_backup(
     );
     lab.keys += &keys;
     assert_eq!(lab.latest(&[]), Ok(rehearsal.newest()));
+    let warning = String::from_utf8_lossy(&lab.verify_latest(&[]).stderr).into_owned();
+    assert_contains(&warning, &format!("was restored from {}", only_original[1]));
 
     lab.run(&mut original).await;
     lab.run(&mut rehearsal).await;
