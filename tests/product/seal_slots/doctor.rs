@@ -180,6 +180,7 @@ async fn the_recovery_test_names_a_backup_from_before_a_change_of_the_seal() {
         fs::write(&keys, new.join("\n")).expect("a file");
         expect(&cluster, &recovery, 6, part);
     }
+    expect(&cluster, &recovery, 6, "take a backup now");
     back_up_to(&mut cluster, "third").await;
     cluster.succeed(&recovery);
 }
@@ -230,6 +231,7 @@ async fn the_recovery_test_works_with_a_key_file_and_with_unseal_keys_alone() {
 async fn a_default_installation_works_but_fails_the_checklist() {
     let cluster = TestCluster::builder().nodes(1).production().start().await;
     cluster.succeed(&["vault", "root-token"]);
+    expect(&cluster, &["doctor"], 0, "vault list auth/token/accessors");
     let missing = "audit-archive auto-unseal backups configuration recovery-keys root-token voters";
     expect(
         &cluster,

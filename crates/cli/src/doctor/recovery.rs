@@ -137,7 +137,9 @@ async fn check_backup(facts: &ClusterFacts, test: &SealTest) -> Vec<Finding> {
     };
     let subject = format!("{} of {}", backup.location, format_time_ms(backup.time_ms));
     if let Some(error) = error {
-        return vec![fail(format!("{subject}, on {name}: {error}"), ADVICE)];
+        let advice = "After a leak rotation, take a backup now with `conclave backup`, and run this again after the next \
+                      scheduled one. Otherwise check the directory or bucket, and the nodes' credentials for it.";
+        return vec![fail(format!("{subject}, on {name}: {error}"), advice)];
     }
     let mut findings = vec![ok(format!("{name} read and verified {subject}"))];
     if facts
