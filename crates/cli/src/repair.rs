@@ -104,8 +104,16 @@ impl Repair {
         seal: &ConfiguredSeal,
         format: Format,
     ) -> Result<(), CliError> {
+        let (mut searched, mut has_read_all) = (Vec::new(), true);
         for source in &self.from {
-            self.copy_from(&mut repair, source, format)?;
+            let is_readable = self.copy_from(&mut repair, source, format)?;
+            has_read_all &= is_readable;
+            let result = if is_readable {
+                "has no copy"
+            } else {
+                "may have a copy, but a backup could not be read"
+            };
+            searched.push(format!("{} {result}", source.display()));
         }
         repair.repair_locally()?;
         for file in repair.repaired() {
@@ -124,11 +132,20 @@ impl Repair {
             .replies()
             .iter()
             .map(|(name, reply)| format!("{name} {reply}"));
-        let problems = corrupt.chain(replies).collect::<Vec<_>>().join("\n");
+        let problems = corrupt
+            .chain(replies)
+            .chain(searched)
+            .collect::<Vec<_>>()
+            .join("\n");
         if !self.record_lost {
             return Err(CliError::Other(format!(
                 "{problems}\nName a backup with --from, or start the members that may have a copy. If no copy is \
                  left, add --record-lost"
+            )));
+        }
+        if !has_read_all {
+            return Err(CliError::Other(format!(
+                "{problems}\nNothing was recorded as lost. Name a readable backup, or omit that --from"
             )));
         }
         if format == Format::Text {
@@ -137,12 +154,13 @@ impl Repair {
         self.record_loss(repair, seal, format)
     }
 
+    /// Looks for copies in one --from. Returns false if a backup in it could not be read.
     fn copy_from(
         &self,
         repair: &mut StoppedNodeRepair,
         source: &Path,
         format: Format,
-    ) -> Result<(), CliError> {
+    ) -> Result<bool, CliError> {
         let storage = self.source.for_storage().open(source)?;
         if !is_directory(&storage, &["backup", "snap"])? {
             return copy_from_backup(repair, &storage, format);
@@ -153,12 +171,15 @@ impl Repair {
                 .map_err(|error| storage_error(&storage, &error))?;
         }
         if repair.corrupt().is_empty() {
-            return Ok(());
+            return Ok(true);
         }
         let backups =
             conclave_backup::find_backups(&storage).map_err(|error| storage_error(&storage, &error))?;
-        let mut newest_first = backups.iter().rev();
-        newest_first.try_for_each(|backup| copy_from_backup(repair, &backup.file, format))
+        let mut has_read_all = true;
+        for backup in backups.iter().rev() {
+            has_read_all &= copy_from_backup(repair, &backup.file, format)?;
+        }
+        Ok(has_read_all)
     }
 
     fn record_loss(
@@ -219,21 +240,24 @@ impl Repair {
     }
 }
 
-/// Looks for copies in one backup. A corrupt backup is only a warning, because the next source may be intact.
+/// Looks for copies in one backup. Returns false for a corrupt backup, which is no error because the next source may be
+/// intact.
 fn copy_from_backup(
     repair: &mut StoppedNodeRepair,
     backup: &Storage,
     format: Format,
-) -> Result<(), CliError> {
+) -> Result<bool, CliError> {
     if repair.corrupt().is_empty() {
-        return Ok(());
+        return Ok(true);
     }
     let name = backup.address().to_string();
     let mut file = backup.open().map_err(|error| storage_error(backup, &error))?;
     match repair.copy_from_backup(&mut file, &name) {
-        Ok(()) => {}
-        Err(BackupError::Unsound(reason)) => format.print_stderr(&format!("Warning: {name}: {reason}")),
-        Err(BackupError::Io(error)) => return Err(storage_error(backup, &error)),
+        Ok(()) => Ok(true),
+        Err(BackupError::Unsound(reason)) => {
+            format.print_stderr(&format!("Warning: {name}: {reason}"));
+            Ok(false)
+        }
+        Err(BackupError::Io(error)) => Err(storage_error(backup, &error)),
     }
-    Ok(())
 }

@@ -217,6 +217,29 @@ async fn a_loss_needs_the_seal_key_and_a_confirmation() {
 }
 
 #[tokio::test]
+async fn a_loss_is_refused_if_a_named_backup_cannot_be_read() {
+    let fixture = Fixture::stopped(1).await;
+    let file = fixture.file(0, "segment");
+    fixture.damage(0, &file, Damage::Missing);
+    let (compressed, empty) = (path(&fixture, "prod.backup.gz"), path(&fixture, "empty"));
+    fs::write(&compressed, [0x1f; 4096]).unwrap();
+    fs::create_dir(&empty).unwrap();
+    let sources = ["--from", text(&compressed), "--from", text(&empty)];
+    let error = fixture
+        .repair(0, &[&sources[..], &RECORD_LOST[..]].concat())
+        .unwrap_err();
+    for expected in [
+        "prod.backup.gz may have a copy",
+        "empty has no copy",
+        "Nothing was recorded as lost",
+    ] {
+        assert!(error.contains(expected), "{error}");
+    }
+    let repaired = fixture.repair(0, &["--from", text(&fixture.backup)]).unwrap();
+    assert!(repaired.contains(name_of(&file)), "{repaired}");
+}
+
+#[tokio::test]
 async fn a_loss_is_refused_until_every_member_has_confirmed_that_it_has_no_copy() {
     let mut fixture = Fixture::stopped(3).await;
     let files = [0, 1, 2].map(|node| fixture.file(node, "segment"));
