@@ -65,6 +65,7 @@ async fn a_lost_segment_shows_in_searches_exports_streams_and_the_archive() {
         ])
         .unwrap();
     assert!(exported.contains(LOST), "{exported}");
+    assert!(exported.contains(", with gaps."), "{exported}");
     assert_verifies_only_with_loss(&fixture, &bundle, &keys, &["--previous", text(&previous)]);
 
     // The loss excuses no other missing entry.

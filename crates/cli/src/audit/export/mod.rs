@@ -217,15 +217,17 @@ impl ExportSummary {
     fn describe(&self) -> String {
         let since = self.since_ms.max(self.pruned_until_ms);
         let since = since.map_or_else(|| "the start of the log".to_owned(), format_time_ms);
+        let mut gaps = self.gaps.clone();
+        gaps.retain(|gap| gap.kind != GapKind::Pruned);
+        let exception = if gaps.is_empty() { "" } else { ", with gaps" };
         let mut lines = Vec::new();
         if self
             .pruned_until_ms
             .is_none_or(|pruned_ms| pruned_ms < self.until_ms)
         {
-            lines.push(format!("Covers {since} to {}.", format_time_ms(self.until_ms)));
+            let until = format_time_ms(self.until_ms);
+            lines.push(format!("Covers {since} to {until}{exception}."));
         }
-        let mut gaps = self.gaps.clone();
-        gaps.retain(|gap| gap.kind != GapKind::Pruned);
         lines.extend(notice_and_gap_lines(&self.notices, &gaps));
         lines.extend(self.pruned_until_ms.map(pruned_export_warning));
         if self.partial {
