@@ -10,6 +10,7 @@ use super::{
 };
 use clap::Args;
 use conclave_audit::format_time_ms;
+use conclave_backup::Catalog;
 use conclave_cluster::{
     audit::lost_ranges,
     backup::BackupError,
@@ -173,10 +174,12 @@ impl Repair {
         if repair.corrupt().is_empty() {
             return Ok(true);
         }
-        let backups =
-            conclave_backup::find_backups(&storage).map_err(|error| storage_error(&storage, &error))?;
-        let mut has_read_all = true;
-        for backup in backups.iter().rev() {
+        let catalog = Catalog::read(&storage).map_err(|error| storage_error(&storage, &error))?;
+        for file in &catalog.skipped {
+            format.print_stderr(&format!("Warning: {}: {}", file.location, file.reason));
+        }
+        let mut has_read_all = catalog.skipped.is_empty();
+        for backup in catalog.backups.iter().rev() {
             has_read_all &= copy_from_backup(repair, &backup.file, format)?;
         }
         Ok(has_read_all)

@@ -225,13 +225,18 @@ async fn a_loss_is_refused_if_a_named_backup_cannot_be_read() {
     let (compressed, empty) = (path(&fixture, "prod.backup.gz"), path(&fixture, "empty"));
     fs::write(&compressed, [0x1f; 4096]).unwrap();
     fs::create_dir(&empty).unwrap();
-    let sources = ["--from", text(&compressed), "--from", text(&empty)];
+    let scheduled = path(&fixture, "scheduled");
+    fs::create_dir(&scheduled).unwrap();
+    fs::copy(&compressed, scheduled.join("prod.backup")).unwrap();
+    let sources = [&compressed, &empty, &scheduled].map(|source| ["--from", text(source)]);
+    let sources = sources.concat();
     let error = fixture
         .repair(0, &[&sources[..], &RECORD_LOST[..]].concat())
         .unwrap_err();
     for expected in [
         "prod.backup.gz may have a copy",
         "empty has no copy",
+        "scheduled may have a copy",
         "Nothing was recorded as lost",
     ] {
         assert!(error.contains(expected), "{error}");
