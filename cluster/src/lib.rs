@@ -35,7 +35,7 @@
 //! | rules | the state machine version |
 //! | audit record | an audit entry |
 //!
-//! May depend on `conclave-raft`, `conclave-audit-retention` and `conclave-backoff`, and on no cipher for
+//! May depend on `conclave-state-types`, `conclave-raft`, `conclave-audit-retention` and `conclave-backoff`, and on no cipher for
 //! data.
 
 mod agreement;
@@ -43,16 +43,16 @@ pub mod apply;
 pub mod audit;
 pub mod backup;
 mod bootstrap;
-pub mod command;
 pub mod disaster_recovery;
 pub mod metric_definitions;
-pub mod model;
 pub mod node;
 mod propose;
 mod read;
 pub mod repair;
 pub mod state;
 pub mod time;
+
+pub use conclave_state_types::{command, model};
 
 // The released names of renamed items.
 #[doc(hidden)]

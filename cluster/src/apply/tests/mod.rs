@@ -46,6 +46,7 @@ mod maintenance_limits;
 mod model;
 mod rejections;
 mod retention;
+mod secret_record;
 mod secrets;
 mod storage;
 mod tree;

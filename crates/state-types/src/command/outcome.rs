@@ -256,7 +256,7 @@ pub struct VersionView {
 
 impl VersionView {
     /// Maximum encoded size.
-    pub(crate) fn large_bytes(&self) -> usize {
+    pub fn large_bytes(&self) -> usize {
         VERSION_VIEW_BYTES + optional_bytes(self.metadata.as_ref())
     }
 }

@@ -65,7 +65,7 @@ pub struct SecretRecord {
 impl SecretRecord {
     /// The name key in an encoded record, and the length of the fields that the API layer caches. Copies no
     /// ciphertext, because apply calls it for most puts.
-    pub(crate) fn cached_prefix(row: &[u8]) -> Result<(Option<NameKey>, usize), CodecError> {
+    pub fn cached_prefix(row: &[u8]) -> Result<(Option<NameKey>, usize), CodecError> {
         /// The fields of a [`Ciphertext`].
         type Skipped = (u32, SkippedBytes, SkippedBytes, SkippedBytes);
         let ((place, ..), length) =
@@ -107,26 +107,6 @@ impl From<SecretRecord> for SecretDescription {
             made_ms: record.made_ms,
             active: record.active,
             deleted: record.deleted,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::apply::tests::fixtures::{ciphertext, name_key, secret_using};
-
-    #[test]
-    fn the_cached_prefix_ends_after_the_settings() {
-        for (place, metadata) in [(None, None), (Some(name_key(1)), Some(ciphertext(2)))] {
-            let record = SecretRecord {
-                place,
-                metadata,
-                ..secret_using(&[1])
-            };
-            let prefix = codec::encode(&(place, &record.name, &record.metadata, &record.settings));
-            let found = SecretRecord::cached_prefix(&codec::encode(&record)).unwrap();
-            assert_eq!(found, (place, prefix.len()));
         }
     }
 }

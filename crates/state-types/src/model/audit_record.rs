@@ -101,7 +101,7 @@ pub struct AuditStub {
     pub commitment: [u8; 32],
     /// The details and the salt, encrypted.
     pub sealed: Ciphertext,
-    /// The HMACs to index the entry by, at most [`crate::apply::IDENTITIES_MAX`]. `None` means unknown: every
+    /// The HMACs to index the entry by, at most `conclave_cluster::apply::IDENTITIES_MAX`. `None` means unknown: every
     /// query by identity returns the entry. The node removes the list from a command before state machine
     /// version 10. It is encoded as part of the step.
     #[serde(skip)]
@@ -145,7 +145,7 @@ impl AuditKey {
     }
 }
 
-/// A stored audit entry. [`crate::audit::preimage`] gives its leaf in the Merkle tree.
+/// A stored audit entry. `conclave_cluster::audit::preimage` gives its leaf in the Merkle tree.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct AuditRecord {
     /// State time in milliseconds.

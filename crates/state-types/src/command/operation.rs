@@ -36,14 +36,14 @@ pub struct Step {
 
 impl Command {
     /// Whether an audit stub has a list of identities, which needs state machine version 10.
-    pub(crate) fn lists_identities(&self) -> bool {
+    pub fn lists_identities(&self) -> bool {
         let steps = self.guards.iter().chain(&self.steps);
         let mut stubs = steps.filter_map(|step| step.audit.as_ref());
         stubs.any(|stub| stub.identities.is_some())
     }
 
     /// Removes those lists.
-    pub(crate) fn remove_identities(&mut self) {
+    pub fn remove_identities(&mut self) {
         let steps = self.guards.iter_mut().chain(&mut self.steps);
         for stub in steps.filter_map(|step| step.audit.as_mut()) {
             stub.identities = None;
@@ -52,7 +52,7 @@ impl Command {
 
     /// Whether this is an internal command: one maintenance step without guards, preconditions or an audit
     /// stub. Only the leader proposes these; they are rejected from other nodes.
-    pub(crate) fn is_internal(&self) -> bool {
+    pub fn is_internal(&self) -> bool {
         let [step] = self.steps.as_slice() else {
             return false;
         };
@@ -389,7 +389,7 @@ impl Operation {
 
     /// Whether the operation can change the result of a poll. A read that uses up a version does not count:
     /// the staleness bound covers it, so that polls never wait for reads.
-    pub(crate) fn changes_a_secret(&self) -> bool {
+    pub fn changes_a_secret(&self) -> bool {
         match self {
             Self::Create { .. }
             | Self::Put(_)

@@ -63,7 +63,7 @@ impl VersionRecord {
     }
 
     /// Whether the value can be read any number of times, until a command changes the version.
-    pub(crate) fn is_available_without_limits(&self) -> bool {
+    pub fn is_available_without_limits(&self) -> bool {
         self.state == VersionState::Enabled && self.expires_ms.is_none() && self.disclosures_left.is_none()
     }
 
