@@ -449,12 +449,6 @@ fn parse_root_token(text: &str) -> Result<String, InvalidTokenError> {
     RootToken::check(text).map(|()| text.to_owned())
 }
 
-impl From<DevError> for CliError {
-    fn from(error: DevError) -> Self {
-        Self::Other(error.to_string())
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -20,14 +20,12 @@ mod dev;
 mod devices;
 mod doctor;
 mod events;
-pub mod exit;
 mod export;
 mod fields;
 mod follow;
 mod health;
 pub mod help;
 mod import;
-mod input;
 mod join;
 mod keys;
 mod kubernetes;
@@ -35,11 +33,8 @@ mod location;
 mod login;
 mod manual;
 mod mount;
-mod new_file;
 mod omissions;
-pub mod output;
 mod pki;
-mod progress;
 mod read;
 mod recover;
 mod repair;
@@ -49,16 +44,16 @@ mod run;
 mod seal;
 mod standby;
 mod status;
-mod units;
 mod vault;
 mod version;
 mod views;
 mod write;
 
-pub use exit::CliError;
+pub use conclave_cli_io::{CliError, exit, output};
 pub use run::exec_if_launcher;
 
 use clap::Subcommand;
+use conclave_cli_io::{input, new_file, progress, units};
 use output::Format;
 
 // No doc comment: clap would make it the description of the whole program.

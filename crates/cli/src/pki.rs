@@ -11,9 +11,7 @@ use super::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use conclave_files as files;
-use conclave_pki::{
-    CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, PkiError, Validity,
-};
+use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, Validity};
 use conclave_proto::messages::{KnownCertificate, RevokeCertificate, RotateAuthority};
 use conclave_raft::transport::certificates::Fingerprint;
 use conclave_types::time::timestamp;
@@ -423,14 +421,5 @@ fn create_private(folder: &Path) -> Result<(), CliError> {
             Err(CliError::Other(format!("{}: {error}", folder.display())))
         }
         _ => Ok(()),
-    }
-}
-
-impl From<PkiError> for CliError {
-    fn from(error: PkiError) -> Self {
-        match error {
-            PkiError::Name { .. } | PkiError::WrongAuthority(_) => Self::Invalid(error.to_string()),
-            PkiError::Certificate(_) | PkiError::File(_) => Self::Other(error.to_string()),
-        }
     }
 }

@@ -12,6 +12,8 @@
 
 use conclave_audit::{ArchiveError, MirrorError};
 use conclave_client::{ClientError, SettingsError};
+use conclave_dev::DevError;
+use conclave_pki::PkiError;
 use std::process::ExitCode;
 
 /// Why a command failed.
@@ -86,5 +88,20 @@ impl From<MirrorError> for CliError {
 impl From<std::io::Error> for CliError {
     fn from(error: std::io::Error) -> Self {
         Self::Other(error.to_string())
+    }
+}
+
+impl From<DevError> for CliError {
+    fn from(error: DevError) -> Self {
+        Self::Other(error.to_string())
+    }
+}
+
+impl From<PkiError> for CliError {
+    fn from(error: PkiError) -> Self {
+        match error {
+            PkiError::Name { .. } | PkiError::WrongAuthority(_) => Self::Invalid(error.to_string()),
+            PkiError::Certificate(_) | PkiError::File(_) => Self::Other(error.to_string()),
+        }
     }
 }

@@ -1,0 +1,12 @@
+//! What every CLI command shares: reading input, writing output and files, and exit codes.
+//!
+//! May depend on the crates whose errors it maps to exit codes; never on an API crate.
+
+pub mod exit;
+pub mod input;
+pub mod new_file;
+pub mod output;
+pub mod progress;
+pub mod units;
+
+pub use exit::CliError;
