@@ -17,6 +17,7 @@
 //! | `anonymous_budget` | one budget for the entries of all unauthenticated callers |
 //! | `entry`, `entry_id` | a decrypted entry, and its ID as text |
 //! | `wire_entry` | conversion of an entry to its JSON form |
+//! | `vault_entries` | conversion of an entry to the format of Vault's audit devices |
 //! | `redaction` | replacement of tokens in text that callers choose |
 //! | `internal_entries` | which entries are only bookkeeping |
 //! | `access` | an entry's subject, purpose and effect |
@@ -73,6 +74,7 @@ mod query;
 mod redaction;
 mod signatures;
 mod tile_path;
+pub mod vault_entries;
 mod verify;
 mod wire_entry;
 

@@ -1,6 +1,6 @@
 //! Renders audit entries and control messages as server-sent events that contain CloudEvents.
 
-use super::vault_entries;
+use conclave_audit::vault_entries;
 use conclave_audit::{AuditEntry, action_name};
 use conclave_cluster::model::{Action, OutcomeKind, Version};
 use conclave_proto::{

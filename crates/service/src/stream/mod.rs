@@ -9,7 +9,6 @@
 //! | `source` | reads and decrypts entries from this node's state |
 //! | `batch` | consecutive entries with their rendered events |
 //! | `event` | renders server-sent events |
-//! | `vault_entries` | renders entries in the format of Vault's audit devices |
 //! | `numbering` | event IDs, also across a restore |
 //! | `feed` | broadcasts new entries to all streams |
 //! | `reader` | a stream's cursor, over the state and then the feed |
@@ -26,13 +25,12 @@ mod open_streams;
 mod reader;
 mod session;
 mod source;
-mod vault_entries;
 
+pub use conclave_audit::vault_entries::hashed;
 pub use filter::{EntrySelector, Filter};
 pub use open_streams::{OpenStream, StreamLimitError};
 pub use session::StreamSession;
 pub use source::StreamStart;
-pub use vault_entries::hashed;
 
 use crate::operations::{OperationError, Operations};
 use conclave_cluster::node::Cluster;

@@ -1,7 +1,7 @@
 //! Renders an audit entry as the request and response lines of Vault's audit devices. The fields are those of
 //! OpenBao's `AuditRequestEntry` and `AuditResponseEntry`. Fields that Conclave does not log are omitted.
 
-use conclave_audit::{AuditEntry, PlainRecord, redact_tokens};
+use crate::{AuditEntry, PlainRecord, redact_tokens};
 use conclave_cluster::model::{Action, LeaseId, OutcomeKind};
 use conclave_proto::identity::AuditIdentity;
 use conclave_seal::Keyring;
@@ -20,7 +20,7 @@ fn format_hmac(hash: [u8; 32]) -> String {
 
 /// One log line.
 #[derive(Serialize)]
-pub(super) struct Entry<'e> {
+pub struct Entry<'e> {
     time: String,
     #[serde(rename = "type")]
     kind: &'static str,
@@ -118,7 +118,7 @@ const DENIED: [&str; 2] = [
 
 /// The request and response lines of an entry. An entry without a request has one line. So does one that
 /// cannot be decrypted or appears forged, with the reason.
-pub(super) fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
+pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
     let line = |kind| Entry {
         time: saturating_timestamp(entry.time_ms).to_string(),
         kind,
