@@ -89,7 +89,7 @@ test-all: needs
 	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-20} scripts/test --all-tiers $(TEST)
 
 stress: needs
-	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-60} scripts/test --test product --test faults stress::
+	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-60} scripts/test --test product --test faults stress:: guessing::
 
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: needs

@@ -311,195 +311,203 @@ async fn a_node_does_not_sign_a_conflicting_history() {
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
 }
 
-#[tokio::test]
-async fn the_go_note_package_verifies_checkpoints() {
-    let Some(module) = GoModule::find("tlog-go", "checkpoints, opened by Go's own package") else {
-        return;
-    };
-    let auditor = Auditor::new(3).await;
-    auditor.wait_for_checkpoint_without(&[]).await;
-    let path = auditor.cluster.path().join("checkpoint");
-    fs::write(&path, auditor.cluster.succeed(&["audit", "checkpoint"])).expect("it is written");
-    let keys: Vec<&str> = auditor.keys.lines().collect();
-    let file = path.to_str().expect("a path in UTF-8");
-    let arguments = [&["run", "./signers", file][..], &keys].concat();
-    let opened = module.go(&auditor.cluster.command(), &arguments).await;
-    assert!(opened.status.success(), "{opened:?}");
-    let names = keys.iter().map(|key| key.split('+').next().unwrap_or_default());
-    let signers = String::from_utf8_lossy(&opened.stdout).into_owned();
-    assert!(names.eq(signers.lines()), "{signers}");
-}
+mod clients {
+    use super::*;
 
-#[tokio::test]
-async fn the_independent_python_verifier_agrees() {
-    if !has_python() {
-        return skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
+    #[tokio::test]
+    async fn the_go_note_package_verifies_checkpoints() {
+        let Some(module) = GoModule::find("tlog-go", "checkpoints, opened by Go's own package") else {
+            return;
+        };
+        let auditor = Auditor::new(3).await;
+        auditor.wait_for_checkpoint_without(&[]).await;
+        let path = auditor.cluster.path().join("checkpoint");
+        fs::write(&path, auditor.cluster.succeed(&["audit", "checkpoint"])).expect("it is written");
+        let keys: Vec<&str> = auditor.keys.lines().collect();
+        let file = path.to_str().expect("a path in UTF-8");
+        let arguments = [&["run", "./signers", file][..], &keys].concat();
+        let opened = module.go(&auditor.cluster.command(), &arguments).await;
+        assert!(opened.status.success(), "{opened:?}");
+        let names = keys.iter().map(|key| key.split('+').next().unwrap_or_default());
+        let signers = String::from_utf8_lossy(&opened.stdout).into_owned();
+        assert!(names.eq(signers.lines()), "{signers}");
     }
-    let auditor = Auditor::with_history().await;
-    let verify = |bundle: &Bundle| auditor.verify_in_python(bundle);
-    let folder = auditor.cluster.path().join("archive");
-    auditor
-        .cluster
-        .succeed(&["audit", "archive", folder.to_str().expect("a path in UTF-8")]);
-    let archived = Bundle::read(files(&folder, "bundle").remove(0));
-    let exported = [&[][..], &["--secret", "prod/db"]].map(|options| auditor.export("bundle", options));
-    for bundle in exported.into_iter().chain([archived]) {
-        bundle.write();
-        let (is_whole, said) = verify(&bundle);
-        assert!(is_whole, "{said}");
-        for record in [2, bundle.lines.len() - 2] {
-            let mut less = bundle.clone();
-            less.lines.remove(record);
-            less.write();
-            assert!(!verify(&less).0);
+
+    #[tokio::test]
+    async fn the_independent_python_verifier_agrees() {
+        if !has_python() {
+            return skip("docs/verify_audit.py: it needs Python 3 with the package cryptography");
         }
-        let mut redated = bundle.clone();
-        redated.lines[2]["time_ms"] = 1.into();
-        redated.write();
-        assert_eq!(
-            verify(&redated),
-            (
-                false,
-                format!(
-                    "record {} was re-dated, or its action or outcome altered\n",
-                    redated.lines[2]["leaf"]
-                )
-            )
-        );
-    }
-}
-
-#[tokio::test]
-async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
-    let cluster = TestCluster::builder()
-        .setting("audit.at_limit", "prune-archived")
-        .setting("audit.keep_days", "30")
-        .start()
-        .await;
-    let metrics = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
-    eventually("the new cluster has this audit retention", TIMEOUT, async || {
-        let scraped = cluster
-            .http(None)
-            .get(&metrics)
-            .send()
-            .await
-            .map_err(|error| error.to_string())?;
-        let scraped = scraped.text().await.map_err(|error| error.to_string())?;
-        let mut lines = scraped.lines();
-        let staying = lines.find(|line| line.starts_with("conclave_audit_staying_bytes"));
-        match staying {
-            Some(staying) if !staying.ends_with(" 0") => Ok(()),
-            _ => Err(format!("{staying:?}")),
-        }
-    })
-    .await;
-    let mut auditor = Auditor::of(cluster).await;
-    let folder = auditor.cluster.path().join("archive");
-    let archive = ["audit", "archive", folder.to_str().expect("a path in UTF-8")];
-    let is_over = Arc::new(AtomicBool::new(false));
-    let writers = [0, 1].map(|writer| {
-        let (client, is_over) = (auditor.cluster.client(), is_over.clone());
-        tokio::spawn(async move {
-            while !is_over.load(Ordering::Relaxed) {
-                // A put may fail during an election.
-                let _ = client.put(&format!("writer/{writer}"), b"value").await;
-            }
-        })
-    });
-
-    for _ in 0..3 {
-        let abandoned = files(&folder, "unfinished").len();
-        let mut archiver = auditor.cluster.command();
-        let archiver = archiver.args(archive).args(["--every", "1s"]).spawn();
-        let mut archiver = archiver.expect("it runs");
-        let leader = auditor.cluster.leader().await;
-        auditor.cluster.kill(leader).await;
-        let before = files(&folder, "bundle").len();
-        eventually("archiving continues without that node", TIMEOUT, async || {
-            let bundles = files(&folder, "bundle").len();
-            if bundles > before {
-                Ok(())
-            } else {
-                Err(format!("{bundles}"))
-            }
-        })
-        .await;
-        auditor.cluster.restart(leader).await;
-        eventually("the archiver is writing", TIMEOUT, async || {
-            let unfinished = files(&folder, "unfinished").len();
-            if unfinished > abandoned {
-                Ok(())
-            } else {
-                Err(format!("{unfinished}"))
-            }
-        })
-        .await;
-        archiver.kill().expect("it is killed");
-        archiver.wait().expect("it is gone");
-    }
-    let both = [(); 2].map(|()| auditor.cluster.command().args(archive).spawn().expect("it runs"));
-    for mut one in both {
-        assert!(
-            one.wait().expect("it finishes").success(),
-            "neither hinders the other"
-        );
-    }
-    is_over.store(true, Ordering::Relaxed);
-    for writer in writers {
-        writer.await.expect("a writer finishes");
-    }
-    auditor.cluster.succeed(&archive);
-    let records = auditor.verify_archive(&folder);
-    let old_copy = auditor.cluster.path().join("old-copy");
-    copy_directory(&folder, &old_copy);
-
-    // Archived entries are pruned at the size limit, and archiving continues.
-    let limited = auditor
-        .cluster
-        .succeed(&["audit", "limit", "--bytes", "65536", "--yes"]);
-    assert_eq!(
-        limited,
-        "65536 bytes, then prune-archived; no record longer than 30 days\n"
-    );
-    eventually("the audit log is small", TIMEOUT, async || {
-        let status = auditor
+        let auditor = Auditor::with_history().await;
+        let verify = |bundle: &Bundle| auditor.verify_in_python(bundle);
+        let folder = auditor.cluster.path().join("archive");
+        auditor
             .cluster
-            .status(0)
-            .await
-            .ok_or("the node does not respond")?;
-        if status.audit_bytes < 65_536 {
-            Ok(())
-        } else {
-            Err(format!("{status:?}"))
+            .succeed(&["audit", "archive", folder.to_str().expect("a path in UTF-8")]);
+        let archived = Bundle::read(files(&folder, "bundle").remove(0));
+        let exported = [&[][..], &["--secret", "prod/db"]].map(|options| auditor.export("bundle", options));
+        for bundle in exported.into_iter().chain([archived]) {
+            bundle.write();
+            let (is_whole, said) = verify(&bundle);
+            assert!(is_whole, "{said}");
+            for record in [2, bundle.lines.len() - 2] {
+                let mut less = bundle.clone();
+                less.lines.remove(record);
+                less.write();
+                assert!(!verify(&less).0);
+            }
+            let mut redated = bundle.clone();
+            redated.lines[2]["time_ms"] = 1.into();
+            redated.write();
+            assert_eq!(
+                verify(&redated),
+                (
+                    false,
+                    format!(
+                        "record {} was re-dated, or its action or outcome altered\n",
+                        redated.lines[2]["leaf"]
+                    )
+                )
+            );
         }
-    })
-    .await;
-    auditor
-        .cluster
-        .client()
-        .put("after", b"value")
-        .await
-        .expect("a put");
-    auditor.cluster.succeed(&archive);
-    assert!(auditor.verify_archive(&folder) > records);
-    let old_copy = ["audit", "archive", old_copy.to_str().expect("a path in UTF-8")];
-    let refused = auditor.cluster.run(&old_copy);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(
-        !refused.status.success() && said.contains("are archived elsewhere"),
-        "{said}"
-    );
+    }
+}
 
-    // Verification reports the range of a missing bundle.
-    let bundles = files(&folder, "bundle");
-    let lost = Bundle::read(bundles[1].clone()).lines[0]["leaves"].clone();
-    fs::remove_file(&bundles[1]).expect("it is removed");
-    let (first, last) = (&lost["start"], lost["end"].as_u64().expect("a number") - 1);
-    let faults = auditor.verification_problems(&folder, &[]);
-    assert!(
-        faults.contains(&format!("records {first} to {last} are missing")),
-        "{faults:?}"
-    );
+mod heavy {
+    use super::*;
+
+    #[tokio::test]
+    async fn an_archive_has_each_entry_once_despite_kills_and_pruning() {
+        let cluster = TestCluster::builder()
+            .setting("audit.at_limit", "prune-archived")
+            .setting("audit.keep_days", "30")
+            .start()
+            .await;
+        let metrics = format!("http://127.0.0.1:{}/metrics", cluster.node(0).ports.metrics);
+        eventually("the new cluster has this audit retention", TIMEOUT, async || {
+            let scraped = cluster
+                .http(None)
+                .get(&metrics)
+                .send()
+                .await
+                .map_err(|error| error.to_string())?;
+            let scraped = scraped.text().await.map_err(|error| error.to_string())?;
+            let mut lines = scraped.lines();
+            let staying = lines.find(|line| line.starts_with("conclave_audit_staying_bytes"));
+            match staying {
+                Some(staying) if !staying.ends_with(" 0") => Ok(()),
+                _ => Err(format!("{staying:?}")),
+            }
+        })
+        .await;
+        let mut auditor = Auditor::of(cluster).await;
+        let folder = auditor.cluster.path().join("archive");
+        let archive = ["audit", "archive", folder.to_str().expect("a path in UTF-8")];
+        let is_over = Arc::new(AtomicBool::new(false));
+        let writers = [0, 1].map(|writer| {
+            let (client, is_over) = (auditor.cluster.client(), is_over.clone());
+            tokio::spawn(async move {
+                while !is_over.load(Ordering::Relaxed) {
+                    // A put may fail during an election.
+                    let _ = client.put(&format!("writer/{writer}"), b"value").await;
+                }
+            })
+        });
+
+        for _ in 0..3 {
+            let abandoned = files(&folder, "unfinished").len();
+            let mut archiver = auditor.cluster.command();
+            let archiver = archiver.args(archive).args(["--every", "1s"]).spawn();
+            let mut archiver = archiver.expect("it runs");
+            let leader = auditor.cluster.leader().await;
+            auditor.cluster.kill(leader).await;
+            let before = files(&folder, "bundle").len();
+            eventually("archiving continues without that node", TIMEOUT, async || {
+                let bundles = files(&folder, "bundle").len();
+                if bundles > before {
+                    Ok(())
+                } else {
+                    Err(format!("{bundles}"))
+                }
+            })
+            .await;
+            auditor.cluster.restart(leader).await;
+            eventually("the archiver is writing", TIMEOUT, async || {
+                let unfinished = files(&folder, "unfinished").len();
+                if unfinished > abandoned {
+                    Ok(())
+                } else {
+                    Err(format!("{unfinished}"))
+                }
+            })
+            .await;
+            archiver.kill().expect("it is killed");
+            archiver.wait().expect("it is gone");
+        }
+        let both = [(); 2].map(|()| auditor.cluster.command().args(archive).spawn().expect("it runs"));
+        for mut one in both {
+            assert!(
+                one.wait().expect("it finishes").success(),
+                "neither hinders the other"
+            );
+        }
+        is_over.store(true, Ordering::Relaxed);
+        for writer in writers {
+            writer.await.expect("a writer finishes");
+        }
+        auditor.cluster.succeed(&archive);
+        let records = auditor.verify_archive(&folder);
+        let old_copy = auditor.cluster.path().join("old-copy");
+        copy_directory(&folder, &old_copy);
+
+        // Archived entries are pruned at the size limit, and archiving continues.
+        let limited = auditor
+            .cluster
+            .succeed(&["audit", "limit", "--bytes", "65536", "--yes"]);
+        assert_eq!(
+            limited,
+            "65536 bytes, then prune-archived; no record longer than 30 days\n"
+        );
+        eventually("the audit log is small", TIMEOUT, async || {
+            let status = auditor
+                .cluster
+                .status(0)
+                .await
+                .ok_or("the node does not respond")?;
+            if status.audit_bytes < 65_536 {
+                Ok(())
+            } else {
+                Err(format!("{status:?}"))
+            }
+        })
+        .await;
+        auditor
+            .cluster
+            .client()
+            .put("after", b"value")
+            .await
+            .expect("a put");
+        auditor.cluster.succeed(&archive);
+        assert!(auditor.verify_archive(&folder) > records);
+        let old_copy = ["audit", "archive", old_copy.to_str().expect("a path in UTF-8")];
+        let refused = auditor.cluster.run(&old_copy);
+        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(
+            !refused.status.success() && said.contains("are archived elsewhere"),
+            "{said}"
+        );
+
+        // Verification reports the range of a missing bundle.
+        let bundles = files(&folder, "bundle");
+        let lost = Bundle::read(bundles[1].clone()).lines[0]["leaves"].clone();
+        fs::remove_file(&bundles[1]).expect("it is removed");
+        let (first, last) = (&lost["start"], lost["end"].as_u64().expect("a number") - 1);
+        let faults = auditor.verification_problems(&folder, &[]);
+        assert!(
+            faults.contains(&format!("records {first} to {last} are missing")),
+            "{faults:?}"
+        );
+    }
 }
 
 /// An attacker who can write to the archive directory cannot cause unarchived entries to be pruned, and

@@ -9,167 +9,172 @@ use std::{
     time::Instant,
 };
 
-#[tokio::test]
-async fn a_backup_taken_under_load_is_verified_and_restored() {
-    let mut cluster = TestCluster::builder().start().await;
-    // Use the log's shared key. The nodes lose their own keys below, with their disks.
-    let keys = text(assert_success(run(&cluster, &["audit", "key"]).await));
-    let key = keys.lines().next().expect("the log's key");
-    let file = |name: &str| {
-        cluster
-            .path()
-            .join(name)
+mod heavy {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_backup_taken_under_load_is_verified_and_restored() {
+        let mut cluster = TestCluster::builder().start().await;
+        // Use the log's shared key. The nodes lose their own keys below, with their disks.
+        let keys = text(assert_success(run(&cluster, &["audit", "key"]).await));
+        let key = keys.lines().next().expect("the log's key");
+        let file = |name: &str| {
+            cluster
+                .path()
+                .join(name)
+                .to_str()
+                .expect("a path in UTF-8")
+                .to_owned()
+        };
+        let (backup, earlier, bundle) = (file("backup"), file("checkpoint"), file("bundle"));
+        let checkpoint = text(assert_success(run(&cluster, &["audit", "checkpoint"]).await));
+        fs::write(&earlier, checkpoint).expect("a file");
+
+        let load = Load::start(&cluster, 4);
+        load.wait_for_more(200).await;
+        let began = Instant::now();
+        let place = file("place");
+        let follow = |until: &str| {
+            let follow = ["--json", "audit", "follow", "--state", &place, "--until", until];
+            follow.map(str::to_owned)
+        };
+        let taken = json(run(&cluster, &["--json", "backup", &backup]).await);
+        load.wait_for_more(10).await;
+        let mut ledger = load.stop().await;
+        assert_eq!(ledger.failed, Vec::<String>::new(), "writes continued");
+        // A stream consumer receives entries that the restore will discard.
+        fs::write(&place, "1\n").expect("a file");
+        let told = text(assert_success(
+            run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
+        ));
+        let lost = told
+            .lines()
+            .last()
+            .expect("the stream sent many entries")
+            .to_owned();
+        ledger.acknowledged.retain(|put| put.at < began);
+
+        // Verification needs only the file.
+        let verified = json(run(&cluster, &["--json", "backup", "verify", &backup, "--key", key]).await);
+        assert_eq!(
+            (&verified["digest"], &verified["signed"]),
+            (&taken["digest"], &true.into())
+        );
+        let other =
+            "conclave/00000000000000000000000000000000+00000000+AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
+        assert_failure(
+            run(&cluster, &["backup", "verify", &backup, "--key", other]).await,
+            5,
+            "none of the given keys",
+        );
+        let whole = fs::read(&backup).expect("the backup");
+        let altered = file("altered");
+        let mut bytes = whole.clone();
+        bytes[whole.len() / 2] ^= 1;
+        fs::write(&altered, bytes).expect("a file");
+        assert_failure(
+            run(&cluster, &["backup", "verify", &altered]).await,
+            5,
+            "is damaged: its checksum",
+        );
+        fs::write(&altered, &whole[..whole.len() / 2]).expect("a file");
+        assert_failure(
+            run(&cluster, &["backup", "verify", &altered]).await,
+            5,
+            "it was cut off after",
+        );
+
+        let config = cluster
+            .node(0)
+            .config
             .to_str()
             .expect("a path in UTF-8")
-            .to_owned()
-    };
-    let (backup, earlier, bundle) = (file("backup"), file("checkpoint"), file("bundle"));
-    let checkpoint = text(assert_success(run(&cluster, &["audit", "checkpoint"]).await));
-    fs::write(&earlier, checkpoint).expect("a file");
+            .to_owned();
+        let restore = ["--json", "restore", &backup, "--key", key, "--config", &config];
+        assert_failure(
+            run(&cluster, &restore).await,
+            1,
+            "another process uses this data directory",
+        );
+        for node in 0..3 {
+            cluster.kill(node).await;
+        }
+        assert_failure(run(&cluster, &restore).await, 1, "belongs to cluster");
+        for node in 0..3 {
+            fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
+        }
+        assert_failure(
+            run(&cluster, &["restore", &altered, "--config", &config]).await,
+            5,
+            "it was cut off after",
+        );
+        let restored = json(run(&cluster, &restore).await);
+        assert_eq!(
+            (&restored["digest"], &restored["entry"]),
+            (&taken["digest"], &taken["entry"])
+        );
+        assert_ne!(restored["cluster_id"], taken["cluster_id"]);
 
-    let load = Load::start(&cluster, 4);
-    load.wait_for_more(200).await;
-    let began = Instant::now();
-    let place = file("place");
-    let follow = |until: &str| {
-        let follow = ["--json", "audit", "follow", "--state", &place, "--until", until];
-        follow.map(str::to_owned)
-    };
-    let taken = json(run(&cluster, &["--json", "backup", &backup]).await);
-    load.wait_for_more(10).await;
-    let mut ledger = load.stop().await;
-    assert_eq!(ledger.failed, Vec::<String>::new(), "writes continued");
-    // A stream consumer receives entries that the restore will discard.
-    fs::write(&place, "1\n").expect("a file");
-    let told = text(assert_success(
-        run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
-    ));
-    let lost = told
-        .lines()
-        .last()
-        .expect("the stream sent many entries")
-        .to_owned();
-    ledger.acknowledged.retain(|put| put.at < began);
-
-    // Verification needs only the file.
-    let verified = json(run(&cluster, &["--json", "backup", "verify", &backup, "--key", key]).await);
-    assert_eq!(
-        (&verified["digest"], &verified["signed"]),
-        (&taken["digest"], &true.into())
-    );
-    let other =
-        "conclave/00000000000000000000000000000000+00000000+AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
-    assert_failure(
-        run(&cluster, &["backup", "verify", &backup, "--key", other]).await,
-        5,
-        "none of the given keys",
-    );
-    let whole = fs::read(&backup).expect("the backup");
-    let altered = file("altered");
-    let mut bytes = whole.clone();
-    bytes[whole.len() / 2] ^= 1;
-    fs::write(&altered, bytes).expect("a file");
-    assert_failure(
-        run(&cluster, &["backup", "verify", &altered]).await,
-        5,
-        "is damaged: its checksum",
-    );
-    fs::write(&altered, &whole[..whole.len() / 2]).expect("a file");
-    assert_failure(
-        run(&cluster, &["backup", "verify", &altered]).await,
-        5,
-        "it was cut off after",
-    );
-
-    let config = cluster
-        .node(0)
-        .config
-        .to_str()
-        .expect("a path in UTF-8")
-        .to_owned();
-    let restore = ["--json", "restore", &backup, "--key", key, "--config", &config];
-    assert_failure(
-        run(&cluster, &restore).await,
-        1,
-        "another process uses this data directory",
-    );
-    for node in 0..3 {
-        cluster.kill(node).await;
-    }
-    assert_failure(run(&cluster, &restore).await, 1, "belongs to cluster");
-    for node in 0..3 {
-        fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
-    }
-    assert_failure(
-        run(&cluster, &["restore", &altered, "--config", &config]).await,
-        5,
-        "it was cut off after",
-    );
-    let restored = json(run(&cluster, &restore).await);
-    assert_eq!(
-        (&restored["digest"], &restored["entry"]),
-        (&taken["digest"], &taken["entry"])
-    );
-    assert_ne!(restored["cluster_id"], taken["cluster_id"]);
-
-    // The same seal key unseals the restored node, and the audit log continues.
-    cluster.restart(0).await;
-    ledger.assert_nothing_lost(&cluster.client_of(0)).await;
-    wait_for_audit_entry(
-        &cluster,
-        &format!(
-            "restore of cluster {}",
-            taken["cluster_id"].as_str().expect("an id")
-        ),
-    )
-    .await;
-    // The consumer then receives every entry after the backup, with the restored log's numbers.
-    let told = text(assert_success(
-        run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
-    ));
-    let number = |event: &str| {
-        let event: Value = serde_json::from_str(event).expect("an event");
-        event["id"]
-            .as_str()
-            .and_then(|id| id.parse::<u64>().ok())
-            .expect("a number")
-    };
-    assert!(told.contains("restore of cluster"), "{told}");
-    let first = told.lines().next().expect("an event");
-    assert!(number(first) > number(&lost) + 1_000_000, "{lost}\n{first}");
-    let leaf = |event: &str| serde_json::from_str::<Value>(event).expect("an event")["data"]["leaf"].as_u64();
-    assert!(leaf(first) <= leaf(&lost), "{lost}\n{first}");
-
-    assert_success(
-        run(
+        // The same seal key unseals the restored node, and the audit log continues.
+        cluster.restart(0).await;
+        ledger.assert_nothing_lost(&cluster.client_of(0)).await;
+        wait_for_audit_entry(
             &cluster,
-            &["audit", "export", "-o", &bundle, "--previous", &earlier],
+            &format!(
+                "restore of cluster {}",
+                taken["cluster_id"].as_str().expect("an id")
+            ),
         )
-        .await,
-    );
-    // The restored log has a new name, so that witnesses do not see a fork of the old one.
-    let after = text(assert_success(run(&cluster, &["audit", "checkpoint"]).await));
-    let before = fs::read_to_string(&earlier).expect("a file");
-    assert_ne!(after.lines().next(), before.lines().next());
-    let new_keys = text(assert_success(run(&cluster, &["audit", "key"]).await));
-    let keys = format!("{keys}\n{new_keys}");
-    let verify = ["audit", "verify", &bundle, "--key", &keys, "--previous", &earlier];
-    assert_success(run(&cluster, &verify).await);
-    assert_failure(
-        run(&cluster, &["audit", "verify", &bundle, "--key", key]).await,
-        5,
-        "after a restore a log has a new name",
-    );
+        .await;
+        // The consumer then receives every entry after the backup, with the restored log's numbers.
+        let told = text(assert_success(
+            run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
+        ));
+        let number = |event: &str| {
+            let event: Value = serde_json::from_str(event).expect("an event");
+            event["id"]
+                .as_str()
+                .and_then(|id| id.parse::<u64>().ok())
+                .expect("a number")
+        };
+        assert!(told.contains("restore of cluster"), "{told}");
+        let first = told.lines().next().expect("an event");
+        assert!(number(first) > number(&lost) + 1_000_000, "{lost}\n{first}");
+        let leaf =
+            |event: &str| serde_json::from_str::<Value>(event).expect("an event")["data"]["leaf"].as_u64();
+        assert!(leaf(first) <= leaf(&lost), "{lost}\n{first}");
 
-    for node in ["node-2", "node-3"] {
-        cluster.spawn(if node == "node-2" { 1 } else { 2 });
-        assert_success(run(&cluster, &["cluster", "add", node]).await);
-        assert_success(run(&cluster, &["cluster", "promote", node]).await);
+        assert_success(
+            run(
+                &cluster,
+                &["audit", "export", "-o", &bundle, "--previous", &earlier],
+            )
+            .await,
+        );
+        // The restored log has a new name, so that witnesses do not see a fork of the old one.
+        let after = text(assert_success(run(&cluster, &["audit", "checkpoint"]).await));
+        let before = fs::read_to_string(&earlier).expect("a file");
+        assert_ne!(after.lines().next(), before.lines().next());
+        let new_keys = text(assert_success(run(&cluster, &["audit", "key"]).await));
+        let keys = format!("{keys}\n{new_keys}");
+        let verify = ["audit", "verify", &bundle, "--key", &keys, "--previous", &earlier];
+        assert_success(run(&cluster, &verify).await);
+        assert_failure(
+            run(&cluster, &["audit", "verify", &bundle, "--key", key]).await,
+            5,
+            "after a restore a log has a new name",
+        );
+
+        for node in ["node-2", "node-3"] {
+            cluster.spawn(if node == "node-2" { 1 } else { 2 });
+            assert_success(run(&cluster, &["cluster", "add", node]).await);
+            assert_success(run(&cluster, &["cluster", "promote", node]).await);
+        }
+        cluster.wait_until_serving().await;
+        assert_success(run(&cluster, &["cluster", "verify"]).await);
+        cluster.kill(0).await;
+        ledger.assert_nothing_lost(&cluster.client()).await;
     }
-    cluster.wait_until_serving().await;
-    assert_success(run(&cluster, &["cluster", "verify"]).await);
-    cluster.kill(0).await;
-    ledger.assert_nothing_lost(&cluster.client()).await;
 }
 
 #[tokio::test]

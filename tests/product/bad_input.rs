@@ -681,143 +681,149 @@ const STRESS_DURATION_S: u64 = 2;
 /// The pause between the authorized client's requests, which keeps it far below the rate limit.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(20);
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
-    let cluster = TestCluster::builder()
-        .nodes(3)
-        .production()
-        // Low enough for the intruder to exceed.
-        .setting("limits.requests_per_s_per_principal", "200")
-        .grant("uri:app", &["get"], &["app/*"])
-        .grant("uri:intruder", &["info"], &["elsewhere/*"])
-        .start()
-        .await;
-    let administrator = Setec::administrator(&cluster);
-    administrator.put("app/key", b"value").await;
-    let app = Setec::principal(&cluster, "uri:app");
-    let intruder = Setec::principal(&cluster, "uri:intruder");
-    let nobody = Setec::new(&cluster, None);
-    let index_before = cluster.status(0).await.expect("a status").last_log_index;
+mod stress {
+    use super::*;
 
-    let stop = Arc::new(AtomicBool::new(false));
-    let counter = || Arc::new(AtomicU64::new(0));
-    let (denied, limited, unknown) = (counter(), counter(), counter());
-    let hammer = |caller: &Setec, count: &Arc<AtomicU64>| {
-        let (caller, count, limited, stop) = (caller.clone(), count.clone(), limited.clone(), stop.clone());
-        tokio::spawn(async move {
-            while !stop.load(Ordering::Relaxed) {
-                let request = caller.request("get").body(r#"{"Name":"app/key"}"#);
-                // Every rejected request gets a response, and the connection stays open.
-                let response = request.send().await.expect("a response");
-                let status = response.status().as_u16();
-                let text = response.text().await;
-                match status {
-                    403 => count.fetch_add(1, Ordering::Relaxed),
-                    429 => limited.fetch_add(1, Ordering::Relaxed),
-                    other => panic!("{other}: {text:?}"),
-                };
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_flood_of_denied_requests_does_not_affect_other_callers() {
+        let cluster = TestCluster::builder()
+            .nodes(3)
+            .production()
+            // Low enough for the intruder to exceed.
+            .setting("limits.requests_per_s_per_principal", "200")
+            .grant("uri:app", &["get"], &["app/*"])
+            .grant("uri:intruder", &["info"], &["elsewhere/*"])
+            .start()
+            .await;
+        let administrator = Setec::administrator(&cluster);
+        administrator.put("app/key", b"value").await;
+        let app = Setec::principal(&cluster, "uri:app");
+        let intruder = Setec::principal(&cluster, "uri:intruder");
+        let nobody = Setec::new(&cluster, None);
+        let index_before = cluster.status(0).await.expect("a status").last_log_index;
+
+        let stop = Arc::new(AtomicBool::new(false));
+        let counter = || Arc::new(AtomicU64::new(0));
+        let (denied, limited, unknown) = (counter(), counter(), counter());
+        let hammer = |caller: &Setec, count: &Arc<AtomicU64>| {
+            let (caller, count, limited, stop) =
+                (caller.clone(), count.clone(), limited.clone(), stop.clone());
+            tokio::spawn(async move {
+                while !stop.load(Ordering::Relaxed) {
+                    let request = caller.request("get").body(r#"{"Name":"app/key"}"#);
+                    // Every rejected request gets a response, and the connection stays open.
+                    let response = request.send().await.expect("a response");
+                    let status = response.status().as_u16();
+                    let text = response.text().await;
+                    match status {
+                        403 => count.fetch_add(1, Ordering::Relaxed),
+                        429 => limited.fetch_add(1, Ordering::Relaxed),
+                        other => panic!("{other}: {text:?}"),
+                    };
+                }
+            })
+        };
+        let began = Instant::now();
+        let hammering: Vec<_> = (0..8)
+            .map(|_| hammer(&intruder, &denied))
+            .chain((0..4).map(|_| hammer(&nobody, &unknown)))
+            .collect();
+
+        let mut calls = 0_u64;
+        let has_enough = |count: &AtomicU64| count.load(Ordering::Relaxed) > 100;
+        while began.elapsed() < stress_duration(STRESS_DURATION_S)
+            || calls <= 50
+            || !has_enough(&denied)
+            || !has_enough(&unknown)
+        {
+            assert!(
+                began.elapsed() < stress_duration(STRESS_DURATION_S) + TIMEOUT,
+                "{calls} {denied:?} {unknown:?}"
+            );
+            // A request that is held up beyond the node's request timeout fails.
+            let answer = app.json("get", json!({"Name": "app/key"})).await.expect(200);
+            assert_eq!(answer.value(), (b"value".to_vec(), 1));
+            calls += 1;
+            tokio::time::sleep(REQUEST_INTERVAL).await;
+        }
+        stop.store(true, Ordering::Relaxed);
+        for task in hammering {
+            task.await.expect("the flood continued");
+        }
+        let hammered_s = began.elapsed().as_secs();
+        let [denied, limited, unknown] =
+            [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
+
+        // Once the last aggregation window ends, a few entries account for all denials.
+        let records = eventually("all denials are in the audit log", TIMEOUT, async || {
+            let request = AuditListRequest {
+                principal: Some("uri:intruder".into()),
+                limit: Some(1000),
+                ..AuditListRequest::default()
+            };
+            let page = cluster
+                .client()
+                .audit_list(&request)
+                .await
+                .map_err(|error| error.to_string())?;
+            let (mut without_right, mut over_the_rate) = (0, 0);
+            for record in &page.records {
+                let is_over = record.detail.as_deref() == Some("over the rate");
+                *(if is_over {
+                    &mut over_the_rate
+                } else {
+                    &mut without_right
+                }) += u64::from(record.attempts);
+            }
+            let shown = format!("{without_right} of {denied}, {over_the_rate} of {limited}");
+            assert!(without_right <= denied && over_the_rate <= limited, "{shown}");
+            if without_right == denied && over_the_rate == limited {
+                Ok(page.records)
+            } else {
+                Err(shown)
             }
         })
-    };
-    let began = Instant::now();
-    let hammering: Vec<_> = (0..8)
-        .map(|_| hammer(&intruder, &denied))
-        .chain((0..4).map(|_| hammer(&nobody, &unknown)))
-        .collect();
-
-    let mut calls = 0_u64;
-    let has_enough = |count: &AtomicU64| count.load(Ordering::Relaxed) > 100;
-    while began.elapsed() < stress_duration(STRESS_DURATION_S)
-        || calls <= 50
-        || !has_enough(&denied)
-        || !has_enough(&unknown)
-    {
-        assert!(
-            began.elapsed() < stress_duration(STRESS_DURATION_S) + TIMEOUT,
-            "{calls} {denied:?} {unknown:?}"
-        );
-        // A request that is held up beyond the node's request timeout fails.
-        let answer = app.json("get", json!({"Name": "app/key"})).await.expect(200);
-        assert_eq!(answer.value(), (b"value".to_vec(), 1));
-        calls += 1;
-        tokio::time::sleep(REQUEST_INTERVAL).await;
-    }
-    stop.store(true, Ordering::Relaxed);
-    for task in hammering {
-        task.await.expect("the flood continued");
-    }
-    let hammered_s = began.elapsed().as_secs();
-    let [denied, limited, unknown] = [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
-
-    // Once the last aggregation window ends, a few entries account for all denials.
-    let records = eventually("all denials are in the audit log", TIMEOUT, async || {
-        let request = AuditListRequest {
-            principal: Some("uri:intruder".into()),
+        .await;
+        // Per window, each node writes ten entries, one aggregate for further denials and one for rate-limited
+        // requests.
+        let windows = hammered_s / 10 + 2;
+        let at_most = cluster.len() as u64 * windows * 12;
+        assert!(records.len() as u64 <= at_most, "{} records", records.len());
+        for record in &records {
+            assert_eq!(
+                (record.action.as_str(), record.outcome.as_str()),
+                ("get", "denied")
+            );
+            // Rate-limited requests are not parsed, so their entry names no secret.
+            assert!(record.secret.as_deref() == Some("app/key") || record.detail.is_some());
+        }
+        // Unauthenticated requests are not audited.
+        let everyone = AuditListRequest {
+            outcome: Some("denied".into()),
             limit: Some(1000),
             ..AuditListRequest::default()
         };
         let page = cluster
             .client()
-            .audit_list(&request)
+            .audit_list(&everyone)
             .await
-            .map_err(|error| error.to_string())?;
-        let (mut without_right, mut over_the_rate) = (0, 0);
-        for record in &page.records {
-            let is_over = record.detail.as_deref() == Some("over the rate");
-            *(if is_over {
-                &mut over_the_rate
-            } else {
-                &mut without_right
-            }) += u64::from(record.attempts);
-        }
-        let shown = format!("{without_right} of {denied}, {over_the_rate} of {limited}");
-        assert!(without_right <= denied && over_the_rate <= limited, "{shown}");
-        if without_right == denied && over_the_rate == limited {
-            Ok(page.records)
-        } else {
-            Err(shown)
-        }
-    })
-    .await;
-    // Per window, each node writes ten entries, one aggregate for further denials and one for rate-limited
-    // requests.
-    let windows = hammered_s / 10 + 2;
-    let at_most = cluster.len() as u64 * windows * 12;
-    assert!(records.len() as u64 <= at_most, "{} records", records.len());
-    for record in &records {
-        assert_eq!(
-            (record.action.as_str(), record.outcome.as_str()),
-            ("get", "denied")
+            .expect("the audit log");
+        let intruder_only = |record: &AuditEntry| record.principal.as_deref() == Some("uri:intruder");
+        assert!(page.records.iter().all(intruder_only), "{:#?}", page.records);
+        let index_after = cluster.status(0).await.expect("a status").last_log_index;
+        let entries = index_after.expect("a log") - index_before.expect("a log");
+        // The authorized reads, the denials, this test's queries, and the cluster's maintenance.
+        let ours = calls + records.len() as u64 + 60 * 50;
+        assert!(
+            entries <= ours && entries < denied + limited + unknown + calls,
+            "{entries} entries, {ours} expected"
         );
-        // Rate-limited requests are not parsed, so their entry names no secret.
-        assert!(record.secret.as_deref() == Some("app/key") || record.detail.is_some());
+        let mut counted = 0.0;
+        for node in 0..cluster.len() {
+            counted += metric(&cluster, node, "conclave_unidentified_callers_total").await;
+        }
+        assert!(counted >= unknown as f64, "{counted} of {unknown}");
     }
-    // Unauthenticated requests are not audited.
-    let everyone = AuditListRequest {
-        outcome: Some("denied".into()),
-        limit: Some(1000),
-        ..AuditListRequest::default()
-    };
-    let page = cluster
-        .client()
-        .audit_list(&everyone)
-        .await
-        .expect("the audit log");
-    let intruder_only = |record: &AuditEntry| record.principal.as_deref() == Some("uri:intruder");
-    assert!(page.records.iter().all(intruder_only), "{:#?}", page.records);
-    let index_after = cluster.status(0).await.expect("a status").last_log_index;
-    let entries = index_after.expect("a log") - index_before.expect("a log");
-    // The authorized reads, the denials, this test's queries, and the cluster's maintenance.
-    let ours = calls + records.len() as u64 + 60 * 50;
-    assert!(
-        entries <= ours && entries < denied + limited + unknown + calls,
-        "{entries} entries, {ours} expected"
-    );
-    let mut counted = 0.0;
-    for node in 0..cluster.len() {
-        counted += metric(&cluster, node, "conclave_unidentified_callers_total").await;
-    }
-    assert!(counted >= unknown as f64, "{counted} of {unknown}");
 }
 
 /// Asserts a short plain-text error that names the problem and does not echo the request.

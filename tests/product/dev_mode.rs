@@ -167,23 +167,27 @@ fn api_key(announcement: &DevClusterInfo) -> String {
 /// Far longer than a shutdown takes, but shorter than if nodes waited for peers that have already stopped.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(4);
 
-#[tokio::test]
-async fn ctrl_c_stops_quickly_without_warnings() {
-    let outer = tempfile::tempdir().expect("a temporary directory");
-    let folder = outer.path().join("dev");
-    // Repeat, because the behaviour depends on which node stops first.
-    for _ in 0..4 {
-        let mut dev = DevProcess::start(&folder, &[]);
-        dev.line().await;
-        let began = Instant::now();
-        dev.interrupt().await;
-        let took = began.elapsed();
-        assert!(took < SHUTDOWN_LIMIT, "{took:?}");
-    }
-    for node in ["node-1", "node-2", "node-3"] {
-        let log = fs::read_to_string(folder.join(node).join("node.log")).expect("the node's log");
-        let errors: Vec<&str> = log.lines().filter(|line| line.contains("\"ERROR\"")).collect();
-        assert!(errors.is_empty(), "{node}: {errors:?}");
+mod alone {
+    use super::*;
+
+    #[tokio::test]
+    async fn ctrl_c_stops_quickly_without_warnings() {
+        let outer = tempfile::tempdir().expect("a temporary directory");
+        let folder = outer.path().join("dev");
+        // Repeat, because the behaviour depends on which node stops first.
+        for _ in 0..4 {
+            let mut dev = DevProcess::start(&folder, &[]);
+            dev.line().await;
+            let began = Instant::now();
+            dev.interrupt().await;
+            let took = began.elapsed();
+            assert!(took < SHUTDOWN_LIMIT, "{took:?}");
+        }
+        for node in ["node-1", "node-2", "node-3"] {
+            let log = fs::read_to_string(folder.join(node).join("node.log")).expect("the node's log");
+            let errors: Vec<&str> = log.lines().filter(|line| line.contains("\"ERROR\"")).collect();
+            assert!(errors.is_empty(), "{node}: {errors:?}");
+        }
     }
 }
 

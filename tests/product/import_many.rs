@@ -21,20 +21,24 @@ use std::{
 };
 use tokio::{process::Child, time::interval};
 
-/// Listing runs only a few directories ahead of copying, so memory does not grow with the number of secrets.
-#[tokio::test]
-async fn a_large_mount_is_imported_in_bounded_memory() {
-    const SECRETS: usize = 8_000;
-    let cluster = TestCluster::builder().nodes(1).start().await;
-    let many = MockVault::start(SECRETS).await;
-    let tried = many.import(&cluster, &["--dry-run"]).output().await;
-    let summary = json_lines(&tried.expect("it runs")).pop().expect("a summary");
-    assert_eq!(summary["copied_versions"], SECRETS, "{summary}");
-    let ahead = many.asked.ahead.load(SeqCst);
-    assert!((1..SECRETS / 2).contains(&ahead), "{ahead}");
-    // Each secret was requested exactly once.
-    assert_eq!(many.asked.secrets.load(SeqCst), SECRETS);
-    assert_eq!(many.asked.values.load(SeqCst), 0);
+mod heavy {
+    use super::*;
+
+    /// Listing runs only a few directories ahead of copying, so memory does not grow with the number of secrets.
+    #[tokio::test]
+    async fn a_large_mount_is_imported_in_bounded_memory() {
+        const SECRETS: usize = 8_000;
+        let cluster = TestCluster::builder().nodes(1).start().await;
+        let many = MockVault::start(SECRETS).await;
+        let tried = many.import(&cluster, &["--dry-run"]).output().await;
+        let summary = json_lines(&tried.expect("it runs")).pop().expect("a summary");
+        assert_eq!(summary["copied_versions"], SECRETS, "{summary}");
+        let ahead = many.asked.ahead.load(SeqCst);
+        assert!((1..SECRETS / 2).contains(&ahead), "{ahead}");
+        // Each secret was requested exactly once.
+        assert_eq!(many.asked.secrets.load(SeqCst), SECRETS);
+        assert_eq!(many.asked.values.load(SeqCst), 0);
+    }
 }
 
 /// A value's size is unknown until it is read, so the memory budget allows 64 concurrent reads whatever the

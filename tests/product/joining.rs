@@ -359,30 +359,34 @@ async fn a_device_waits_for_approval(cluster: &TestCluster, trust: &[&str]) {
     assert_success(&machine.run(&["join", "--json"]));
 }
 
-/// The service over two simulated weeks. The clocks of the cluster and the devices advance together.
-#[tokio::test]
-async fn the_service_keeps_a_device_enrolled_for_weeks() {
-    let mut cluster = TestCluster::builder()
-        .nodes(1)
-        .production()
-        .with_faults()
-        .grant("tag:ci", &["get"], &["ci/*"])
-        .start()
-        .await;
-    let authority = cluster.layout().ca_certificate();
-    let trust = ["--ca", text(&authority)];
-    let put = cluster.path().join("value");
-    fs::write(&put, "s3cret").expect("written");
-    cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
-    let folder = cluster.path().join("clock");
-    fs::create_dir(&folder).expect("a directory");
-    let mut weeks = SimulatedTime {
-        clock: FaultLayer::new(&folder),
-        passed_ms: 0,
-    };
+mod slow {
+    use super::*;
 
-    an_ephemeral_device_is_kept_while_its_service_runs(&mut cluster, &mut weeks, &trust).await;
-    the_service_renews_and_rejoins(&mut cluster, &mut weeks, &trust).await;
+    /// The service over two simulated weeks. The clocks of the cluster and the devices advance together.
+    #[tokio::test]
+    async fn the_service_keeps_a_device_enrolled_for_weeks() {
+        let mut cluster = TestCluster::builder()
+            .nodes(1)
+            .production()
+            .with_faults()
+            .grant("tag:ci", &["get"], &["ci/*"])
+            .start()
+            .await;
+        let authority = cluster.layout().ca_certificate();
+        let trust = ["--ca", text(&authority)];
+        let put = cluster.path().join("value");
+        fs::write(&put, "s3cret").expect("written");
+        cluster.succeed(&["put", "ci/token", "--file", text(&put)]);
+        let folder = cluster.path().join("clock");
+        fs::create_dir(&folder).expect("a directory");
+        let mut weeks = SimulatedTime {
+            clock: FaultLayer::new(&folder),
+            passed_ms: 0,
+        };
+
+        an_ephemeral_device_is_kept_while_its_service_runs(&mut cluster, &mut weeks, &trust).await;
+        the_service_renews_and_rejoins(&mut cluster, &mut weeks, &trust).await;
+    }
 }
 
 /// The simulated time since the test began, as the node and the devices see it.

@@ -50,9 +50,13 @@ struct Event {
     data: Value,
 }
 
-#[tokio::test]
-async fn a_reconnecting_client_sees_every_entry_once_and_in_order() {
-    follow_while_nodes_fail(3_000).await;
+mod heavy {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_reconnecting_client_sees_every_entry_once_and_in_order() {
+        follow_while_nodes_fail(3_000).await;
+    }
 }
 
 #[tokio::test]
@@ -441,40 +445,44 @@ async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
     check_schema("stream-event", &events[..1]);
 }
 
-#[tokio::test]
-async fn resuming_during_pruning_reports_every_gap() {
-    let cluster = TestCluster::builder()
-        .nodes(1)
-        .setting("audit.limit_bytes", "32768")
-        .start()
-        .await;
-    cluster.wait_for_audit_limit(32_768).await;
-    let listener = StreamClient::new(&cluster, &cluster.administrator());
-    let load = Load::start(&cluster, 4);
-    let (mut position, mut told, mut prunings) = (0, 0, 0);
-    // The client falls further behind each time. At first none of the missed entries is pruned.
-    for behind in (10..=200).step_by(10) {
-        load.wait_for_more(behind).await;
-        let path = format!("{AUDIT}?after={position}");
-        let mut stream = listener.open(0, &path).await.expect("a stream");
-        for _ in 0..behind {
-            let event = stream.next().await.expect("it continues");
-            let id = event.id.expect("a number");
-            if event.data["type"] == PRUNED {
-                assert_eq!(event.data["data"]["first"], position + 1);
-                prunings += 1;
-            } else if !event.data.is_null() {
-                assert_eq!(id, position + 1);
-                told += 1;
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn resuming_during_pruning_reports_every_gap() {
+        let cluster = TestCluster::builder()
+            .nodes(1)
+            .setting("audit.limit_bytes", "32768")
+            .start()
+            .await;
+        cluster.wait_for_audit_limit(32_768).await;
+        let listener = StreamClient::new(&cluster, &cluster.administrator());
+        let load = Load::start(&cluster, 4);
+        let (mut position, mut told, mut prunings) = (0, 0, 0);
+        // The client falls further behind each time. At first none of the missed entries is pruned.
+        for behind in (10..=200).step_by(10) {
+            load.wait_for_more(behind).await;
+            let path = format!("{AUDIT}?after={position}");
+            let mut stream = listener.open(0, &path).await.expect("a stream");
+            for _ in 0..behind {
+                let event = stream.next().await.expect("it continues");
+                let id = event.id.expect("a number");
+                if event.data["type"] == PRUNED {
+                    assert_eq!(event.data["data"]["first"], position + 1);
+                    prunings += 1;
+                } else if !event.data.is_null() {
+                    assert_eq!(id, position + 1);
+                    told += 1;
+                }
+                position = id;
             }
-            position = id;
         }
+        load.stop().await;
+        assert!(
+            told > 0 && prunings > 0,
+            "{told} events were sent, with {prunings} pruning notices"
+        );
     }
-    load.stop().await;
-    assert!(
-        told > 0 && prunings > 0,
-        "{told} events were sent, with {prunings} pruning notices"
-    );
 }
 
 #[tokio::test]

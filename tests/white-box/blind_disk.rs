@@ -174,20 +174,24 @@ async fn no_marker_is_stored_in_plaintext() {
     }
 }
 
-/// A control: with a leak injected, the same workload and search find it.
-#[tokio::test]
-async fn the_search_finds_an_injected_leak() {
-    let (mut cluster, _) = run_workload_on_cluster(Some(compile_preload_library("leak"))).await;
-    let scratch = tempfile::tempdir().expect("a temporary directory");
-    let search = MarkerSearch::for_markers(&MARKERS);
-    let copies = stop_and_copy_disks(&mut cluster, scratch.path()).await;
-    // The workload's requests went to these two nodes.
-    for copied in &copies[..2] {
-        let marks = search.search_directory(copied).marks;
-        let leaked = marks.get(&format!("file {LEAK}"));
-        let leaked = leaked.unwrap_or_else(|| panic!("only {marks:#?}"));
-        for mark in [NAME, "qzx-marked-actor://app", ADDRESS] {
-            assert!(leaked.contains(&format!("{mark} in clear")), "{mark}: {leaked:?}");
+mod slow {
+    use super::*;
+
+    /// A control: with a leak injected, the same workload and search find it.
+    #[tokio::test]
+    async fn the_search_finds_an_injected_leak() {
+        let (mut cluster, _) = run_workload_on_cluster(Some(compile_preload_library("leak"))).await;
+        let scratch = tempfile::tempdir().expect("a temporary directory");
+        let search = MarkerSearch::for_markers(&MARKERS);
+        let copies = stop_and_copy_disks(&mut cluster, scratch.path()).await;
+        // The workload's requests went to these two nodes.
+        for copied in &copies[..2] {
+            let marks = search.search_directory(copied).marks;
+            let leaked = marks.get(&format!("file {LEAK}"));
+            let leaked = leaked.unwrap_or_else(|| panic!("only {marks:#?}"));
+            for mark in [NAME, "qzx-marked-actor://app", ADDRESS] {
+                assert!(leaked.contains(&format!("{mark} in clear")), "{mark}: {leaked:?}");
+            }
         }
     }
 }

@@ -82,49 +82,53 @@ async fn released_data_directories_open_and_accept_writes() {
     .await;
 }
 
-/// The first start converts the Raft log and adds column families. The test interrupts it at each sync in
-/// turn.
-#[tokio::test]
-async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step() {
-    // This node was killed, so part of its Raft log is only in RocksDB's write-ahead log.
-    const NODE: usize = 2;
-    let mut cluster = nodes_without_data(TestCluster::builder().with_faults()).await;
-    let data_dir = cluster.node(NODE).data_dir.clone();
-    unpack(&cluster, FORMAT_1, NODE);
-    let whole = read_log_and_digest(&data_dir);
-    for loses_power in [true, false] {
-        for sync in 1.. {
-            fs::remove_dir_all(&data_dir).expect("it can be removed");
-            unpack(&cluster, FORMAT_1, NODE);
-            cluster.faults(NODE).mark_durable(&data_dir);
-            cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
-            cluster.spawn(NODE);
-            let has_started = eventually("the node exits or responds", TIMEOUT, async || {
-                let asked = cluster.http(None).head(cluster.api(NODE)).send().await;
-                match asked {
-                    Ok(_) => Ok(true),
-                    Err(_) if !cluster.is_running(NODE) => Ok(false),
-                    Err(error) => Err(error.to_string()),
+mod slow {
+    use super::*;
+
+    /// The first start converts the Raft log and adds column families. The test interrupts it at each sync in
+    /// turn.
+    #[tokio::test]
+    async fn a_first_start_on_released_data_may_be_killed_or_lose_power_at_any_step() {
+        // This node was killed, so part of its Raft log is only in RocksDB's write-ahead log.
+        const NODE: usize = 2;
+        let mut cluster = nodes_without_data(TestCluster::builder().with_faults()).await;
+        let data_dir = cluster.node(NODE).data_dir.clone();
+        unpack(&cluster, FORMAT_1, NODE);
+        let whole = read_log_and_digest(&data_dir);
+        for loses_power in [true, false] {
+            for sync in 1.. {
+                fs::remove_dir_all(&data_dir).expect("it can be removed");
+                unpack(&cluster, FORMAT_1, NODE);
+                cluster.faults(NODE).mark_durable(&data_dir);
+                cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
+                cluster.spawn(NODE);
+                let has_started = eventually("the node exits or responds", TIMEOUT, async || {
+                    let asked = cluster.http(None).head(cluster.api(NODE)).send().await;
+                    match asked {
+                        Ok(_) => Ok(true),
+                        Err(_) if !cluster.is_running(NODE) => Ok(false),
+                        Err(error) => Err(error.to_string()),
+                    }
+                })
+                .await;
+                cluster.kill(NODE).await;
+                if loses_power {
+                    cluster.faults(NODE).discard_unsynced(&data_dir);
                 }
-            })
-            .await;
-            cluster.kill(NODE).await;
-            if loses_power {
-                cluster.faults(NODE).discard_unsynced(&data_dir);
-            }
-            assert!(
-                read_log_and_digest(&data_dir) == whole,
-                "sync {sync}, {loses_power}"
-            );
-            if has_started {
                 assert!(
-                    sync > 8,
-                    "the node was not killed during startup:\n{}",
-                    cluster.logs()
+                    read_log_and_digest(&data_dir) == whole,
+                    "sync {sync}, {loses_power}"
                 );
-                break;
+                if has_started {
+                    assert!(
+                        sync > 8,
+                        "the node was not killed during startup:\n{}",
+                        cluster.logs()
+                    );
+                    break;
+                }
+                assert!(sync < 500, "it never starts:\n{}", cluster.logs());
             }
-            assert!(sync < 500, "it never starts:\n{}", cluster.logs());
         }
     }
 }

@@ -29,38 +29,42 @@ const RESERVE_BYTES: u64 = 64 << 20;
 /// A secret with audit entries in the fixture.
 const SECRET: &str = "app/password";
 
-#[tokio::test]
-async fn the_raise_to_audit_segments_may_lose_power_at_any_step() {
-    let mut cluster = unstarted_nodes(TestCluster::builder().with_faults()).await;
-    for node in 0..3 {
-        unpack(&cluster, FORMAT_2, node);
-        cluster.faults(node).mark_durable(&cluster.node(node).data_dir);
-        kill_at_sync(&mut cluster, node, ".heads.tmp", 1);
-        cluster.spawn(node);
-    }
-    eventually("a node is killed during the import", TIMEOUT, async || {
-        let are_all_running = (0..3).all(|node| cluster.is_running(node));
-        (!are_all_running)
-            .then_some(())
-            .ok_or_else(|| "all run".to_owned())
-    })
-    .await;
-    cluster.cut_power(&[0, 1, 2]).await;
-    for node in 0..3 {
-        kill_at_sync(&mut cluster, node, "", 0);
-        cluster.spawn(node);
-    }
-    cluster.unseal().await;
-    continue_and_prune_the_audit_log(&cluster).await;
-    cluster.wait_until_converged().await;
-    cluster.cut_power(&[0, 1, 2]).await;
+mod slow {
+    use super::*;
 
-    // Nothing was flushed, so each node has the released state, and all of the above in its Raft log.
-    let unflushed = cluster.path().join("unflushed");
-    node_files::copy(&cluster.node(0).data_dir, &unflushed);
-    let expected = digest_after_replay(&reset_disk(&cluster, &unflushed));
-    assert_eq!(digest_with_restarts(&reset_disk(&cluster, &unflushed)), expected);
-    cut_power_during_replay(&mut cluster, &unflushed, expected).await;
+    #[tokio::test]
+    async fn the_raise_to_audit_segments_may_lose_power_at_any_step() {
+        let mut cluster = unstarted_nodes(TestCluster::builder().with_faults()).await;
+        for node in 0..3 {
+            unpack(&cluster, FORMAT_2, node);
+            cluster.faults(node).mark_durable(&cluster.node(node).data_dir);
+            kill_at_sync(&mut cluster, node, ".heads.tmp", 1);
+            cluster.spawn(node);
+        }
+        eventually("a node is killed during the import", TIMEOUT, async || {
+            let are_all_running = (0..3).all(|node| cluster.is_running(node));
+            (!are_all_running)
+                .then_some(())
+                .ok_or_else(|| "all run".to_owned())
+        })
+        .await;
+        cluster.cut_power(&[0, 1, 2]).await;
+        for node in 0..3 {
+            kill_at_sync(&mut cluster, node, "", 0);
+            cluster.spawn(node);
+        }
+        cluster.unseal().await;
+        continue_and_prune_the_audit_log(&cluster).await;
+        cluster.wait_until_converged().await;
+        cluster.cut_power(&[0, 1, 2]).await;
+
+        // Nothing was flushed, so each node has the released state, and all of the above in its Raft log.
+        let unflushed = cluster.path().join("unflushed");
+        node_files::copy(&cluster.node(0).data_dir, &unflushed);
+        let expected = digest_after_replay(&reset_disk(&cluster, &unflushed));
+        assert_eq!(digest_with_restarts(&reset_disk(&cluster, &unflushed)), expected);
+        cut_power_during_replay(&mut cluster, &unflushed, expected).await;
+    }
 }
 
 #[tokio::test]

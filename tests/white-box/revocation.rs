@@ -345,29 +345,33 @@ async fn certificate_callers_are_served_with_any_staleness_bound() {
     }
 }
 
-/// An operator who repairs a cluster must see its members, even on a node whose revocation list is stale.
-#[tokio::test]
-async fn a_partitioned_node_lists_members_and_certificates() {
-    let mut cluster = TestCluster::builder().nodes(3).start().await;
-    cluster.client().put("a", b"value").await.expect("a put");
-    for node in [0, 1] {
-        cluster.kill(node).await;
-    }
-    eventually("the quorum is lost", TIMEOUT, async || {
-        match cluster.status(2).await {
-            Some(status) if status.quorum_lost => Ok(()),
-            other => Err(format!("{other:?}")),
+mod slow {
+    use super::*;
+
+    /// An operator who repairs a cluster must see its members, even on a node whose revocation list is stale.
+    #[tokio::test]
+    async fn a_partitioned_node_lists_members_and_certificates() {
+        let mut cluster = TestCluster::builder().nodes(3).start().await;
+        cluster.client().put("a", b"value").await.expect("a put");
+        for node in [0, 1] {
+            cluster.kill(node).await;
         }
-    })
-    .await;
-    let left = cluster.client_of(2).with_timeout(Duration::from_secs(2));
-    assert!(left.get("a", None).await.is_err(), "it serves nothing else");
-    let members = cluster.succeed(&["cluster", "list"]);
-    for node in 0..3 {
-        assert!(members.contains(&cluster.node(node).name), "{members}");
+        eventually("the quorum is lost", TIMEOUT, async || {
+            match cluster.status(2).await {
+                Some(status) if status.quorum_lost => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        })
+        .await;
+        let left = cluster.client_of(2).with_timeout(Duration::from_secs(2));
+        assert!(left.get("a", None).await.is_err(), "it serves nothing else");
+        let members = cluster.succeed(&["cluster", "list"]);
+        for node in 0..3 {
+            assert!(members.contains(&cluster.node(node).name), "{members}");
+        }
+        let certificates = cluster.succeed(&["pki", "list"]);
+        assert!(certificates.lines().count() > 1, "{certificates}");
     }
-    let certificates = cluster.succeed(&["pki", "list"]);
-    assert!(certificates.lines().count() > 1, "{certificates}");
 }
 
 /// An attacker with a node certificate but no keys deletes the stored revocations.

@@ -327,82 +327,86 @@ async fn rewrap_with_new_seal_key(cluster: &mut TestCluster) {
     assert_eq!(value_at(cluster, 1, "app/password", Some(1)).await, b"first");
 }
 
-#[tokio::test]
-async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
-    const SECRETS: usize = 120;
-    let mut cluster = TestCluster::builder()
-        .nodes(3)
-        // Slow enough to interrupt.
-        .setting("seal.reseal_bytes_per_s", "32768")
-        .start()
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_rotation_survives_load_and_the_loss_of_the_reencrypting_node() {
+        const SECRETS: usize = 120;
+        let mut cluster = TestCluster::builder()
+            .nodes(3)
+            // Slow enough to interrupt.
+            .setting("seal.reseal_bytes_per_s", "32768")
+            .start()
+            .await;
+        let client = cluster.client();
+        let value = |number: usize| format!("{number}:").repeat(400).into_bytes();
+        for number in 0..SECRETS {
+            client
+                .put(&format!("old/{number}"), &value(number))
+                .await
+                .expect("put");
+        }
+
+        let stop = Arc::new(AtomicBool::new(false));
+        let load = tokio::spawn(keep_writing(cluster.client(), stop.clone()));
+        let leader = cluster.leader().await;
+        let rotated = cluster.client_of(leader).seal_rotate().await.expect("rotated");
+        assert_eq!(rotated.key_term, Some(2));
+        let in_the_middle = eventually("re-encryption has started", TIMEOUT, async || {
+            let progress = seal_status(&cluster, leader).await?.reseal.ok_or("nothing yet")?;
+            if progress.parts_resealed > 20 {
+                Ok(progress)
+            } else {
+                Err(format!("{progress:?}"))
+            }
+        })
         .await;
-    let client = cluster.client();
-    let value = |number: usize| format!("{number}:").repeat(400).into_bytes();
-    for number in 0..SECRETS {
-        client
-            .put(&format!("old/{number}"), &value(number))
-            .await
-            .expect("put");
-    }
-
-    let stop = Arc::new(AtomicBool::new(false));
-    let load = tokio::spawn(keep_writing(cluster.client(), stop.clone()));
-    let leader = cluster.leader().await;
-    let rotated = cluster.client_of(leader).seal_rotate().await.expect("rotated");
-    assert_eq!(rotated.key_term, Some(2));
-    let in_the_middle = eventually("re-encryption has started", TIMEOUT, async || {
-        let progress = seal_status(&cluster, leader).await?.reseal.ok_or("nothing yet")?;
-        if progress.parts_resealed > 20 {
-            Ok(progress)
-        } else {
-            Err(format!("{progress:?}"))
-        }
-    })
-    .await;
-    assert!(
-        !in_the_middle.finished,
-        "re-encryption finished too quickly to be interrupted: {in_the_middle:?}"
-    );
-    cluster.kill(leader).await;
-
-    // The new leader resumes the re-encryption automatically.
-    let successor = cluster.leader().await;
-    let finished = eventually("re-encryption has finished", 3 * TIMEOUT, async || {
-        let progress = seal_status(&cluster, successor)
-            .await?
-            .reseal
-            .ok_or("nothing yet")?;
-        if progress.finished {
-            Ok(progress)
-        } else {
-            Err(format!("{progress:?}"))
-        }
-    })
-    .await;
-    assert!(
-        finished.parts_resealed > 0,
-        "the new leader had work left: {finished:?}"
-    );
-    stop.store(true, Ordering::Relaxed);
-    let written = load.await.expect("the load finishes");
-    assert!(
-        written > 20,
-        "only {written} writes succeeded during the rotation"
-    );
-
-    cluster.restart(leader).await;
-    for number in 0..SECRETS {
-        assert_eq!(
-            value_at(&cluster, leader, &format!("old/{number}"), None).await,
-            value(number)
+        assert!(
+            !in_the_middle.finished,
+            "re-encryption finished too quickly to be interrupted: {in_the_middle:?}"
         );
-    }
-    cluster.wait_until_converged().await;
-    for node in 0..3 {
-        cluster.stop(node).await;
-        let terms = data_key_generations(&cluster.node(node).data_dir);
-        assert!(terms.len() >= 2 * SECRETS, "{} encrypted parts", terms.len());
-        assert!(terms.iter().all(|term| *term == 2), "node {node}: {terms:?}");
+        cluster.kill(leader).await;
+
+        // The new leader resumes the re-encryption automatically.
+        let successor = cluster.leader().await;
+        let finished = eventually("re-encryption has finished", 3 * TIMEOUT, async || {
+            let progress = seal_status(&cluster, successor)
+                .await?
+                .reseal
+                .ok_or("nothing yet")?;
+            if progress.finished {
+                Ok(progress)
+            } else {
+                Err(format!("{progress:?}"))
+            }
+        })
+        .await;
+        assert!(
+            finished.parts_resealed > 0,
+            "the new leader had work left: {finished:?}"
+        );
+        stop.store(true, Ordering::Relaxed);
+        let written = load.await.expect("the load finishes");
+        assert!(
+            written > 20,
+            "only {written} writes succeeded during the rotation"
+        );
+
+        cluster.restart(leader).await;
+        for number in 0..SECRETS {
+            assert_eq!(
+                value_at(&cluster, leader, &format!("old/{number}"), None).await,
+                value(number)
+            );
+        }
+        cluster.wait_until_converged().await;
+        for node in 0..3 {
+            cluster.stop(node).await;
+            let terms = data_key_generations(&cluster.node(node).data_dir);
+            assert!(terms.len() >= 2 * SECRETS, "{} encrypted parts", terms.len());
+            assert!(terms.iter().all(|term| *term == 2), "node {node}: {terms:?}");
+        }
     }
 }
 

@@ -45,17 +45,21 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn each_run_samples_independently() {
-        let secrets = Secrets::new("bench/", 10_000, 256);
-        let reached = Arc::new(Mutex::new(BTreeSet::new()));
-        // With uniform sampling, each run reaches 1 - 1/e of the secrets that were not reached before.
-        for (number, expected) in [(1, 6_321), (2, 8_647), (3, 9_502)] {
-            let driver = RecordingDriver(secrets.clone(), reached.clone());
-            let drivers = vec![RandomSampler::new(driver, number)];
-            run(Plan::of_operations(10_000), drivers, Progress::default()).await;
-            let found = reached.lock().unwrap().len();
-            assert!(found.abs_diff(expected) < 150, "{found} instead of {expected}");
+    mod slow {
+        use super::*;
+
+        #[tokio::test]
+        async fn each_run_samples_independently() {
+            let secrets = Secrets::new("bench/", 10_000, 256);
+            let reached = Arc::new(Mutex::new(BTreeSet::new()));
+            // With uniform sampling, each run reaches 1 - 1/e of the secrets that were not reached before.
+            for (number, expected) in [(1, 6_321), (2, 8_647), (3, 9_502)] {
+                let driver = RecordingDriver(secrets.clone(), reached.clone());
+                let drivers = vec![RandomSampler::new(driver, number)];
+                run(Plan::of_operations(10_000), drivers, Progress::default()).await;
+                let found = reached.lock().unwrap().len();
+                assert!(found.abs_diff(expected) < 150, "{found} instead of {expected}");
+            }
         }
     }
 }

@@ -219,86 +219,90 @@ async fn an_identity_is_cached_for_ten_seconds() {
     );
 }
 
-/// Each such caller gets 403, is logged with the reason and counted in a metric, and causes no Raft entry.
-#[tokio::test]
-async fn unidentified_callers_are_denied_logged_and_counted() {
-    let (cluster, daemon) = start().await;
-    let cluster = &cluster;
-    let unidentified = "conclave_unidentified_callers_total";
-    let counted = requests::metric(cluster, 0, unidentified).await;
-    let entries = audit_entries(cluster).await;
+mod slow {
+    use super::*;
 
-    daemon.clear_identity();
-    let unknown = caller(cluster);
-    assert_status(cluster, &unknown, "list", json!({}), 403).await;
-    requests::wait_for_log(cluster, 0, "the Tailscale daemon does not know the caller").await;
-    daemon.set_identity(
-        json!({"Node": {"Name": "x."}, "UserProfile": {"LoginName": "a\nb"}}),
-        &[],
-    );
-    let control = caller(cluster);
-    assert_status(cluster, &control, "list", json!({}), 403).await;
-    requests::wait_for_log(cluster, 0, "the Tailscale daemon's response is invalid").await;
+    /// Each such caller gets 403, is logged with the reason and counted in a metric, and causes no Raft entry.
+    #[tokio::test]
+    async fn unidentified_callers_are_denied_logged_and_counted() {
+        let (cluster, daemon) = start().await;
+        let cluster = &cluster;
+        let unidentified = "conclave_unidentified_callers_total";
+        let counted = requests::metric(cluster, 0, unidentified).await;
+        let entries = audit_entries(cluster).await;
 
-    // The daemon's status may be cached for ten seconds.
-    daemon.set_identity(
-        alice(),
-        &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
-    );
-    for (status, reason) in [
-        (
-            running_status(&["100.64.0.1"], true),
-            "did not arrive through the tailnet",
-        ),
-        (
-            json!({"BackendState": "Stopped", "TUN": true, "TailscaleIPs": ["127.0.0.1"]}),
-            "Stopped",
-        ),
-    ] {
-        daemon.set_status(status);
-        let text = eventually("the daemon's new status takes effect", TIMEOUT, async || {
-            let response =
-                requests::setec(&caller(cluster), cluster, 0, "get", json!({"Name": "dev/a"})).await;
-            let (status, text) = requests::status_and_body(response).await;
-            if status == 403 && requests::log(cluster, 0).contains(reason) {
-                Ok(text)
-            } else {
-                Err(format!("{status}: {text}"))
-            }
+        daemon.clear_identity();
+        let unknown = caller(cluster);
+        assert_status(cluster, &unknown, "list", json!({}), 403).await;
+        requests::wait_for_log(cluster, 0, "the Tailscale daemon does not know the caller").await;
+        daemon.set_identity(
+            json!({"Node": {"Name": "x."}, "UserProfile": {"LoginName": "a\nb"}}),
+            &[],
+        );
+        let control = caller(cluster);
+        assert_status(cluster, &control, "list", json!({}), 403).await;
+        requests::wait_for_log(cluster, 0, "the Tailscale daemon's response is invalid").await;
+
+        // The daemon's status may be cached for ten seconds.
+        daemon.set_identity(
+            alice(),
+            &[(CAPABILITY, json!([{"action": ["get"], "secret": ["*"]}]))],
+        );
+        for (status, reason) in [
+            (
+                running_status(&["100.64.0.1"], true),
+                "did not arrive through the tailnet",
+            ),
+            (
+                json!({"BackendState": "Stopped", "TUN": true, "TailscaleIPs": ["127.0.0.1"]}),
+                "Stopped",
+            ),
+        ] {
+            daemon.set_status(status);
+            let text = eventually("the daemon's new status takes effect", TIMEOUT, async || {
+                let response =
+                    requests::setec(&caller(cluster), cluster, 0, "get", json!({"Name": "dev/a"})).await;
+                let (status, text) = requests::status_and_body(response).await;
+                if status == 403 && requests::log(cluster, 0).contains(reason) {
+                    Ok(text)
+                } else {
+                    Err(format!("{status}: {text}"))
+                }
+            })
+            .await;
+            assert!(text.contains("could not be identified"), "{text}");
+            // The error does not reveal how the node identifies callers.
+            assert!(!text.to_lowercase().contains("tailscale"), "{text}");
+        }
+
+        daemon.set_status(running_status(&["127.0.0.1"], true));
+        eventually("the daemon is trusted again", TIMEOUT, async || match status_of(
+            cluster,
+            &caller(cluster),
+            "get",
+            json!({"Name": "dev/a"}),
+        )
+        .await
+        {
+            200 => Ok(()),
+            other => Err(other.to_string()),
         })
         .await;
-        assert!(text.contains("could not be identified"), "{text}");
-        // The error does not reveal how the node identifies callers.
-        assert!(!text.to_lowercase().contains("tailscale"), "{text}");
+        drop(daemon);
+        let gone = caller(cluster);
+        assert_status(cluster, &gone, "get", json!({"Name": "dev/a"}), 403).await;
+        requests::wait_for_log(cluster, 0, "cannot query the Tailscale daemon at").await;
+        // Certificates need no daemon.
+        assert!(cluster.client().info("dev/a").await.is_ok());
+
+        let refused = requests::metric(cluster, 0, unidentified).await - counted;
+        assert!(refused >= 6.0, "{refused}");
+        let since: Vec<String> = audit_entries(cluster).await.split_off(entries.len());
+        assert!(
+            since.iter().all(|record| !record.contains("denied")),
+            "an unidentified caller caused a log entry: {since:?}"
+        );
     }
-
-    daemon.set_status(running_status(&["127.0.0.1"], true));
-    eventually("the daemon is trusted again", TIMEOUT, async || match status_of(
-        cluster,
-        &caller(cluster),
-        "get",
-        json!({"Name": "dev/a"}),
-    )
-    .await
-    {
-        200 => Ok(()),
-        other => Err(other.to_string()),
-    })
-    .await;
-    drop(daemon);
-    let gone = caller(cluster);
-    assert_status(cluster, &gone, "get", json!({"Name": "dev/a"}), 403).await;
-    requests::wait_for_log(cluster, 0, "cannot query the Tailscale daemon at").await;
-    // Certificates need no daemon.
-    assert!(cluster.client().info("dev/a").await.is_ok());
-
-    let refused = requests::metric(cluster, 0, unidentified).await - counted;
-    assert!(refused >= 6.0, "{refused}");
-    let since: Vec<String> = audit_entries(cluster).await.split_off(entries.len());
-    assert!(
-        since.iter().all(|record| !record.contains("denied")),
-        "an unidentified caller caused a log entry: {since:?}"
-    );
 }
 
 /// Starts a one-node cluster that listens on all IPv4 and IPv6 addresses.

@@ -86,54 +86,58 @@ async fn assert_serves_immediately(cluster: &TestCluster, node: usize) {
     }
 }
 
-/// Only the first of three nodes runs, first with its seal key and then without.
-#[tokio::test]
-async fn a_lone_first_node_reports_missing_peers_and_not_a_missing_key() {
-    let mut cluster = TestCluster::builder().nodes(3).start_only(&[0]).launch();
-    let misses_others = |status: &Status| {
-        let waits_for = status.waits_for.as_deref().unwrap_or_default();
-        waits_for.contains("node-2") && waits_for.contains("node-3")
-    };
-    let (status, seal) = wait_for_status(&cluster, HealthState::NoQuorum, misses_others).await;
-    // `sealed` stays true, because scripts wait for it to become false before they send requests.
-    assert!(status.sealed && status.sealed_reason.is_none(), "{status:?}");
-    assert_eq!((seal.sealed, seal.reason), (true, None));
-    assert_eq!(seal.waits_for, status.waits_for);
-    for command in [["status"].as_slice(), &["seal", "status"]] {
-        let said = cluster.run(command);
-        let said = String::from_utf8_lossy(&said.stdout);
-        let standing = said
-            .split_whitespace()
-            .find(|word| ["waiting", "sealed", "unsealed"].contains(word));
-        assert_eq!(standing, Some("waiting"), "{said}");
-    }
-    assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 0.0);
-    // Client requests get the same explanation.
-    match cluster
-        .client_of(0)
-        .with_timeout(Duration::from_secs(1))
-        .get("app/password", None)
-        .await
-    {
-        Err(ClientError::Unavailable(reason)) => assert!(!reason.contains("sealed"), "{reason}"),
-        Err(other) => panic!("{other}"),
-        Ok(_) => panic!("a node without a quorum returned a value"),
-    }
+mod slow {
+    use super::*;
 
-    cluster.kill(0).await;
-    cluster.set_environment(0, "CONCLAVE_SEAL__KEY_FILE", "/nonexistent/seal.key");
-    cluster.spawn(0);
-    let (status, seal) = wait_for_status(&cluster, HealthState::Sealed, |status| {
-        status.sealed_reason.is_some()
-    })
-    .await;
-    let reason = status.sealed_reason.expect("a reason");
-    assert!(
-        status.sealed && reason.contains("/nonexistent/seal.key"),
-        "{reason}"
-    );
-    assert_eq!((seal.sealed, seal.reason), (true, Some(reason)));
-    assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 1.0);
+    /// Only the first of three nodes runs, first with its seal key and then without.
+    #[tokio::test]
+    async fn a_lone_first_node_reports_missing_peers_and_not_a_missing_key() {
+        let mut cluster = TestCluster::builder().nodes(3).start_only(&[0]).launch();
+        let misses_others = |status: &Status| {
+            let waits_for = status.waits_for.as_deref().unwrap_or_default();
+            waits_for.contains("node-2") && waits_for.contains("node-3")
+        };
+        let (status, seal) = wait_for_status(&cluster, HealthState::NoQuorum, misses_others).await;
+        // `sealed` stays true, because scripts wait for it to become false before they send requests.
+        assert!(status.sealed && status.sealed_reason.is_none(), "{status:?}");
+        assert_eq!((seal.sealed, seal.reason), (true, None));
+        assert_eq!(seal.waits_for, status.waits_for);
+        for command in [["status"].as_slice(), &["seal", "status"]] {
+            let said = cluster.run(command);
+            let said = String::from_utf8_lossy(&said.stdout);
+            let standing = said
+                .split_whitespace()
+                .find(|word| ["waiting", "sealed", "unsealed"].contains(word));
+            assert_eq!(standing, Some("waiting"), "{said}");
+        }
+        assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 0.0);
+        // Client requests get the same explanation.
+        match cluster
+            .client_of(0)
+            .with_timeout(Duration::from_secs(1))
+            .get("app/password", None)
+            .await
+        {
+            Err(ClientError::Unavailable(reason)) => assert!(!reason.contains("sealed"), "{reason}"),
+            Err(other) => panic!("{other}"),
+            Ok(_) => panic!("a node without a quorum returned a value"),
+        }
+
+        cluster.kill(0).await;
+        cluster.set_environment(0, "CONCLAVE_SEAL__KEY_FILE", "/nonexistent/seal.key");
+        cluster.spawn(0);
+        let (status, seal) = wait_for_status(&cluster, HealthState::Sealed, |status| {
+            status.sealed_reason.is_some()
+        })
+        .await;
+        let reason = status.sealed_reason.expect("a reason");
+        assert!(
+            status.sealed && reason.contains("/nonexistent/seal.key"),
+            "{reason}"
+        );
+        assert_eq!((seal.sealed, seal.reason), (true, Some(reason)));
+        assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 1.0);
+    }
 }
 
 /// A node rejoins automatically at most once in ten minutes. After a second disk loss it needs an operator,

@@ -17,37 +17,41 @@ use std::{
     process::{Command, Stdio},
 };
 
-#[tokio::test]
-async fn uri_parsing_matches_the_official_parser() {
-    let is_there = Command::new("python3")
-        .args(["-c", "import secrets_sdk"])
-        .output();
-    if !is_there.is_ok_and(|output| output.status.success()) {
-        return skip(
-            "the official parser: it needs python3 and secrets-sdk (pip install secrets-sdk==0.1.0)",
-        );
+mod clients {
+    use super::*;
+
+    #[tokio::test]
+    async fn uri_parsing_matches_the_official_parser() {
+        let is_there = Command::new("python3")
+            .args(["-c", "import secrets_sdk"])
+            .output();
+        if !is_there.is_ok_and(|output| output.status.success()) {
+            return skip(
+                "the official parser: it needs python3 and secrets-sdk (pip install secrets-sdk==0.1.0)",
+            );
+        }
+        let uris = uris(3_000);
+        let official = parse_with_official_sdk(&uris);
+        let cluster = TestCluster::builder().nodes(1).start().await;
+        let nobody = Crud::anonymous(&cluster);
+        let mut kinds = std::collections::BTreeMap::<String, usize>::new();
+        for (uri, read) in uris.iter().zip(official) {
+            let answer = nobody.read(uri).await;
+            let error = answer.json()["error"]["code"]
+                .as_str()
+                .unwrap_or_default()
+                .to_owned();
+            assert_eq!(
+                error,
+                expected_error_code(&read),
+                "{uri}: {read}: {}",
+                answer.text()
+            );
+            *kinds.entry(error).or_default() += 1;
+        }
+        // Make sure that the generated URIs cover enough outcomes.
+        assert!(kinds.len() >= 7 && kinds["SECRET_NOT_FOUND"] > 30, "{kinds:?}");
     }
-    let uris = uris(3_000);
-    let official = parse_with_official_sdk(&uris);
-    let cluster = TestCluster::builder().nodes(1).start().await;
-    let nobody = Crud::anonymous(&cluster);
-    let mut kinds = std::collections::BTreeMap::<String, usize>::new();
-    for (uri, read) in uris.iter().zip(official) {
-        let answer = nobody.read(uri).await;
-        let error = answer.json()["error"]["code"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned();
-        assert_eq!(
-            error,
-            expected_error_code(&read),
-            "{uri}: {read}: {}",
-            answer.text()
-        );
-        *kinds.entry(error).or_default() += 1;
-    }
-    // Make sure that the generated URIs cover enough outcomes.
-    assert!(kinds.len() >= 7 && kinds["SECRET_NOT_FOUND"] > 30, "{kinds:?}");
 }
 
 /// The error code for reading this URI in an empty cluster, given the official parser's result.

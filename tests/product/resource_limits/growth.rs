@@ -12,26 +12,30 @@ fn resident_mib(pid: u32) -> u64 {
     kib.parse::<u64>().expect("a number") / 1024
 }
 
-#[tokio::test]
-async fn tokens_with_different_policy_sets_do_not_each_keep_a_copy_of_the_rules() {
-    let cluster = TestCluster::builder().nodes(1).start().await;
-    let root = Vault::root(&cluster);
-    let rule = |number| format!("path \"kv/app-{number}/+/x\" {{ capabilities = [\"read\"] }}\n");
-    root.write_policy("large", &(0..10_000).map(rule).collect::<String>())
-        .await;
-    let before_mib = resident_mib(cluster.pid(0));
-    for number in 0..100 {
-        let own = format!("own-{number}");
-        root.write_policy(&own, &rule(number)).await;
-    }
-    for number in 0..100 {
-        let (token, _) = root
-            .create_token(json!({"policies": ["large", format!("own-{number}")]}))
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn tokens_with_different_policy_sets_do_not_each_keep_a_copy_of_the_rules() {
+        let cluster = TestCluster::builder().nodes(1).start().await;
+        let root = Vault::root(&cluster);
+        let rule = |number| format!("path \"kv/app-{number}/+/x\" {{ capabilities = [\"read\"] }}\n");
+        root.write_policy("large", &(0..10_000).map(rule).collect::<String>())
             .await;
-        token.get("auth/token/lookup-self").await.expect(200);
+        let before_mib = resident_mib(cluster.pid(0));
+        for number in 0..100 {
+            let own = format!("own-{number}");
+            root.write_policy(&own, &rule(number)).await;
+        }
+        for number in 0..100 {
+            let (token, _) = root
+                .create_token(json!({"policies": ["large", format!("own-{number}")]}))
+                .await;
+            token.get("auth/token/lookup-self").await.expect(200);
+        }
+        let grown_mib = resident_mib(cluster.pid(0)).saturating_sub(before_mib);
+        assert!(grown_mib < 160, "100 tokens took {grown_mib} MiB");
     }
-    let grown_mib = resident_mib(cluster.pid(0)).saturating_sub(before_mib);
-    assert!(grown_mib < 160, "100 tokens took {grown_mib} MiB");
 }
 
 #[tokio::test]

@@ -25,9 +25,13 @@ struct Follower {
     end: (&'static str, String, &'static str),
 }
 
-#[tokio::test]
-async fn a_stream_ends_when_its_caller_loses_access() {
-    super::run(3, check_streams_close).await;
+mod slow {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stream_ends_when_its_caller_loses_access() {
+        crate::tailscale::run(3, check_streams_close).await;
+    }
 }
 
 async fn check_streams_close(cluster: &TestCluster, tailnet: &Tailnet) {

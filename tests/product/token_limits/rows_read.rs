@@ -207,55 +207,60 @@ async fn add_unrelated_data(root: &Vault, numbers: Range<usize>) {
     stream::iter(numbers).for_each_concurrent(8, add).await;
 }
 
-#[tokio::test]
-async fn rows_read_do_not_grow_with_unrelated_data() {
-    let (cluster, root) = start().await;
-    enable_approle(&root, json!({})).await;
-    for (path, method) in [
-        ("probe", "approle"),
-        ("jwt", "jwt"),
-        ("userpass", "userpass"),
-        ("cert", "cert"),
-        ("kubernetes", "kubernetes"),
-    ] {
-        root.post(&format!("sys/auth/{path}"), json!({ "type": method }))
-            .await
-            .expect(204);
-    }
-    let role = json!({"role_id": "probe", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8"});
-    root.post("auth/probe/role/probe", role).await.expect(204);
-    root.post("auth/token/roles/many", json!({})).await.expect(204);
-    root.post("cubbyhole/probe", json!({"a": "b"})).await.expect(204);
-    write_objects(&root, "probe", "probe").await;
-    write_objects(&root, "n0", "many/n0").await;
-    let probes = probes(&root).await;
+mod slow {
+    use super::*;
 
-    add_unrelated_data(&root, 1..SIZE).await;
-    let mut baselines = BTreeMap::new();
-    for probe in &probes {
-        baselines.insert(probe, probe.measure(&cluster, &root).await);
-    }
-    let accessors = Probe::Read("LIST", "auth/token/accessors".to_owned());
-    assert!(
-        baselines[&accessors].rows >= SIZE as u64,
-        "the metric counts the rows of a scan"
-    );
+    #[tokio::test]
+    async fn rows_read_do_not_grow_with_unrelated_data() {
+        let (cluster, root) = start().await;
+        enable_approle(&root, json!({})).await;
+        for (path, method) in [
+            ("probe", "approle"),
+            ("jwt", "jwt"),
+            ("userpass", "userpass"),
+            ("cert", "cert"),
+            ("kubernetes", "kubernetes"),
+        ] {
+            root.post(&format!("sys/auth/{path}"), json!({ "type": method }))
+                .await
+                .expect(204);
+        }
+        let role =
+            json!({"role_id": "probe", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8"});
+        root.post("auth/probe/role/probe", role).await.expect(204);
+        root.post("auth/token/roles/many", json!({})).await.expect(204);
+        root.post("cubbyhole/probe", json!({"a": "b"})).await.expect(204);
+        write_objects(&root, "probe", "probe").await;
+        write_objects(&root, "n0", "many/n0").await;
+        let probes = probes(&root).await;
 
-    add_unrelated_data(&root, SIZE..10 * SIZE).await;
-    let mut too_costly = Vec::new();
-    for (probe, baseline) in baselines {
-        // A repetition excludes background work, and caches that the writes made stale.
-        let mut cost = probe.measure(&cluster, &root).await;
-        for _ in 1..ATTEMPTS {
+        add_unrelated_data(&root, 1..SIZE).await;
+        let mut baselines = BTreeMap::new();
+        for probe in &probes {
+            baselines.insert(probe, probe.measure(&cluster, &root).await);
+        }
+        let accessors = Probe::Read("LIST", "auth/token/accessors".to_owned());
+        assert!(
+            baselines[&accessors].rows >= SIZE as u64,
+            "the metric counts the rows of a scan"
+        );
+
+        add_unrelated_data(&root, SIZE..10 * SIZE).await;
+        let mut too_costly = Vec::new();
+        for (probe, baseline) in baselines {
+            // A repetition excludes background work, and caches that the writes made stale.
+            let mut cost = probe.measure(&cluster, &root).await;
+            for _ in 1..ATTEMPTS {
+                if !cost.is_explained_by(baseline) {
+                    cost = probe.measure(&cluster, &root).await;
+                }
+            }
             if !cost.is_explained_by(baseline) {
-                cost = probe.measure(&cluster, &root).await;
+                too_costly.push(format!("{probe:?}: {baseline:?} at 1×, {cost:?} at 10×"));
             }
         }
-        if !cost.is_explained_by(baseline) {
-            too_costly.push(format!("{probe:?}: {baseline:?} at 1×, {cost:?} at 10×"));
-        }
+        assert!(too_costly.is_empty(), "{too_costly:#?}");
     }
-    assert!(too_costly.is_empty(), "{too_costly:#?}");
 }
 
 #[tokio::test]

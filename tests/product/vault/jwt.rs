@@ -201,65 +201,69 @@ async fn the_create_capability_does_not_change_a_role() {
     }
 }
 
-#[tokio::test]
-async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
-    let cluster = TestCluster::builder().nodes(3).start().await;
-    let root = Vault::root(&cluster);
-    root.put("app", json!({"a": "b"})).await;
-    let signer = Signer::new("one");
-    let set = json!({"keys": [signer.jwk()]}).to_string();
-    let good = MockProviderServer::start_with_tls(move |_: ProviderRequest| {
-        let set = set.clone();
-        async move { Reply::of(set) }
-    })
-    .await;
-    let hanging = MockProviderServer::start(|_: ProviderRequest| std::future::pending::<Reply>()).await;
-    let lying =
-        MockProviderServer::start(|_: ProviderRequest| async { Reply::of("<html>hidden</html>") }).await;
-    let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave"});
-    for (mount, provider) in [("good", &good), ("hanging", &hanging), ("lying", &lying)] {
-        let path = format!("sys/auth/{mount}");
-        root.post(&path, json!({"type": "jwt"})).await.expect(204);
-        let mut config =
-            json!({"jwks_url": format!("{}/keys", provider.url), "jwks_ca_pem": provider.authority});
-        let path = format!("auth/{mount}/config");
-        if mount != "good" {
-            let answer = root.post(&path, config.clone()).await;
-            assert_error(&answer, 400, "error checking jwks URL");
-            assert!(!answer.text().contains("hidden"));
-            config["skip_jwks_validation"] = json!(true);
-            let warned = root.post(&path, config).await.expect(200).json();
-            assert!(warned["warnings"].to_string().contains("without TLS"), "{warned}");
-        } else {
-            root.post(&path, config).await.expect(204);
-        }
-        root.post(&format!("auth/{mount}/role/app"), role.clone())
-            .await
-            .expect(204);
-    }
-    let jwt = signer.sign(&claims("ann"));
-    login(&root, "good", "app", &jwt).await.expect(200);
-    assert_error(
-        &login(&root, "lying", "app", &jwt).await,
-        502,
-        "identity provider",
-    );
+mod slow {
+    use super::*;
 
-    // While many logins wait for the hanging provider, other logins, writes and reads succeed.
-    let storm: Vec<_> = (0..150)
-        .map(|_| {
-            let (vault, jwt) = (root.clone(), jwt.clone());
-            tokio::spawn(async move { login(&vault, "hanging", "app", &jwt).await.status })
+    #[tokio::test]
+    async fn a_hanging_or_faulty_provider_does_not_affect_other_requests() {
+        let cluster = TestCluster::builder().nodes(3).start().await;
+        let root = Vault::root(&cluster);
+        root.put("app", json!({"a": "b"})).await;
+        let signer = Signer::new("one");
+        let set = json!({"keys": [signer.jwk()]}).to_string();
+        let good = MockProviderServer::start_with_tls(move |_: ProviderRequest| {
+            let set = set.clone();
+            async move { Reply::of(set) }
         })
-        .collect();
-    for node in 0..3 {
-        // A request that is held up beyond the node's request timeout fails.
-        login(&root.at(node), "good", "app", &jwt).await.expect(200);
-        assert_eq!(root.at(node).fields("app").await.0, json!({"a": "b"}));
-    }
-    for status in storm {
-        let status = status.await.expect("a response");
-        assert!(matches!(status, 502 | 429), "{status}");
+        .await;
+        let hanging = MockProviderServer::start(|_: ProviderRequest| std::future::pending::<Reply>()).await;
+        let lying =
+            MockProviderServer::start(|_: ProviderRequest| async { Reply::of("<html>hidden</html>") }).await;
+        let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave"});
+        for (mount, provider) in [("good", &good), ("hanging", &hanging), ("lying", &lying)] {
+            let path = format!("sys/auth/{mount}");
+            root.post(&path, json!({"type": "jwt"})).await.expect(204);
+            let mut config =
+                json!({"jwks_url": format!("{}/keys", provider.url), "jwks_ca_pem": provider.authority});
+            let path = format!("auth/{mount}/config");
+            if mount != "good" {
+                let answer = root.post(&path, config.clone()).await;
+                assert_error(&answer, 400, "error checking jwks URL");
+                assert!(!answer.text().contains("hidden"));
+                config["skip_jwks_validation"] = json!(true);
+                let warned = root.post(&path, config).await.expect(200).json();
+                assert!(warned["warnings"].to_string().contains("without TLS"), "{warned}");
+            } else {
+                root.post(&path, config).await.expect(204);
+            }
+            root.post(&format!("auth/{mount}/role/app"), role.clone())
+                .await
+                .expect(204);
+        }
+        let jwt = signer.sign(&claims("ann"));
+        login(&root, "good", "app", &jwt).await.expect(200);
+        assert_error(
+            &login(&root, "lying", "app", &jwt).await,
+            502,
+            "identity provider",
+        );
+
+        // While many logins wait for the hanging provider, other logins, writes and reads succeed.
+        let storm: Vec<_> = (0..150)
+            .map(|_| {
+                let (vault, jwt) = (root.clone(), jwt.clone());
+                tokio::spawn(async move { login(&vault, "hanging", "app", &jwt).await.status })
+            })
+            .collect();
+        for node in 0..3 {
+            // A request that is held up beyond the node's request timeout fails.
+            login(&root.at(node), "good", "app", &jwt).await.expect(200);
+            assert_eq!(root.at(node).fields("app").await.0, json!({"a": "b"}));
+        }
+        for status in storm {
+            let status = status.await.expect("a response");
+            assert!(matches!(status, 502 | 429), "{status}");
+        }
     }
 }
 
