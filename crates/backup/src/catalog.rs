@@ -89,6 +89,10 @@ impl Catalog {
         for reason in listing.skipped {
             self.skip(directory, reason);
         }
+        for entry in listing.files.iter().filter(|entry| is_packed_backup(&entry.name)) {
+            let reason = "it is compressed or encrypted again; unpack it to use it";
+            self.skip(&directory.child(&entry.name), reason.to_owned());
+        }
         for entry in listing
             .files
             .iter()
@@ -208,6 +212,13 @@ pub(crate) fn parse_location(location: &str) -> Option<ScheduledName> {
 fn parse_directory_name(name: &str) -> Option<(&str, &str)> {
     let is_id = |id: &str| id.len() == CLUSTER_ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     name.rsplit_once('-').filter(|(_, id)| is_id(id))
+}
+
+/// Whether a name is that of a backup after another program has packed it, such as `prod.backup.gz`.
+fn is_packed_backup(name: &str) -> bool {
+    const PACKED_EXTENSIONS: [&str; 8] = ["age", "bz2", "gpg", "gz", "lz4", "xz", "zip", "zst"];
+    name.rsplit_once('.')
+        .is_some_and(|(stem, extension)| stem.ends_with(EXTENSION) && PACKED_EXTENSIONS.contains(&extension))
 }
 
 #[cfg(test)]

@@ -228,7 +228,10 @@ async fn a_loss_is_refused_if_a_named_backup_cannot_be_read() {
     let scheduled = path(&fixture, "scheduled");
     fs::create_dir(&scheduled).unwrap();
     fs::copy(&compressed, scheduled.join("prod.backup")).unwrap();
-    let sources = [&compressed, &empty, &scheduled].map(|source| ["--from", text(source)]);
+    let packed = path(&fixture, "packed");
+    fs::create_dir(&packed).unwrap();
+    fs::copy(&compressed, packed.join("prod.backup.gz")).unwrap();
+    let sources = [&compressed, &empty, &scheduled, &packed].map(|source| ["--from", text(source)]);
     let sources = sources.concat();
     let error = fixture
         .repair(0, &[&sources[..], &RECORD_LOST[..]].concat())
@@ -237,6 +240,7 @@ async fn a_loss_is_refused_if_a_named_backup_cannot_be_read() {
         "prod.backup.gz may have a copy",
         "empty has no copy",
         "scheduled may have a copy",
+        "packed may have a copy",
         "Nothing was recorded as lost",
     ] {
         assert!(error.contains(expected), "{error}");
