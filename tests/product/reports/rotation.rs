@@ -244,8 +244,9 @@ async fn only_a_caller_who_may_read_a_secret_gets_the_comparison() {
         }"#;
     leak.root.write_policy("auditor", policy).await;
     let unknown = ["hidden", "latest-only", "readable"];
-    let unknown =
-        unknown.map(|name| format!("secret/{name} unknown yes not compared: you may not read this secret"));
+    let unknown = unknown.map(|name| {
+        format!("secret/{name} unknown yes not compared: needs permission to read it, without a use limit")
+    });
 
     let auditor = leak.cluster.client_as(Some(&leak.cluster.identity("cn:auditor")));
     let (rows, _) = report(&auditor, &about_identity(&leak.accessor)).await;

@@ -232,7 +232,9 @@ impl Assessment {
             StatusReason::Staged => format!("unchanged in a staged version: {}", list(secret)),
             StatusReason::VersionDestroyed => "not compared: the version is destroyed".to_owned(),
             StatusReason::VersionNotRecorded => "the version that was unwrapped is not recorded".to_owned(),
-            StatusReason::NotPermitted => "not compared: you may not read this secret".to_owned(),
+            StatusReason::NotPermitted => {
+                "not compared: needs permission to read it, without a use limit".to_owned()
+            }
             StatusReason::NoActiveVersion => "the secret has no active version".to_owned(),
             _ => "not compared".to_owned(),
         });

@@ -127,7 +127,7 @@ fn position(view: &StateView, beginning: StreamStart) -> Result<u64, OperationEr
         StreamStart::Now => Ok(newest),
         StreamStart::After(number) if numbering.position_of(number) > newest => {
             Err(OperationError::Invalid(format!(
-                "after: the last event has the number {}",
+                "after: the last event has the number {}, so this position may be from another cluster",
                 numbering.event_id(newest)
             )))
         }
