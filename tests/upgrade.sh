@@ -11,8 +11,8 @@ cd "$(dirname "$0")/.."
 released=$(realpath "$1")
 program=$(realpath "${2:-${CARGO_TARGET_DIR:-target}/release/conclave}")
 released_commit=${RELEASED_COMMIT:-21be7b9a}
-# The state machine version from which the audit log is stored in segment files.
-audit_segments_version=12
+# The state machine version that the upgrade must reach.
+newest_version=13
 folder=$(mktemp -d)
 patience_s=60
 source tests/support/steps.sh
@@ -37,6 +37,7 @@ main() {
   step "upgrade node-1 and roll it back"
   had_segments=$(find "$folder/cluster/node-1/data/log" -name '*.segment')
   run_with "$program" node-1
+  [ "$released_commit" != 21be7b9a ] || write_what_version_13_extends
   stop_node node-1
   if [ -z "$had_segments" ]; then
     if timeout "$patience_s" "$released" server --config "$folder/cluster/node-1/node.toml" >"$folder/refused" 2>&1; then
@@ -46,6 +47,7 @@ main() {
     find "$folder/cluster/node-1/data" -mindepth 1 -delete
   fi
   start_node "$released" node-1
+  [ "$released_commit" != 21be7b9a ] || read_it_after_the_rollback
 
   for node in node-1 node-2 node-3; do
     step "upgrade $node"
@@ -62,7 +64,7 @@ main() {
   expect kept "$("$program" get vault/50)"
 
   step "continue the audit log in segment files"
-  eventually all_use_audit_segments
+  eventually all_have_the_newest_version
   # A segment is closed at 1/16 of the limit. These entries fill several, and nothing is pruned.
   "$program" audit limit --bytes 8388608 --yes
   vault --output /dev/null "https://${nodes%%,*}/v1/secret/data/audited#[1-4000]"
@@ -89,8 +91,35 @@ main() {
   step "passed: $puts puts"
 }
 
-all_use_audit_segments() {
-  "$program" status --json | jq --exit-status --slurp --argjson version "$audit_segments_version" \
+# At the upgraded node of a mixed cluster: a mount that moves twice, a batch role with a secret ID, and aggregated denials.
+write_what_version_13_extends() {
+  local api=${CONCLAVE_ADDRESSES%%,*}/v1 secret_id token
+  vault "$api/sys/mounts/first" --data '{"type": "kv"}'
+  vault "$api/first/db" --data '{"password": "moved"}'
+  vault --output /dev/null "$api/sys/remount" --data '{"from": "first", "to": "second"}'
+  vault --output /dev/null "$api/sys/remount" --data '{"from": "second", "to": "third"}'
+  vault "$api/sys/auth/approle" --data '{"type": "approle"}'
+  vault --output /dev/null "$api/auth/approle/role/job" --data '{"role_id": "job", "token_type": "batch"}'
+  secret_id=$(vault "$api/auth/approle/role/job/secret-id" --data '{}' | jq .data.secret_id)
+  token=$(vault "$api/auth/approle/login" --data "{\"role_id\": \"job\", \"secret_id\": $secret_id}" | jq -r .auth.client_token)
+  echo "$token" >"$folder/batch-token"
+  as_batch_token --output /dev/null "$api/secret/data/denied/[1-16]"
+}
+
+read_it_after_the_rollback() {
+  local api=${CONCLAVE_ADDRESSES%%,*}/v1
+  expect moved "$(vault "$api/third/db" | jq -r .data.password)"
+  expect job "$(as_batch_token "$api/auth/token/lookup-self" | jq -r .data.meta.role_name)"
+  "$released" audit list --outcome denied | grep -F denied/1 >/dev/null
+  "$released" cluster verify
+}
+
+as_batch_token() {
+  curl --noproxy '*' --silent --show-error --cacert "$CONCLAVE_CA" --header "X-Vault-Token: $(cat "$folder/batch-token")" "$@"
+}
+
+all_have_the_newest_version() {
+  "$program" status --json | jq --exit-status --slurp --argjson version "$newest_version" \
     'length == 3 and all(.status.rules_version >= $version)'
 }
 
