@@ -150,7 +150,7 @@ mod tests {
         for (name_bytes, named) in [(4, AggregatedSubjects::NAMED_MAX), (200, 9)] {
             let mut subjects = AggregatedSubjects::default();
             for number in 0..100 {
-                let name = FullName::setec(&format!("{number:0name_bytes$}")).unwrap();
+                let name = FullName::setec(format!("{number:0name_bytes$}")).unwrap();
                 subjects.add(1, Subject::Secret(&name));
             }
             subjects.add(2, Subject::Other("status"));
