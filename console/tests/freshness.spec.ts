@@ -44,10 +44,10 @@ test("a selected version is read with its present state", async ({ page, cluster
 });
 
 test("a KV v1 secret that was replaced is revealed with its new value", async ({ page, cluster }) => {
-  await cluster.vault("legacy/rotated", { password: "first" });
-  await logIn(page, cluster, "ada", "/secrets/legacy/rotated");
+  await cluster.vault("legacy/warehouse/rotated", { password: "first" });
+  await logIn(page, cluster, "ada", "/secrets/legacy/warehouse/rotated");
   await expect(button(page, "Reveal")).toBeVisible();
-  await cluster.vault("legacy/rotated", { password: "second" });
+  await cluster.vault("legacy/warehouse/rotated", { password: "second" });
   await button(page, "Reveal").click();
   await expect(page.getByText("second", { exact: true })).toBeVisible();
 });
