@@ -334,7 +334,8 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
             json!({"token": token, "increment": 60}),
             60,
         ),
-        (&root, "auth/token/renew-accessor", by_accessor, 3_600),
+        // Without an increment, the last one applies again.
+        (&root, "auth/token/renew-accessor", by_accessor, 60),
     ] {
         let renewed = holder.post(path, body).await.expect(200).json();
         assert_eq!(renewed["auth"]["lease_duration"], seconds, "{path}");

@@ -99,7 +99,7 @@ async fn import_records_are_stored_by_source_and_all_routes_need_root() {
     write(&root, path, json!({"records": {"c": null}})).await;
     assert_eq!(
         read(&root, path).await,
-        json!({"records": {"a/b": {"n": 1}}, "next": null})
+        json!({"records": {"a/b": {"n": 1}}, "next": null, "value_bytes_max": 1 << 20})
     );
     assert_eq!(read(&root, &format!("{path}?key=a/b")).await, json!({"n": 1}));
     assert_eq!(read(&root, "sys/import/records/two").await["records"], json!({}));
