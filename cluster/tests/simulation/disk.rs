@@ -272,7 +272,8 @@ impl LogDisk for WatchedDisk {
             std::mem::take(&mut known.kept)
         };
         self.shared.disk.open()?;
-        self.shared.record_changes(&kept);
+        // Their space was judged when they were written.
+        self.shared.record_changes(&kept, |_| SpaceClass::Nothing);
         Ok(Arc::new(WatchedEngine {
             engine: self.shared.disk.engine(),
             shared: self.shared.clone(),
@@ -294,7 +295,23 @@ impl Shared {
         self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn record_changes(&self, batch: &[Change]) {
+    fn record_failed_appends(&self, batch: &[Change]) {
+        let directory = self.lock().directory;
+        for change in batch {
+            if let Change::Put { key, value } = change
+                && let Some(index) = index_of(key)
+            {
+                let weight = space_class_of(value);
+                self.history.record(Event::AppendFailed {
+                    directory,
+                    index,
+                    weight,
+                });
+            }
+        }
+    }
+
+    fn record_changes(&self, batch: &[Change], weight_of: fn(&[u8]) -> SpaceClass) {
         let mut known = self.lock();
         for change in batch {
             known.content.change(change);
@@ -317,7 +334,7 @@ impl Shared {
                         .checked_sub(1)
                         .and_then(|index| known.content.term_of(index)),
                     content,
-                    weight: space_class_of(value),
+                    weight: weight_of(value),
                 });
             } else if key[..] == *VOTE_KEY {
                 let vote: VoteRecord = decode_record(value);
@@ -416,12 +433,13 @@ impl LogEngine for WatchedEngine {
         };
         let Some(keeps) = full else {
             self.engine.write(batch, durability)?;
-            self.shared.record_changes(&changes);
+            self.shared.record_changes(&changes, space_class_of);
             return Ok(());
         };
         // The outcome of a failed write is unknown.
         if keeps {
             self.engine.write(batch, Durability::Buffered)?;
+            self.shared.record_failed_appends(&changes);
             self.shared.lock().kept.extend(changes);
         }
         Err(no_space())

@@ -59,6 +59,12 @@ pub enum Event {
     FoundReverted { node: usize },
     /// A node exited because its disk was full.
     EndedFull { node: usize },
+    /// The write of an entry failed on a full disk, but is stored anyway. The next start reports it as appended.
+    AppendFailed {
+        directory: Directory,
+        index: u64,
+        weight: SpaceClass,
+    },
     /// A node applied an entry, while it knew of no later term than `in_term`.
     Applied {
         node: usize,

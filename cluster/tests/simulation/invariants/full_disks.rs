@@ -29,6 +29,11 @@ impl Invariant for FullDisks {
                 index,
                 weight,
                 ..
+            }
+            | Event::AppendFailed {
+                directory,
+                index,
+                weight,
             } => {
                 let Some((free_bytes, since)) = self.free.get(&directory.node) else {
                     return Ok(());
