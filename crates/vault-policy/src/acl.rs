@@ -69,7 +69,7 @@ impl Acl {
         identity: &Identity,
         now_ms: u64,
     ) -> Self {
-        let (mut accepted, mut forbidden) = (Vec::new(), Vec::new());
+        let (mut path_rules, mut forbidden) = (Vec::new(), Vec::new());
         for GrantedPolicy {
             policy,
             namespace,
@@ -80,23 +80,23 @@ impl Acl {
                 if rule.until_ms.is_some_and(|until_ms| until_ms < now_ms) {
                     continue;
                 }
-                let Some(rendered) = rule.path.render(identity, namespace, filling) else {
+                let Some(rendered_path) = rule.path.render(identity, namespace, filling) else {
                     continue;
                 };
-                let pattern = &rendered.pattern;
+                let pattern = &rendered_path.pattern;
                 let path = full_path(namespace, pattern.strip_prefix('/').unwrap_or(pattern)).into_owned();
-                match rendered.has_forbidden_value && !matches!(rule.rule, Rule::Deny) {
+                match rendered_path.has_forbidden_value && !matches!(rule.rule, Rule::Deny) {
                     true => forbidden.push((path, rule)),
-                    false => accepted.push((path, rule)),
+                    false => path_rules.push((path, rule)),
                 }
             }
         }
-        let mut rules = RuleIndex::with_folded_names(&accepted);
+        let mut rules = RuleIndex::with_folded_names(&path_rules);
         if !forbidden.is_empty() {
-            accepted.extend(forbidden);
-            let all = RuleIndex::with_folded_names(&accepted);
-            rules.valid_until_ms = all.valid_until_ms;
-            rules.with_forbidden_values = Some(Box::new(Self(AclKind::Ruled(all))));
+            path_rules.extend(forbidden);
+            let full_index = RuleIndex::with_folded_names(&path_rules);
+            rules.valid_until_ms = full_index.valid_until_ms;
+            rules.with_forbidden_values = Some(Box::new(Self(AclKind::Ruled(full_index))));
         }
         Self(AclKind::Ruled(rules))
     }
@@ -128,12 +128,12 @@ impl Acl {
         match (&self.0, operation.capability()) {
             (AclKind::Root(root), _) => is_within(root, namespace),
             (AclKind::Ruled(_), None) => true,
-            (AclKind::Ruled(rules), Some(needed)) => {
+            (AclKind::Ruled(rules), Some(capability)) => {
                 let relative_path = path;
                 let (rules, path) = rules.for_path(namespace, path);
                 let rule = rules.deciding_rule(&path, operation.is_listing());
                 let second = rules.second_list_rule(&path).filter(|_| operation.is_listing());
-                let permits = |rule: &Rule| rule.capabilities().contains(needed);
+                let permits = |rule: &Rule| rule.capabilities().contains(capability);
                 rule.is_some_and(permits)
                     && second.is_none_or(permits)
                     && self
@@ -150,12 +150,12 @@ impl Acl {
             return None;
         };
         let (rules, path) = rules.for_path(namespace, path);
-        let deciding = rules.deciding_rule(&path, false)?;
+        let deciding_rule = rules.deciding_rule(&path, false)?;
         if rules.exact.contains_key(&*path) {
             return Some(path.into_owned());
         }
         let mut wildcards = rules.wildcards.iter();
-        match wildcards.find(|(_, rule)| std::ptr::eq(rule, deciding)) {
+        match wildcards.find(|(_, rule)| std::ptr::eq(rule, deciding_rule)) {
             Some((pattern, _)) => Some(pattern.as_written()),
             None => rules
                 .longest_prefix(&path)
@@ -176,13 +176,13 @@ impl Acl {
         };
         let (rules, path) = rules.for_path(request.namespace, request.path);
         let is_listing = request.operation.is_listing();
-        let mut allowed = rules.deciding_rule(&path, is_listing)?.decide(request)?;
+        let mut decision = rules.deciding_rule(&path, is_listing)?.decide(request)?;
         if let Some(acl) = self.second_acl() {
-            allowed = allowed.intersect(acl.decide(request)?);
+            decision = decision.intersect(acl.decide(request)?);
         }
         match rules.second_list_rule(&path).filter(|_| is_listing) {
-            Some(second) => Some(allowed.intersect(second.decide(request)?)),
-            None => Some(allowed),
+            Some(second) => Some(decision.intersect(second.decide(request)?)),
+            None => Some(decision),
         }
     }
 
@@ -196,13 +196,14 @@ impl Acl {
             parameters: Parameters::None,
             wrap_for: None,
         };
-        let is_spelled_out = match &self.0 {
+        let has_exact_rule = match &self.0 {
             AclKind::Root(_) => true,
             AclKind::Ruled(rules) => {
-                rules.exact.contains_key(path) && !rules.rendered.iter().any(|rendered| rendered == path)
+                rules.exact.contains_key(path)
+                    && !rules.rendered.iter().any(|templated_path| templated_path == path)
             }
         };
-        is_spelled_out && self.decide(&request).is_some()
+        has_exact_rule && self.decide(&request).is_some()
     }
 
     /// Whether the decision on a read or write of this path depends on the request's parameters.
@@ -230,16 +231,18 @@ impl Acl {
             AclKind::Ruled(rules) => {
                 let limit = self.second_acl().map(|acl| acl.capabilities(namespace, path));
                 let (rules, path) = rules.for_path(namespace, path);
-                let mut granted = capability_names(rules.deciding_rule(&path, true));
-                granted.retain(|name| limit.as_ref().is_none_or(|limit| limit.contains(name)));
+                let mut capabilities = capability_names(rules.deciding_rule(&path, true));
+                capabilities.retain(|name| limit.as_ref().is_none_or(|limit| limit.contains(name)));
                 if let Some(second) = rules.second_list_rule(&path) {
-                    let also = second.capabilities().names();
-                    granted.retain(|name| !matches!(*name, "list" | "scan") || also.contains(name));
+                    let second_capabilities = second.capabilities().names();
+                    capabilities.retain(|name| {
+                        !matches!(*name, "list" | "scan") || second_capabilities.contains(name)
+                    });
                 }
-                if granted.is_empty() {
+                if capabilities.is_empty() {
                     vec![Rule::DENY]
                 } else {
-                    granted
+                    capabilities
                 }
             }
         }
@@ -251,10 +254,10 @@ impl Acl {
             return None;
         };
         Some([&rules.exact, &rules.prefixes].map(|rules| {
-            let named = rules
+            let entries = rules
                 .iter()
                 .map(|(path, rule)| (path.as_str(), capability_names(Some(rule))));
-            named.collect()
+            entries.collect()
         }))
     }
 
@@ -277,8 +280,8 @@ impl Acl {
         let allows = |rule: &Rule| !rule.capabilities().is_empty();
         let allow_below = |rules: &RulesByPath| {
             let from = rules.range::<str, _>((Included(mount), Unbounded));
-            let mut below = from.take_while(|(path, _)| path.starts_with(mount));
-            below.any(|(_, rule)| allows(rule))
+            let mut rules_below = from.take_while(|(path, _)| path.starts_with(mount));
+            rules_below.any(|(_, rule)| allows(rule))
         };
         let wildcards = &rules.wildcards;
         rules.deciding_rule(mount, true).is_some_and(allows)
@@ -356,23 +359,23 @@ fn full_path<'p>(namespace: &NamespacePath, path: &'p str) -> Cow<'p, str> {
 }
 
 fn is_within(root: &NamespacePath, namespace: &NamespacePath) -> bool {
-    let below = namespace.as_str().strip_prefix(root.as_str());
-    below.is_some_and(|below| root.as_str().is_empty() || below.is_empty() || below.starts_with('/'))
+    let suffix = namespace.as_str().strip_prefix(root.as_str());
+    suffix.is_some_and(|suffix| root.as_str().is_empty() || suffix.is_empty() || suffix.starts_with('/'))
 }
 
 impl RuleIndex {
     /// Like [`Self::new`], and also indexes the rules with case-insensitive names in lowercase.
     fn with_folded_names(paths: &[(String, &PathRule)]) -> Self {
         let mut rules = Self::new(paths.iter().map(|(path, rule)| (path.as_str(), *rule)));
-        let templated = paths.iter().filter(|(_, rule)| rule.path.is_templated());
-        rules.rendered = templated.map(|(path, _)| path.clone()).collect();
-        let folded = paths
+        let templated_rules = paths.iter().filter(|(_, rule)| rule.path.is_templated());
+        rules.rendered = templated_rules.map(|(path, _)| path.clone()).collect();
+        let folded_rules = paths
             .iter()
             .map(|(path, rule)| (case_folding::fold_case(path), *rule));
-        let folded: Vec<_> = folded.collect();
-        if folded.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
-            let folded = folded.iter().map(|(path, rule)| (&**path, *rule));
-            rules.folded = Some(Self::new(folded).into());
+        let folded_rules: Vec<_> = folded_rules.collect();
+        if folded_rules.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
+            let folded_rules = folded_rules.iter().map(|(path, rule)| (&**path, *rule));
+            rules.folded = Some(Self::new(folded_rules).into());
         }
         rules
     }
@@ -387,35 +390,35 @@ impl RuleIndex {
                 Pattern::Wildcards(path) => (&mut wildcards, path.into()),
             };
             match by_path.get_mut(&*path) {
-                Some(known) => known.merge(rule),
+                Some(existing_rule) => existing_rule.merge(rule),
                 None => {
                     by_path.insert(path.into_owned(), rule.clone());
                 }
             }
             rules.valid_until_ms = match (rules.valid_until_ms, *until_ms) {
-                (Some(one), Some(other)) => Some(one.min(other)),
-                (one, other) => one.or(other),
+                (Some(lhs), Some(rhs)) => Some(lhs.min(rhs)),
+                (lhs, rhs) => lhs.or(rhs),
             };
         }
         let wildcards = wildcards.into_iter();
         rules.wildcards = wildcards
             .map(|(path, rule)| (Wildcards::parse(&path), rule))
             .collect();
-        rules.wildcards.sort_by(|(one, _), (other, _)| {
-            (other.priority(), other.path()).cmp(&(one.priority(), one.path()))
-        });
+        rules
+            .wildcards
+            .sort_by(|(lhs, _), (rhs, _)| (rhs.priority(), rhs.path()).cmp(&(lhs.priority(), lhs.path())));
         rules
     }
 
     /// Returns the rule set for a path, and the full path in that set's spelling.
     pub(super) fn for_path<'p>(&self, namespace: &NamespacePath, path: &'p str) -> (&Self, Cow<'p, str>) {
         let path = path.trim_start_matches('/');
-        let whole = full_path(namespace, path);
+        let absolute_path = full_path(namespace, path);
         if !case_folding::has_name(path) {
-            return (self, whole);
+            return (self, absolute_path);
         }
-        let folded = case_folding::fold_case(&whole).into_owned();
-        (self.folded.as_deref().unwrap_or(self), folded.into())
+        let folded_path = case_folding::fold_case(&absolute_path).into_owned();
+        (self.folded.as_deref().unwrap_or(self), folded_path.into())
     }
 
     /// The most specific rule for a path. For a list, a rule matches with or without the trailing slash.
@@ -470,8 +473,8 @@ impl RuleIndex {
             .wildcards
             .iter()
             .take_while(|(pattern, _)| Some(pattern.priority()) > least);
-        let mut matching = weightier.filter(|(pattern, _)| pattern.matches(path));
-        matching
+        let mut candidates = weightier.filter(|(pattern, _)| pattern.matches(path));
+        candidates
             .next()
             .map(|(pattern, rule)| (pattern.priority(), rule))
             .or(least.zip(prefix.map(|(_, rule)| rule)))
@@ -490,8 +493,8 @@ impl RuleIndex {
             let common = nearest
                 .chars()
                 .zip(path.chars())
-                .take_while(|(one, other)| one == other);
-            let length: usize = common.map(|(one, _)| one.len_utf8()).sum();
+                .take_while(|(lhs, rhs)| lhs == rhs);
+            let length: usize = common.map(|(character, _)| character.len_utf8()).sum();
             path = &path[..length];
         }
     }
@@ -855,8 +858,8 @@ mod tests {
             .decide(&list)
             .and_then(|allowed| allowed.keys)
             .expect("a filter");
-        let shown = ["a", "b", "b/", "c/"].map(|key| acl.passes_keys_filter(keys, &list, key));
-        assert_eq!(shown, [true, false, false, true]);
+        let visibility = ["a", "b", "b/", "c/"].map(|key| acl.passes_keys_filter(keys, &list, key));
+        assert_eq!(visibility, [true, false, false, true]);
         assert!(
             acl.decide(&request(Read, "kv/metadata/a"))
                 .is_some_and(|allowed| allowed.keys.is_none())

@@ -29,16 +29,16 @@ pub(super) fn fold_case(path: &str) -> Cow<'_, str> {
         let after_slashes = path.match_indices('/').map(|(slash, _)| slash + 1);
         [0].into_iter().chain(after_slashes)
     };
-    let name = segments().find_map(|at| Some(at + name_offset(&path[at..])?));
+    let name = segments().find_map(|offset| Some(offset + name_offset(&path[offset..])?));
     // A `+` before `auth/` stands for a namespace. The mount's path that follows it is case-sensitive.
     let wildcard = || {
         let mount = segments()
-            .find(|at| path[*at..].starts_with("auth/"))
+            .find(|offset| path[*offset..].starts_with("auth/"))
             .unwrap_or(0);
         Some(mount + path[mount..].find('+')?)
     };
-    let at = name.or_else(wildcard);
-    let (before, name) = path.split_at(at.unwrap_or(path.len()));
+    let fold_offset = name.or_else(wildcard);
+    let (before, name) = path.split_at(fold_offset.unwrap_or(path.len()));
     if name.contains(char::is_uppercase) {
         format!("{before}{}", name.to_lowercase()).into()
     } else {
@@ -49,10 +49,10 @@ pub(super) fn fold_case(path: &str) -> Cow<'_, str> {
 fn name_offset(path: &str) -> Option<usize> {
     for (prefix, markers) in NESTED_NAMES {
         if let Some(rest) = path.strip_prefix(prefix) {
-            let at = markers
+            let offsets = markers
                 .iter()
                 .filter_map(|marker| Some(rest.find(*marker)? + marker.len()));
-            return Some(prefix.len() + at.min()?);
+            return Some(prefix.len() + offsets.min()?);
         }
     }
     let names = NAMES.iter().find(|names| path.starts_with(**names));

@@ -46,14 +46,14 @@ struct Decision<'a> {
 impl Acl {
     /// The differences between this ACL, on a server with this matching of lists, and `after` in Conclave. There is at
     /// most one for each pair of deciding rules.
-    pub fn differences(&self, matching: ListMatching, after: &Self) -> Vec<AclDifference> {
-        self.differences_in_listable(matching, after, &|_| true)
+    pub fn differences(&self, list_matching: ListMatching, after: &Self) -> Vec<AclDifference> {
+        self.differences_in_listable(list_matching, after, &|_| true)
     }
 
     /// Like [`Self::differences`], but compares lists only for the directories that `is_listable` selects.
     pub fn differences_in_listable(
         &self,
-        matching: ListMatching,
+        list_matching: ListMatching,
         after: &Self,
         is_listable: &dyn Fn(&str) -> bool,
     ) -> Vec<AclDifference> {
@@ -70,11 +70,11 @@ impl Acl {
                 }];
             }
         };
-        let (mut differences, mut seen) = (Vec::new(), BTreeSet::new());
-        for sample in sample_paths(before, matching, after) {
+        let (mut differences, mut seen_changes) = (Vec::new(), BTreeSet::new());
+        for sample in sample_paths(before, list_matching, after) {
             let directory = format!("{}/", sample.strip_suffix('/').unwrap_or(&sample));
             for (path, is_listing) in [(sample, false), (directory, true)] {
-                let old = Decision::new(before, &path, is_listing.then_some(matching));
+                let old = Decision::new(before, &path, is_listing.then_some(list_matching));
                 let new = Decision::new(after, &path, is_listing.then_some(ListMatching::MostSpecific));
                 let Some(is_wider) = old.change_to(&new, is_listing) else {
                     continue;
@@ -83,7 +83,7 @@ impl Acl {
                     continue;
                 }
                 let rules = [old.rule, new.rule].map(|rule| rule.map(ptr::from_ref));
-                if seen.insert((rules, is_listing, is_wider)) {
+                if seen_changes.insert((rules, is_listing, is_wider)) {
                     differences.push(AclDifference {
                         path,
                         before: old.capabilities,
@@ -110,18 +110,18 @@ impl Acl {
         for set in &sets {
             samples.extend(set.samples(depth_max));
             if !set.is_single_path() {
-                let shared = sets.iter().filter_map(|other| set.intersect(other));
-                samples.extend(shared.flat_map(|shared| shared.samples(depth_max)));
+                let intersections = sets.iter().filter_map(|other| set.intersect(other));
+                samples.extend(intersections.flat_map(|intersection| intersection.samples(depth_max)));
             }
         }
         samples
     }
 }
 
-fn sample_paths(before: &RuleIndex, matching: ListMatching, after: &RuleIndex) -> BTreeSet<String> {
+fn sample_paths(before: &RuleIndex, list_matching: ListMatching, after: &RuleIndex) -> BTreeSet<String> {
     let (before, after) = (before.by_pattern(), after.by_pattern());
     let patterns: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-    let lists_differ = matching != ListMatching::MostSpecific;
+    let lists_differ = list_matching != ListMatching::MostSpecific;
     let mut sets = Vec::new();
     for pattern in patterns {
         let rules = before.get(pattern).zip(after.get(pattern));
@@ -141,8 +141,8 @@ fn sample_paths(before: &RuleIndex, matching: ListMatching, after: &RuleIndex) -
     for (set, _) in sets.iter().filter(|(_, is_relevant)| *is_relevant) {
         samples.extend(set.samples(depth_max));
         if !set.is_single_path() {
-            let shared = sets.iter().filter_map(|(other, _)| set.intersect(other));
-            samples.extend(shared.flat_map(|shared| shared.samples(depth_max)));
+            let intersections = sets.iter().filter_map(|(other, _)| set.intersect(other));
+            samples.extend(intersections.flat_map(|intersection| intersection.samples(depth_max)));
         }
     }
     samples
@@ -169,8 +169,8 @@ impl<'a> Decision<'a> {
 
     /// `None` if both allow the same. Otherwise whether `after` may allow more.
     fn change_to(&self, after: &Self, is_listing: bool) -> Option<bool> {
-        let is_kept = |name: &&'static str| self.capabilities.contains(name);
-        if !after.capabilities.iter().all(is_kept) {
+        let had_capability = |name: &&'static str| self.capabilities.contains(name);
+        if !after.capabilities.iter().all(had_capability) {
             return Some(true);
         }
         let constraints = match (self.rule, after.rule) {
@@ -186,8 +186,11 @@ impl<'a> Decision<'a> {
 /// `None` if the constraints are equal. Otherwise whether one that `old` has was changed, which may allow more.
 fn constraint_change(old: &Permissions, new: &Permissions, is_listing: bool) -> Option<bool> {
     // For each constraint: whether it is unchanged, and whether `old` has it.
-    let wrapping = (old.wrap_min, old.wrap_max);
-    let mut constraints = vec![(wrapping == (new.wrap_min, new.wrap_max), wrapping != (None, None))];
+    let old_wrap_bounds = (old.wrap_min, old.wrap_max);
+    let mut constraints = vec![(
+        old_wrap_bounds == (new.wrap_min, new.wrap_max),
+        old_wrap_bounds != (None, None),
+    )];
     if is_listing {
         constraints.push((old.page_max == new.page_max, old.page_max.is_some()));
         constraints.push((old.keys == new.keys, old.keys.is_some()));
@@ -199,47 +202,46 @@ fn constraint_change(old: &Permissions, new: &Permissions, is_listing: bool) -> 
         constraints.push((are_same_values(&old.denied, &new.denied), !old.denied.is_empty()));
         constraints.push((old.required == new.required, !old.required.is_empty()));
     }
-    let changed = constraints.into_iter().filter(|(is_unchanged, _)| !is_unchanged);
-    changed.map(|(_, was_set)| was_set).max()
+    let changes = constraints.into_iter().filter(|(is_unchanged, _)| !is_unchanged);
+    changes.map(|(_, was_set)| was_set).max()
 }
 
-fn is_same_rule(one: &Rule, other: &Rule) -> bool {
-    match (one, other) {
+fn is_same_rule(lhs: &Rule, rhs: &Rule) -> bool {
+    match (lhs, rhs) {
         (Rule::Deny, Rule::Deny) => true,
-        (Rule::Permit(one), Rule::Permit(other)) => {
-            one.capabilities.names() == other.capabilities.names()
-                && constraint_change(one, other, true).is_none()
-                && constraint_change(one, other, false).is_none()
+        (Rule::Permit(lhs), Rule::Permit(rhs)) => {
+            lhs.capabilities.names() == rhs.capabilities.names()
+                && constraint_change(lhs, rhs, true).is_none()
+                && constraint_change(lhs, rhs, false).is_none()
         }
         _ => false,
     }
 }
 
-fn are_same_values(one: &Values, other: &Values) -> bool {
-    let is_subset = |some: &[Value], all: &[Value]| {
-        some.iter()
-            .all(|value| all.iter().any(|other| is_same_value(value, other)))
+fn are_same_values(lhs: &Values, rhs: &Values) -> bool {
+    let is_subset = |subset: &[Value], superset: &[Value]| {
+        subset
+            .iter()
+            .all(|value| superset.iter().any(|other| is_same_value(value, other)))
     };
-    one.keys().eq(other.keys())
-        && (one.values().zip(other.values()))
-            .all(|(one, other)| is_subset(one, other) && is_subset(other, one))
+    lhs.keys().eq(rhs.keys())
+        && (lhs.values().zip(rhs.values())).all(|(lhs, rhs)| is_subset(lhs, rhs) && is_subset(rhs, lhs))
 }
 
 /// Compares values without their positions in the text.
-fn is_same_value(one: &Value, other: &Value) -> bool {
-    match (one, other) {
-        (Value::List(one), Value::List(other)) => {
-            let mut pairs = one.iter().zip(other);
-            one.len() == other.len() && pairs.all(|(one, other)| is_same_value(&one.value, &other.value))
+fn is_same_value(lhs: &Value, rhs: &Value) -> bool {
+    match (lhs, rhs) {
+        (Value::List(lhs), Value::List(rhs)) => {
+            let mut pairs = lhs.iter().zip(rhs);
+            lhs.len() == rhs.len() && pairs.all(|(lhs, rhs)| is_same_value(&lhs.value, &rhs.value))
         }
-        (Value::Object(one), Value::Object(other)) => {
-            let mut pairs = one.iter().zip(other);
-            one.len() == other.len()
-                && pairs.all(|(one, other)| {
-                    one.name == other.name && is_same_value(&one.node.value, &other.node.value)
-                })
+        (Value::Object(lhs), Value::Object(rhs)) => {
+            let mut pairs = lhs.iter().zip(rhs);
+            lhs.len() == rhs.len()
+                && pairs
+                    .all(|(lhs, rhs)| lhs.name == rhs.name && is_same_value(&lhs.node.value, &rhs.node.value))
         }
-        _ => one == other,
+        _ => lhs == rhs,
     }
 }
 
@@ -265,7 +267,13 @@ mod tests {
     fn summary(before: &Acl, matching: ListMatching, after: &Acl) -> Vec<String> {
         let differences = before.differences(matching, after).into_iter();
         differences
-            .map(|found| format!("{}{}", if found.is_wider { '+' } else { '-' }, found.path))
+            .map(|difference| {
+                format!(
+                    "{}{}",
+                    if difference.is_wider { '+' } else { '-' },
+                    difference.path
+                )
+            })
             .collect()
     }
 

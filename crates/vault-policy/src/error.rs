@@ -24,9 +24,9 @@ pub struct SyntaxError {
 }
 
 impl SyntaxError {
-    pub fn at(at: usize, reason: impl Into<Cow<'static, str>>) -> Self {
+    pub fn at(offset: usize, reason: impl Into<Cow<'static, str>>) -> Self {
         let reason = reason.into();
-        Self { at, reason }
+        Self { at: offset, reason }
     }
 
     pub(super) fn into_policy_error(self, text: &str) -> PolicyError {

@@ -60,9 +60,9 @@ pub fn parse_duration(text: &str) -> Option<(bool, Duration)> {
     if text.is_empty() {
         return Some((false, Duration::ZERO));
     }
-    let whole = |text: &str, seconds: i64| text.parse::<i64>().ok()?.checked_mul(seconds);
-    let days = text.strip_suffix('d').and_then(|days| whole(days, DAY_S));
-    let duration = match whole(text, 1).or(days) {
+    let to_seconds = |text: &str, seconds: i64| text.parse::<i64>().ok()?.checked_mul(seconds);
+    let days = text.strip_suffix('d').and_then(|days| to_seconds(days, DAY_S));
+    let duration = match to_seconds(text, 1).or(days) {
         Some(seconds) => SignedDuration::from_secs(seconds),
         None => text.parse().ok()?,
     };

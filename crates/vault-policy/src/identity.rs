@@ -70,13 +70,13 @@ impl Template {
     /// Returns `None` if the braces are unbalanced.
     pub(super) fn parse(path: &str) -> Option<Self> {
         let mut pieces = path.split("{{");
-        let beginning = pieces.next().filter(|beginning| !beginning.contains("}}"))?;
+        let prefix = pieces.next().filter(|prefix| !prefix.contains("}}"))?;
         let gap = |piece: &str| {
             let (selector, text) = piece.split_once("}}")?;
             (!text.contains("}}")).then(|| (selector.trim().to_owned(), text.to_owned()))
         };
         Some(Self {
-            beginning: beginning.to_owned(),
+            beginning: prefix.to_owned(),
             gaps: pieces.map(gap).collect::<Option<_>>()?,
         })
     }
@@ -98,7 +98,7 @@ impl Template {
         &self,
         identity: &Identity,
         namespace: &NamespacePath,
-        filling: TemplateOptions,
+        options: TemplateOptions,
     ) -> Option<RenderedPath<'_>> {
         let mut path = RenderedPath {
             pattern: Cow::Borrowed(self.beginning.as_str()),
@@ -106,9 +106,9 @@ impl Template {
         };
         for (selector, text) in &self.gaps {
             let value = identity.resolve(selector, namespace)?;
-            let has_forbidden_wildcard = value.contains(['*', '+']) && !filling.wildcards;
+            let has_forbidden_wildcard = value.contains(['*', '+']) && !options.wildcards;
             path.has_forbidden_value |= has_forbidden_wildcard
-                || (value.contains('/') && !filling.slashes)
+                || (value.contains('/') && !options.slashes)
                 || value.contains(ESCAPES);
             let pattern = path.pattern.to_mut();
             match has_forbidden_wildcard {
@@ -128,10 +128,10 @@ impl Identity {
             return self.entity.as_ref()?.resolve(selector);
         }
         let (kind, selector) = selector.strip_prefix("identity.groups.")?.split_once('.')?;
-        let (which, selector) = selector.split_once('.')?;
+        let (group_key, selector) = selector.split_once('.')?;
         let group = self.groups.iter().find(|group| match kind {
-            "ids" => group.id == which,
-            "names" => group.namespace == *namespace && group.name == which,
+            "ids" => group.id == group_key,
+            "names" => group.namespace == *namespace && group.name == group_key,
             _ => false,
         })?;
         resolve_common_selector(selector, &group.id, &group.name, &group.metadata)

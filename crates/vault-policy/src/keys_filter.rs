@@ -44,19 +44,19 @@ impl KeysFilter {
     }
 
     pub(super) fn path_of(&self, list: &str, key: &str) -> String {
-        let written = self.0.iter().map(|piece| match piece {
+        let parts = self.0.iter().map(|piece| match piece {
             TemplatePart::Text(text) => text.clone(),
             TemplatePart::Path(changes) => apply_transforms(list, changes),
             TemplatePart::Key(changes) => apply_transforms(key, changes),
         });
-        written.collect()
+        parts.collect()
     }
 }
 
 impl TemplatePart {
     fn parse(inner: &str) -> Option<Self> {
         let mut words = split_words(inner)?.into_iter();
-        let what = words.next()?;
+        let variable = words.next()?;
         let mut changes = Vec::new();
         while let Some(bar) = words.next() {
             let change = match (bar, words.next()?) {
@@ -70,7 +70,7 @@ impl TemplatePart {
             };
             changes.push(change);
         }
-        match what {
+        match variable {
             ".path" => Some(Self::Path(changes)),
             ".key" => Some(Self::Key(changes)),
             _ => None,

@@ -52,7 +52,7 @@ impl<'t> Lexer<'t> {
     /// Returns the next token's offset and the token.
     pub(super) fn next(&mut self) -> Result<(usize, Token), SyntaxError> {
         self.skip_whitespace()?;
-        let (at, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.at, self.rest());
         let token = match rest.chars().next() {
             None => Token::End,
             Some('"') if self.is_json => self.json_string()?,
@@ -63,9 +63,9 @@ impl<'t> Lexer<'t> {
             Some(sign @ ('{' | '}' | '[' | ']' | ',')) => self.punctuation(sign),
             Some('=') if !self.is_json => self.punctuation('='),
             Some(':') if self.is_json => self.punctuation('='),
-            Some(other) => return Err(SyntaxError::at(at, unexpected_char_message(other))),
+            Some(other) => return Err(SyntaxError::at(offset, unexpected_char_message(other))),
         };
-        Ok((at, token))
+        Ok((offset, token))
     }
 
     fn punctuation(&mut self, sign: char) -> Token {
@@ -100,7 +100,7 @@ impl<'t> Lexer<'t> {
     }
 
     fn word(&mut self) -> Result<Token, SyntaxError> {
-        let (at, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.at, self.rest());
         let end = rest.find(|character: char| !character.is_alphanumeric() && !"_-.".contains(character));
         let word = &rest[..end.unwrap_or(rest.len())];
         self.at += word.len();
@@ -108,13 +108,13 @@ impl<'t> Lexer<'t> {
             "true" => Ok(Token::Bool(true)),
             "false" => Ok(Token::Bool(false)),
             "null" if self.is_json => Ok(Token::Null),
-            _ if self.is_json => Err(SyntaxError::at(at, UNQUOTED)),
+            _ if self.is_json => Err(SyntaxError::at(offset, UNQUOTED)),
             word => Ok(Token::Word(word.to_owned())),
         }
     }
 
     fn number(&mut self) -> Result<Token, SyntaxError> {
-        let (at, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.at, self.rest());
         // A sign is part of the number at its start and in an exponent.
         let mut before = 'e';
         let end = rest.find(|character: char| {
@@ -127,11 +127,11 @@ impl<'t> Lexer<'t> {
         let number = parse_number(text, self.is_json);
         number
             .map(Token::Number)
-            .ok_or_else(|| SyntaxError::at(at, "invalid number, or too large"))
+            .ok_or_else(|| SyntaxError::at(offset, "invalid number, or too large"))
     }
 
     fn json_string(&mut self) -> Result<Token, SyntaxError> {
-        let (at, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.at, self.rest());
         let mut is_escaped = true;
         let end = rest.bytes().position(|byte| {
             let is_end = byte == b'\n' || (byte == b'"' && !is_escaped);
@@ -139,16 +139,16 @@ impl<'t> Lexer<'t> {
             is_end
         });
         let end = end.filter(|end| rest.as_bytes()[*end] == b'"');
-        let string = &rest[..=end.ok_or_else(|| SyntaxError::at(at, UNTERMINATED))?];
+        let string = &rest[..=end.ok_or_else(|| SyntaxError::at(offset, UNTERMINATED))?];
         self.at += string.len();
         let text = object::decode_json_string(string)
-            .ok_or_else(|| SyntaxError::at(at, "invalid escape in a JSON string"))?;
+            .ok_or_else(|| SyntaxError::at(offset, "invalid escape in a JSON string"))?;
         Ok(Token::Text(text.to_string()))
     }
 
     fn hcl_string(&mut self) -> Result<Token, SyntaxError> {
         let begin = self.at;
-        let unended = || SyntaxError::at(begin, UNTERMINATED);
+        let unterminated_error = || SyntaxError::at(begin, UNTERMINATED);
         self.at += 1;
         // Bytes, because one character may be written as several escapes.
         let mut text = Vec::new();
@@ -156,19 +156,19 @@ impl<'t> Lexer<'t> {
             let rest = &self.text.as_bytes()[self.at..];
             match rest {
                 [b'"', ..] => break,
-                [] | [b'\n', ..] => return Err(unended()),
+                [] | [b'\n', ..] => return Err(unterminated_error()),
                 [b'\\', ..] => {
-                    let (length, what) = decode_escape(rest).ok_or_else(|| {
+                    let (length, bytes) = decode_escape(rest).ok_or_else(|| {
                         SyntaxError::at(
                             self.at,
                             "unknown escape; write a literal backslash as two backslashes",
                         )
                     })?;
                     self.at += length;
-                    text.extend(what);
+                    text.extend(bytes);
                 }
                 [b'$', b'{', ..] => {
-                    let length = interpolation_length(rest).ok_or_else(unended)?;
+                    let length = interpolation_length(rest).ok_or_else(unterminated_error)?;
                     text.extend_from_slice(&rest[..length]);
                     self.at += length;
                 }
@@ -188,10 +188,10 @@ impl<'t> Lexer<'t> {
     /// removed from all lines, provided that all have it.
     fn heredoc(&mut self) -> Result<Token, SyntaxError> {
         let begin = self.at;
-        let opening = &self.rest()[2..];
-        let indented = opening.strip_prefix('-');
-        let (word, body) = indented
-            .unwrap_or(opening)
+        let header = &self.rest()[2..];
+        let indented_header = header.strip_prefix('-');
+        let (word, body) = indented_header
+            .unwrap_or(header)
             .split_once('\n')
             .filter(|(word, _)| !word.is_empty() && word.chars().all(is_heredoc_marker_char))
             .ok_or_else(|| {
@@ -199,14 +199,14 @@ impl<'t> Lexer<'t> {
             })?;
         let mut length = 0;
         for line in body.split_inclusive('\n') {
-            let closing = line.trim_start();
-            if closing.trim_end_matches('\n') != word {
+            let trimmed_line = line.trim_start();
+            if trimmed_line.trim_end_matches('\n') != word {
                 length += line.len();
                 continue;
             }
             self.at = self.text.len() - body.len() + length + line.trim_end_matches('\n').len();
-            let (lines, indentation) = (&body[..length], &line[..line.len() - closing.len()]);
-            let text = if indented.is_none() {
+            let (lines, indentation) = (&body[..length], &line[..line.len() - trimmed_line.len()]);
+            let text = if indented_header.is_none() {
                 lines.to_owned() + indentation
             } else if lines
                 .split_inclusive('\n')
@@ -250,7 +250,7 @@ fn unexpected_char_message(character: char) -> &'static str {
 /// Parses a number. As in C, `0x1f` and `017` are integers, except in JSON.
 fn parse_number(text: &str, is_json: bool) -> Option<Number> {
     let digits = text.strip_prefix('-').unwrap_or(text);
-    let whole = |digits: &str, radix| {
+    let parse_integer = |digits: &str, radix| {
         let sign = if text.starts_with('-') { "-" } else { "" };
         i64::from_str_radix(&format!("{sign}{digits}"), radix)
             .map(Number::Whole)
@@ -258,7 +258,7 @@ fn parse_number(text: &str, is_json: bool) -> Option<Number> {
     };
     let hexadecimal = digits.strip_prefix("0x").or_else(|| digits.strip_prefix("0X"));
     if let Some(digits) = hexadecimal.filter(|_| !is_json) {
-        return whole(digits, 16);
+        return parse_integer(digits, 16);
     }
     if !digits.bytes().all(|digit| digit.is_ascii_digit()) {
         let real = text.parse().ok().filter(|real: &f64| real.is_finite());
@@ -267,15 +267,15 @@ fn parse_number(text: &str, is_json: bool) -> Option<Number> {
     let is_octal = digits.len() > 1 && digits.starts_with('0');
     match (is_octal, is_json) {
         (true, true) => None,
-        (true, false) => whole(digits, 8),
-        (false, _) => whole(digits, 10),
+        (true, false) => parse_integer(digits, 8),
+        (false, _) => parse_integer(digits, 10),
     }
 }
 
 /// Decodes an escape. Returns its length and the bytes that it stands for.
 fn decode_escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
-    let number = |at: usize, digits: usize, radix: u32| {
-        let digits = std::str::from_utf8(text.get(at..at + digits)?).ok()?;
+    let number = |offset: usize, digits: usize, radix: u32| {
+        let digits = std::str::from_utf8(text.get(offset..offset + digits)?).ok()?;
         let is_number = digits.chars().all(|digit| digit.is_digit(radix));
         u32::from_str_radix(digits, radix).ok().filter(|_| is_number)
     };
@@ -302,10 +302,10 @@ fn decode_escape(text: &[u8]) -> Option<(usize, Vec<u8>)> {
 /// The length of a `${…}`, including nested braces.
 fn interpolation_length(text: &[u8]) -> Option<usize> {
     let mut depth = 0_usize;
-    for (at, byte) in text.iter().enumerate() {
+    for (offset, byte) in text.iter().enumerate() {
         match byte {
             b'{' => depth += 1,
-            b'}' if depth == 1 => return Some(at + 1),
+            b'}' if depth == 1 => return Some(offset + 1),
             b'}' => depth -= 1,
             _ => {}
         }

@@ -109,7 +109,7 @@ pub fn parse_with<T>(
     }
     let text = normalize_text(text);
     let read = parser::parse(&text).and_then(read);
-    read.map_err(|fault| fault.into_policy_error(&text))
+    read.map_err(|error| error.into_policy_error(&text))
 }
 
 fn normalize_text(text: &str) -> Cow<'_, str> {

@@ -23,11 +23,11 @@ impl NamedDirectories {
             return false;
         };
         self.0.iter().any(|pattern| {
-            let above = namespace
+            let namespace_segments = namespace
                 .as_str()
                 .split('/')
                 .filter(|segment| !segment.is_empty());
-            let mut segments = above.chain(directory.split('/')).peekable();
+            let mut segments = namespace_segments.chain(directory.split('/')).peekable();
             let mut pattern = pattern.split('/');
             while let Some(segment) = segments.next() {
                 let is_match = match pattern.next() {

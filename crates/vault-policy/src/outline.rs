@@ -37,11 +37,11 @@ impl RuleOutline {
     /// Whether a request path may match both rules. Only the text before the first wildcard or template is compared, so
     /// this errs on the side of yes.
     pub fn may_overlap(&self, other: &Self) -> bool {
-        let covers = |wide: &Self, narrow: &Self| {
+        let is_wider = |wide: &Self, narrow: &Self| {
             let prefix = wide.literal_prefix();
             prefix.len() < wide.path.len() && narrow.literal_prefix().starts_with(prefix)
         };
-        self.path == other.path || covers(self, other) || covers(other, self)
+        self.path == other.path || is_wider(self, other) || is_wider(other, self)
     }
 
     /// The selectors of the path's templates, such as `identity.entity.name`.

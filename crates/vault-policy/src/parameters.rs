@@ -58,30 +58,30 @@ impl Parameters<'_> {
             // The query parameters that select data, such as `version`, are integers.
             Self::Query(_) => Some(Kind::Integer),
             Self::Typed(body) => {
-                let field = body.declared.iter().find(|(declared, _)| *declared == name);
+                let field = body.declared.iter().find(|(field_name, _)| *field_name == name);
                 field.map(|(_, kind)| *kind)
             }
         }
     }
 
-    pub(super) fn has(&self, wanted: &str) -> bool {
-        !self.all(|name, _| name != wanted)
+    pub(super) fn has(&self, parameter_name: &str) -> bool {
+        !self.all(|name, _| name != parameter_name)
     }
 
     /// The text of a parameter's first value.
-    pub(super) fn text(&self, wanted: &str) -> Option<String> {
-        let mut found = None;
+    pub(super) fn text(&self, parameter_name: &str) -> Option<String> {
+        let mut parameter_text = None;
         self.all(|name, value| {
-            if name == wanted {
-                found = Some(match value {
+            if name == parameter_name {
+                parameter_text = Some(match value {
                     ParameterValue::Json(json) => object::decode_json_string(json)
                         .map_or_else(|| json.to_owned(), |text| text.to_string()),
                     ParameterValue::Text(text) => text.to_owned(),
                 });
             }
-            found.is_none()
+            parameter_text.is_none()
         });
-        found
+        parameter_text
     }
 }
 
@@ -96,7 +96,7 @@ impl ParameterValue<'_> {
 
     /// Whether it matches one of these values. An empty list matches everything.
     pub(super) fn matches_any(&self, values: &[Value]) -> bool {
-        let is = |value: &Value| match (value, self) {
+        let is_match = |value: &Value| match (value, self) {
             (Value::Text(pattern), Self::Text(text)) => matches(pattern, text),
             (_, Self::Text(_)) => false,
             (Value::Text(pattern), Self::Json(json)) => {
@@ -104,7 +104,7 @@ impl ParameterValue<'_> {
             }
             (value, Self::Json(json)) => is_equal(value, json),
         };
-        values.is_empty() || values.iter().any(is)
+        values.is_empty() || values.iter().any(is_match)
     }
 }
 
@@ -116,7 +116,7 @@ pub(super) fn matches(pattern: &str, text: &str) -> bool {
     match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
         (Some(_), Some(_)) => text.contains(&pattern[1..pattern.len() - 1]),
         (Some(end), None) => text.ends_with(end),
-        (None, Some(beginning)) => text.starts_with(beginning),
+        (None, Some(prefix)) => text.starts_with(prefix),
         (None, None) => text == pattern,
     }
 }
@@ -137,9 +137,9 @@ fn is_equal(value: &Value, json: &str) -> bool {
             list.len() == nodes.len() && nodes.iter().zip(&list).all(is_equal)
         }),
         Value::Object(fields) => Object::parse(json.as_bytes()).is_ok_and(|object| {
-            let mut all = fields.iter();
+            let mut field_iter = fields.iter();
             object.fields().count() == fields.len()
-                && all.all(|field| {
+                && field_iter.all(|field| {
                     object
                         .field(&field.name)
                         .is_some_and(|json| is_equal(&field.node.value, json))
@@ -161,7 +161,7 @@ mod tests {
         };
         let values: Vec<Value> = nodes.into_iter().map(|node| node.value).collect();
         let body = Object::parse(format!("{{\"a\": {json}}}").as_bytes()).unwrap();
-        Parameters::Body(&body).all(|_, given| given.matches_any(&values))
+        Parameters::Body(&body).all(|_, parameter| parameter.matches_any(&values))
     }
 
     #[test]

@@ -51,7 +51,10 @@ pub(super) fn parse(text: &str) -> Result<Vec<Field>, SyntaxError> {
     let fields = parser.fields(&Token::Sign('}'))?;
     match parser.take()? {
         (_, Token::End) => Ok(fields),
-        (at, _) => Err(SyntaxError::at(at, "expected nothing after the closing brace")),
+        (offset, _) => Err(SyntaxError::at(
+            offset,
+            "expected nothing after the closing brace",
+        )),
     }
 }
 
@@ -97,9 +100,9 @@ impl Parser<'_> {
     }
 
     fn field(&mut self) -> Result<Field, SyntaxError> {
-        let (at, name) = match self.take()? {
-            (at, Token::Word(name) | Token::Text(name)) => (at, name),
-            (at, _) => return Err(SyntaxError::at(at, "expected a name, or the closing brace")),
+        let (offset, name) = match self.take()? {
+            (offset, Token::Word(name) | Token::Text(name)) => (offset, name),
+            (offset, _) => return Err(SyntaxError::at(offset, "expected a name, or the closing brace")),
         };
         let is_json = self.lexer.is_json();
         let node = match &self.next.1 {
@@ -118,11 +121,15 @@ impl Parser<'_> {
             _ if is_json => return Err(SyntaxError::at(self.next.0, "expected a colon")),
             _ => return Err(SyntaxError::at(self.next.0, "expected `=` or `{`")),
         };
-        Ok(Field { at, name, node })
+        Ok(Field {
+            at: offset,
+            name,
+            node,
+        })
     }
 
     fn value(&mut self) -> Result<Node, SyntaxError> {
-        let (at, token) = self.take()?;
+        let (offset, token) = self.take()?;
         let value = match token {
             Token::Null => Value::Null,
             Token::Bool(is_true) => Value::Bool(is_true),
@@ -132,13 +139,13 @@ impl Parser<'_> {
             Token::Sign('[') => Value::List(self.nested(Self::list)?),
             Token::Word(_) => {
                 return Err(SyntaxError::at(
-                    at,
+                    offset,
                     "expected a value; strings need quotation marks (\")",
                 ));
             }
-            Token::Sign(_) | Token::End => return Err(SyntaxError::at(at, "expected a value")),
+            Token::Sign(_) | Token::End => return Err(SyntaxError::at(offset, "expected a value")),
         };
-        Ok(Node { at, value })
+        Ok(Node { at: offset, value })
     }
 
     fn list(&mut self) -> Result<Vec<Node>, SyntaxError> {

@@ -53,10 +53,10 @@ impl<'p> PathSet<'p> {
 
     /// The paths that are in this set only with a trailing slash, as `kv/a` for `kv/a/*`.
     pub(super) fn directories(&self) -> Option<Self> {
-        let (last, above) = self.segments.split_last()?;
-        let may_be_empty = matches!(last, Segment::Literal("") | Segment::StartsWith(""));
-        (may_be_empty && !above.is_empty()).then(|| Self {
-            segments: above.to_vec(),
+        let (last, parent_segments) = self.segments.split_last()?;
+        let can_be_empty = matches!(last, Segment::Literal("") | Segment::StartsWith(""));
+        (can_be_empty && !parent_segments.is_empty()).then(|| Self {
+            segments: parent_segments.to_vec(),
             is_open: false,
         })
     }
@@ -66,12 +66,12 @@ impl<'p> PathSet<'p> {
         let mut segments: Vec<Segment<'p>> = directory.split('/').map(Segment::Literal).collect();
         let depth = segments.len();
         segments.push(ANY_SEGMENT);
-        let mut shared = self.intersect(&Self {
+        let mut intersection = self.intersect(&Self {
             segments,
             is_open: true,
         })?;
-        shared.segments.drain(..depth);
-        Some(shared)
+        intersection.segments.drain(..depth);
+        Some(intersection)
     }
 
     /// `None` if no path is in both.
@@ -109,7 +109,7 @@ impl<'p> PathSet<'p> {
 impl Segment<'_> {
     fn intersect(self, other: Self) -> Option<Self> {
         match (self, other) {
-            (Self::Literal(one), Self::Literal(another)) => (one == another).then_some(self),
+            (Self::Literal(lhs), Self::Literal(rhs)) => (lhs == rhs).then_some(self),
             (Self::Literal(text) | Self::StartsWith(text), Self::StartsWith(start))
                 if text.starts_with(start) =>
             {

@@ -7,12 +7,12 @@ pub(super) const ESCAPES: [char; 2] = ['\u{1}', '\u{2}'];
 
 /// The pattern that matches exactly this text.
 pub(super) fn escape(text: &str) -> String {
-    let escaped = text.chars().map(|character| match character {
+    let characters = text.chars().map(|character| match character {
         '*' => ESCAPES[0],
         '+' => ESCAPES[1],
         other => other,
     });
-    escaped.collect()
+    characters.collect()
 }
 
 /// The text that a pattern without wildcards matches.
@@ -114,11 +114,11 @@ impl Wildcards {
             return false;
         }
         let mut parts = path.split('/');
-        let mut wanted = self.path.split('/').zip(self.text.split('/')).peekable();
-        while let Some((wanted_part, text)) = wanted.next() {
+        let mut pattern_parts = self.path.split('/').zip(self.text.split('/')).peekable();
+        while let Some((pattern_part, text)) = pattern_parts.next() {
             let Some(part) = parts.next() else { return false };
-            let is_open = !self.weight.is_whole && wanted.peek().is_none();
-            if !(wanted_part == "+" || text == part || (is_open && part.starts_with(text))) {
+            let is_open = !self.weight.is_whole && pattern_parts.peek().is_none();
+            if !(pattern_part == "+" || text == part || (is_open && part.starts_with(text))) {
                 return false;
             }
         }
@@ -126,13 +126,13 @@ impl Wildcards {
     }
 
     /// Whether the pattern may match something in a directory, which ends in a slash.
-    pub(super) fn may_match_below(&self, folder: &str) -> bool {
-        let mut wanted = self.path.split('/');
-        let mut parts = folder.trim_end_matches('/').split('/');
+    pub(super) fn may_match_below(&self, directory: &str) -> bool {
+        let mut pattern_parts = self.path.split('/');
+        let mut parts = directory.trim_end_matches('/').split('/');
         parts.all(|part| {
-            wanted
+            pattern_parts
                 .next()
-                .is_some_and(|wanted| wanted == "+" || wanted == part)
+                .is_some_and(|pattern_part| pattern_part == "+" || pattern_part == part)
         })
     }
 }

@@ -111,8 +111,8 @@ impl Permissions {
     }
 
     fn decide(&self, request: &Request<'_>) -> Option<AllowedRequest<'_>> {
-        let needed = request.operation.capability();
-        if needed.is_some_and(|needed| !self.capabilities.contains(needed))
+        let capability = request.operation.capability();
+        if capability.is_some_and(|capability| !self.capabilities.contains(capability))
             || !self.allows_wrapping_ttl(request.wrap_for)
         {
             return None;
@@ -131,12 +131,12 @@ impl Permissions {
     }
 
     /// Whether the requested wrapping TTL is within the limits.
-    fn allows_wrapping_ttl(&self, wrap_for: Option<Duration>) -> bool {
+    fn allows_wrapping_ttl(&self, wrap_ttl: Option<Duration>) -> bool {
         if self.wrap_min.is_none() && self.wrap_max.is_none() {
             return true;
         }
-        wrap_for.is_some_and(|wrap_for| {
-            self.wrap_min.is_none_or(|min| wrap_for >= min) && self.wrap_max.is_none_or(|max| wrap_for <= max)
+        wrap_ttl.is_some_and(|wrap_ttl| {
+            self.wrap_min.is_none_or(|min| wrap_ttl >= min) && self.wrap_max.is_none_or(|max| wrap_ttl <= max)
         })
     }
 
@@ -153,10 +153,10 @@ impl Permissions {
         parameters.all(|name, value| {
             let name = name.to_lowercase();
             let kind = parameters.kind(&name);
-            let (denied, allowed) = (self.denied.get(&name), self.allowed.get(&name));
+            let (denied_values, allowed_values) = (self.denied.get(&name), self.allowed.get(&name));
             !denies_all
-                && !denied.is_some_and(|values| is_denied(&value, kind, values))
-                && allowed.map_or(allows_others, |values| is_allowed(&value, kind, values))
+                && !denied_values.is_some_and(|values| is_denied(&value, kind, values))
+                && allowed_values.map_or(allows_others, |values| is_allowed(&value, kind, values))
         })
     }
 
@@ -164,16 +164,20 @@ impl Permissions {
     fn apply_pagination_limit(&self, parameters: &Parameters<'_>) -> Option<Option<u64>> {
         const NAME: &str = "limit";
         const MAX: &str = "max";
-        let asked = parameters.text(NAME);
+        let limit_text = parameters.text(NAME);
         let Some(max) = self.page_max else {
-            return Some(asked.is_some_and(|asked| asked == MAX).then_some(0));
+            return Some(
+                limit_text
+                    .is_some_and(|limit_text| limit_text == MAX)
+                    .then_some(0),
+            );
         };
-        match asked.as_deref() {
+        match limit_text.as_deref() {
             None if self.required.contains(NAME) => None,
             None | Some("" | MAX) => Some(Some(max)),
-            Some(asked) => match asked.parse::<u64>().ok()? {
+            Some(limit_text) => match limit_text.parse::<u64>().ok()? {
                 0 => Some(Some(max)),
-                asked => (asked <= max).then_some(None),
+                limit => (limit <= max).then_some(None),
             },
         }
     }
@@ -182,21 +186,23 @@ impl Permissions {
 /// Stands for all parameters that are not listed.
 const ANY_PARAMETER: &str = "*";
 
-fn min_if_set<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
-    match (one, other) {
-        (Some(one), Some(other)) => Some(one.min(other)),
-        (one, other) => one.or(other),
+fn min_if_set<T: Ord>(lhs: Option<T>, rhs: Option<T>) -> Option<T> {
+    match (lhs, rhs) {
+        (Some(lhs), Some(rhs)) => Some(lhs.min(rhs)),
+        (lhs, rhs) => lhs.or(rhs),
     }
 }
 
 /// Merges value lists. If either matches any value, so does the result.
-fn merge_values(into: &mut Values, other: &Values) {
+fn merge_values(target: &mut Values, other: &Values) {
     for (name, values) in other {
-        match into.get_mut(name) {
-            Some(known) if known.is_empty() || values.is_empty() => known.clear(),
-            Some(known) => known.extend_from_slice(values),
+        match target.get_mut(name) {
+            Some(existing_values) if existing_values.is_empty() || values.is_empty() => {
+                existing_values.clear()
+            }
+            Some(existing_values) => existing_values.extend_from_slice(values),
             None => {
-                into.insert(name.clone(), values.clone());
+                target.insert(name.clone(), values.clone());
             }
         }
     }
@@ -248,8 +254,9 @@ impl Capabilities {
     }
 
     pub(super) fn names(self) -> Vec<&'static str> {
-        let all = Capability::ALL.into_iter();
-        all.filter(|capability| self.contains(*capability))
+        let capabilities = Capability::ALL.into_iter();
+        capabilities
+            .filter(|capability| self.contains(*capability))
             .map(Capability::as_str)
             .collect()
     }

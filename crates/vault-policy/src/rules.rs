@@ -35,14 +35,14 @@ pub(super) fn parse_rules(fields: Vec<Field>) -> Result<Vec<PathRule>, SyntaxErr
         match name.as_str() {
             "path" => {
                 for path in objects(node)?.into_iter().flatten() {
-                    for supplied in objects(path.node)? {
+                    for rule_fields in objects(path.node)? {
                         if rules.len() == RULES_MAX {
                             return Err(SyntaxError::at(
                                 path.at,
                                 format!("a policy can have at most {RULES_MAX} paths"),
                             ));
                         }
-                        rules.push(parse_rule(path.at, &path.name, supplied)?);
+                        rules.push(parse_rule(path.at, &path.name, rule_fields)?);
                     }
                 }
             }
@@ -54,14 +54,15 @@ pub(super) fn parse_rules(fields: Vec<Field>) -> Result<Vec<PathRule>, SyntaxErr
     Ok(rules)
 }
 
-fn parse_rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, SyntaxError> {
+fn parse_rule(offset: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, SyntaxError> {
     if path.contains("+*") {
         return Err(SyntaxError::at(
-            at,
+            offset,
             "`+*` is invalid: `+` matches a whole path segment, and `*` any suffix",
         ));
     }
-    let template = Template::parse(path).ok_or_else(|| SyntaxError::at(at, "`{{` and `}}` do not match"))?;
+    let template =
+        Template::parse(path).ok_or_else(|| SyntaxError::at(offset, "`{{` and `}}` do not match"))?;
     let (mut permissions, mut is_denied, mut until_ms) = (Permissions::default(), false, None);
     let mut has_unsupported_grant = false;
     let mut add = |to: &mut Permissions, capability| match capability {
@@ -128,13 +129,13 @@ fn parse_rule(at: usize, path: &str, fields: Vec<Field>) -> Result<PathRule, Syn
         && max < min
     {
         return Err(SyntaxError::at(
-            at,
+            offset,
             "max_wrapping_ttl is less than min_wrapping_ttl",
         ));
     }
     if permissions.keys.is_some() && !permissions.capabilities.contains(Capability::List) {
         return Err(SyntaxError::at(
-            at,
+            offset,
             "list_scan_response_keys_filter_path needs the capability list",
         ));
     }
@@ -169,16 +170,19 @@ const KEYS: [&str; 13] = [
 
 /// Parses a capability. `None` stands for `deny`.
 fn capability(node: Node) -> Result<Option<Capability>, SyntaxError> {
-    let at = node.at;
+    let offset = node.at;
     let name = text(node)?;
     if name == Rule::DENY {
         return Ok(None);
     }
     Capability::from_name(&name).map(Some).ok_or_else(|| {
-        let known = Capability::ALL.map(Capability::as_str).join(", ");
+        let capability_names = Capability::ALL.map(Capability::as_str).join(", ");
         SyntaxError::at(
-            at,
-            format!("unknown capability; expected one of {known} or {}", Rule::DENY),
+            offset,
+            format!(
+                "unknown capability; expected one of {capability_names} or {}",
+                Rule::DENY
+            ),
         )
     })
 }
@@ -194,7 +198,7 @@ fn expand_legacy_policy(node: Node) -> Result<&'static [Option<Capability>], Syn
         Some(Delete),
         Some(Sudo),
     ];
-    let at = node.at;
+    let offset = node.at;
     match text(node)?.as_str() {
         "" => Ok(&[]),
         "deny" => Ok(&[None]),
@@ -202,7 +206,7 @@ fn expand_legacy_policy(node: Node) -> Result<&'static [Option<Capability>], Syn
         "write" => Ok(&SUDO[..5]),
         "sudo" => Ok(&SUDO),
         _ => Err(SyntaxError::at(
-            at,
+            offset,
             "unknown policy; expected read, write, sudo or deny",
         )),
     }
@@ -241,10 +245,11 @@ fn text(node: Node) -> Result<String, SyntaxError> {
 }
 
 /// Adds the allowed or denied values of each parameter. Parameter names are case-insensitive.
-fn add_parameter_values(node: Node, into: &mut Values) -> Result<(), SyntaxError> {
+fn add_parameter_values(node: Node, target: &mut Values) -> Result<(), SyntaxError> {
     for parameter in objects(node)?.into_iter().flatten() {
         let values = list(parameter.node)?.into_iter().map(|node| node.value);
-        into.entry(parameter.name.to_lowercase())
+        target
+            .entry(parameter.name.to_lowercase())
             .or_default()
             .extend(values);
     }
@@ -283,21 +288,23 @@ fn parse_optional<T>(
     expected: &'static str,
     read: impl FnOnce(&str) -> Option<T>,
 ) -> Result<Option<T>, SyntaxError> {
-    let at = node.at;
+    let offset = node.at;
     match text(node) {
         Ok(text) if text.is_empty() => Ok(None),
-        Ok(text) => read(&text).map(Some).ok_or_else(|| SyntaxError::at(at, expected)),
-        Err(_) => Err(SyntaxError::at(at, expected)),
+        Ok(text) => read(&text)
+            .map(Some)
+            .ok_or_else(|| SyntaxError::at(offset, expected)),
+        Err(_) => Err(SyntaxError::at(offset, expected)),
     }
 }
 
 fn keys_filter(node: Node) -> Result<Option<KeysFilter>, SyntaxError> {
-    let at = node.at;
+    let offset = node.at;
     match text(node)?.as_str() {
         "" => Ok(None),
         text => KeysFilter::parse(text)
             .map(Some)
-            .map_err(|reason| SyntaxError::at(at, reason)),
+            .map_err(|reason| SyntaxError::at(offset, reason)),
     }
 }
 

@@ -45,8 +45,8 @@ impl Acl {
     pub fn has_deny(&self, namespace: &NamespacePath, path: &str) -> bool {
         self.rules().is_some_and(|rules| {
             let (rules, path) = rules.for_path(namespace, path);
-            let deciding = [rules.deciding_rule(&path, true), rules.second_list_rule(&path)];
-            deciding
+            let deciding_rules = [rules.deciding_rule(&path, true), rules.second_list_rule(&path)];
+            deciding_rules
                 .into_iter()
                 .flatten()
                 .any(|rule| matches!(rule, Rule::Deny))
@@ -58,8 +58,8 @@ impl Acl {
     /// One of Vault's paths is affected only by a rule that names the second spelling, so a policy written for Vault decides
     /// about it as Vault does.
     pub fn denies_other_spelling(&self, namespace: &NamespacePath, path: &str) -> bool {
-        let own = SECOND_SPELLINGS.iter().find(|(second, _)| *second == path);
-        let in_vault = own.map(|(_, in_vault)| *in_vault);
+        let entry = SECOND_SPELLINGS.iter().find(|(second, _)| *second == path);
+        let vault_paths = entry.map(|(_, vault_paths)| *vault_paths);
         let is_denied_by_name = |second: &str| {
             let pattern = self.deciding_pattern(namespace, second);
             self.has_deny(namespace, second)
@@ -67,8 +67,8 @@ impl Acl {
         };
         let mut same_operation = SECOND_SPELLINGS
             .iter()
-            .filter(|(_, paths)| paths.contains(&path) || Some(*paths) == in_vault);
-        in_vault
+            .filter(|(_, paths)| paths.contains(&path) || Some(*paths) == vault_paths);
+        vault_paths
             .unwrap_or_default()
             .iter()
             .any(|first| self.has_deny(namespace, first))

@@ -14,17 +14,18 @@ use std::{collections::BTreeSet, iter};
 use zeroize::Zeroizing;
 
 /// Whether an allow rule with these values admits a parameter. `kind` is `None` if the route does not declare it.
-pub(super) fn is_allowed(given: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
+pub(super) fn is_allowed(parameter: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
     if values.is_empty() {
         return true;
     }
-    if let Some(elements) = elements(given) {
+    if let Some(elements) = elements(parameter) {
         // An empty list often selects a default, such as all of the parent's policies, so it must be allowed explicitly.
-        let each = !elements.is_empty() && elements.iter().all(|element| element.matches_any(values));
-        return each || given.matches_any(values);
+        let all_elements_match =
+            !elements.is_empty() && elements.iter().all(|element| element.matches_any(values));
+        return all_elements_match || parameter.matches_any(values);
     }
     let is_list = matches!(kind, Some(Kind::Texts | Kind::Versions));
-    match given
+    match parameter
         .string()
         .filter(|text| is_list && items(text).next().is_some())
     {
@@ -34,16 +35,16 @@ pub(super) fn is_allowed(given: &ParameterValue<'_>, kind: Option<Kind>, values:
             values.iter().any(is_literal)
                 || items(&text).all(|item| ParameterValue::Text(item).matches_any(values))
         }
-        None => given.matches_any(values),
+        None => parameter.matches_any(values),
     }
 }
 
 /// Whether a deny rule with these values matches a parameter. `kind` is `None` if the route does not declare it.
-pub(super) fn is_denied(given: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
-    if given.matches_any(values) {
+pub(super) fn is_denied(parameter: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
+    if parameter.matches_any(values) {
         return true;
     }
-    let elements = elements(given).unwrap_or_else(|| vec![*given]);
+    let elements = elements(parameter).unwrap_or_else(|| vec![*parameter]);
     if elements.iter().any(|element| element.matches_any(values)) {
         return true;
     }
@@ -54,12 +55,13 @@ pub(super) fn is_denied(given: &ParameterValue<'_>, kind: Option<Kind>, values: 
     let all_items = || texts.iter().flat_map(|text| items(text));
     values.iter().any(|value| match value {
         Value::List(nodes) if kind == Some(Kind::Texts) => {
-            let denied: Vec<_> = nodes
+            let denied_items: Vec<_> = nodes
                 .iter()
                 .filter_map(|node| rule_text(&node.value, kind))
                 .collect();
-            let denied: BTreeSet<&str> = denied.iter().map(String::as_str).collect();
-            all_items().all(|item| denied.contains(item)) && all_items().collect::<BTreeSet<_>>() == denied
+            let denied_items: BTreeSet<&str> = denied_items.iter().map(String::as_str).collect();
+            all_items().all(|item| denied_items.contains(item))
+                && all_items().collect::<BTreeSet<_>>() == denied_items
         }
         value => rule_text(value, kind).is_some_and(|pattern| {
             let mut candidates = texts
@@ -71,8 +73,8 @@ pub(super) fn is_denied(given: &ParameterValue<'_>, kind: Option<Kind>, values: 
 }
 
 /// The elements of a JSON array.
-fn elements<'a>(given: &ParameterValue<'a>) -> Option<Vec<ParameterValue<'a>>> {
-    let ParameterValue::Json(json) = *given else {
+fn elements<'a>(parameter: &ParameterValue<'a>) -> Option<Vec<ParameterValue<'a>>> {
+    let ParameterValue::Json(json) = *parameter else {
         return None;
     };
     let list: Vec<&RawValue> = serde_json::from_str(json).ok()?;
@@ -89,8 +91,8 @@ fn items(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// A scalar parameter as text. Declared fields are compared in lowercase, because handlers lowercase most names.
-fn parameter_text(given: &ParameterValue<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>> {
-    let text = match *given {
+fn parameter_text(parameter: &ParameterValue<'_>, kind: Option<Kind>) -> Option<Zeroizing<String>> {
+    let text = match *parameter {
         // Handlers read it as 0 or false.
         ParameterValue::Json("null") if matches!(kind, Some(Kind::Integer | Kind::Flag)) => {
             Zeroizing::default()
@@ -119,17 +121,17 @@ fn rule_text(value: &Value, kind: Option<Kind>) -> Option<String> {
 }
 
 /// Whether a handler reads two texts as the same number, flag or duration.
-fn is_equivalent(kind: Option<Kind>, one: &str, other: &str) -> bool {
-    fn parse_to_same_value<T: PartialEq>(one: &str, other: &str, parse: impl Fn(&str) -> Option<T>) -> bool {
-        parse(one).is_some_and(|one| Some(one) == parse(other))
+fn is_equivalent(kind: Option<Kind>, lhs: &str, rhs: &str) -> bool {
+    fn parse_to_same_value<T: PartialEq>(lhs: &str, rhs: &str, parse: impl Fn(&str) -> Option<T>) -> bool {
+        parse(lhs).is_some_and(|lhs_value| Some(lhs_value) == parse(rhs))
     }
     match kind {
-        Some(Kind::Integer | Kind::Versions) => parse_to_same_value(one, other, |text| match text {
+        Some(Kind::Integer | Kind::Versions) => parse_to_same_value(lhs, rhs, |text| match text {
             "" => Some(0),
             text => field_types::parse_integer(text),
         }),
-        Some(Kind::Flag) => parse_to_same_value(one, other, field_types::parse_flag),
-        Some(Kind::Duration) => parse_to_same_value(one, other, field_types::parse_duration),
+        Some(Kind::Flag) => parse_to_same_value(lhs, rhs, field_types::parse_flag),
+        Some(Kind::Duration) => parse_to_same_value(lhs, rhs, field_types::parse_duration),
         _ => false,
     }
 }

@@ -21,7 +21,7 @@ const DEVICE: &str = "conclave/";
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Info, Put};
-    let all = || {
+    let list_route = || {
         let terms = RouteOptions {
             is_unaudited: true,
             ..RouteOptions::REQUIRES_SUDO
@@ -32,8 +32,8 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .only_in_root()
     };
     vec![
-        ("/sys/audit", all()),
-        ("/sys/audit/", all()),
+        ("/sys/audit", list_route()),
+        ("/sys/audit/", list_route()),
         (
             "/sys/audit/{*path}",
             RouteSpec::new("Not supported: audit devices cannot be enabled or disabled.")

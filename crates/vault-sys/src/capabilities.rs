@@ -59,8 +59,8 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 const PATHS_MAX: usize = 4_096;
 
 pub(super) async fn for_self(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
-    let own = call.bearer.token.as_ref().map(|token| &*token.content);
-    capabilities_response(&call, &Fields::read(&body)?, (&call.bearer.namespace, own)).await
+    let token = call.bearer.token.as_ref().map(|token| &*token.content);
+    capabilities_response(&call, &Fields::read(&body)?, (&call.bearer.namespace, token)).await
 }
 
 pub(super) async fn for_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -71,14 +71,14 @@ pub(super) async fn for_token(call: Call, body: Body) -> Result<ApiResponse, Vau
     if authenticate::is_dev_root_token(&call.app, &call.arrival, &token) {
         return capabilities_response(&call, &fields, (namespace, None)).await;
     }
-    let by = LeaseSelector::Bearer(token.as_bytes());
-    let found = call
+    let selector = LeaseSelector::Bearer(token.as_bytes());
+    let lease = call
         .app
         .leases
-        .find_now::<Token>(&namespace.home, by, call.deadline())
+        .find_now::<Token>(&namespace.home, selector, call.deadline())
         .await?;
-    let found = found.ok_or_else(|| invalid("invalid token"))?;
-    capabilities_response(&call, &fields, (namespace, Some(&found.content))).await
+    let lease = lease.ok_or_else(|| invalid("invalid token"))?;
+    capabilities_response(&call, &fields, (namespace, Some(&lease.content))).await
 }
 
 pub(super) async fn for_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -86,14 +86,14 @@ pub(super) async fn for_accessor(call: Call, body: Body) -> Result<ApiResponse, 
     let accessor = fields.string("accessor")?.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| invalid("missing accessor"))?;
     let namespace = &call.address.namespace;
-    let by = LeaseSelector::Handle(&accessor);
-    let found = call
+    let selector = LeaseSelector::Handle(&accessor);
+    let lease = call
         .app
         .leases
-        .find_now::<Token>(&namespace.home, by, call.deadline())
+        .find_now::<Token>(&namespace.home, selector, call.deadline())
         .await?;
-    let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    capabilities_response(&call, &fields, (namespace, Some(&found.content))).await
+    let lease = lease.ok_or_else(|| invalid("invalid accessor"))?;
+    capabilities_response(&call, &fields, (namespace, Some(&lease.content))).await
 }
 
 /// Responds with a token's capabilities on the requested paths. `token` is `None` for the root token of a
@@ -119,22 +119,24 @@ async fn capabilities_response(
     let acl = match token.filter(|token| !token.is_root()) {
         None => None,
         Some(token) => {
-            let by = identity::PreconditionGranularity::Namespaces;
+            let granularity = identity::PreconditionGranularity::Namespaces;
             Some(
-                policies::acl_for_token(&call.app, namespace, token, by, call.deadline())
+                policies::acl_for_token(&call.app, namespace, token, granularity, call.deadline())
                     .await?
                     .0,
             )
         }
     };
-    let of_path = |path: &String| match &acl {
+    let path_capabilities = |path: &String| match &acl {
         Some(acl) => acl.capabilities(&call.address.namespace.path, path),
         None => vec![policies::ROOT],
     };
-    let mut capabilities: BTreeMap<&str, Vec<&str>> =
-        paths.iter().map(|path| (path.as_str(), of_path(path))).collect();
+    let mut capabilities: BTreeMap<&str, Vec<&str>> = paths
+        .iter()
+        .map(|path| (path.as_str(), path_capabilities(path)))
+        .collect();
     if let [path] = paths.as_slice() {
-        capabilities.insert("capabilities", of_path(path));
+        capabilities.insert("capabilities", path_capabilities(path));
     }
     Ok(envelope::ok_flattened(&call.caller, &capabilities))
 }

@@ -28,16 +28,16 @@ use hyper::{
 use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let at = |about| {
-        RouteSpec::new(about)
+    let route = |description| {
+        RouteSpec::new(description)
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
-    let headers = || at("Not supported: the headers of the web console are fixed.");
+    let headers = || route("Not supported: the headers of the web console are fixed.");
     vec![
         (
             "/sys/config/cors",
-            at("The allowed CORS origins. They are set in each node's configuration.")
+            route("The allowed CORS origins. They are set in each node's configuration.")
                 .read(Info, show)
                 .write(Put, reject_config_write)
                 .delete(Put, reject_config_write)
@@ -84,7 +84,7 @@ const MAX_AGE_S: &str = "300";
 async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("which pages may call").await?;
     let origins = &call.app.allowed_origins;
-    let shown = if origins.is_empty() {
+    let view = if origins.is_empty() {
         json!({ "enabled": false })
     } else {
         let headers: Vec<&str> = HEADERS.split(", ").collect();
@@ -95,7 +95,7 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
             "allow_credentials": false,
         })
     };
-    Ok(envelope::ok_flattened(&call.caller, &shown))
+    Ok(envelope::ok_flattened(&call.caller, &view))
 }
 
 /// Origins cannot be stored in the cluster: they are checked before authentication, also on a sealed node.

@@ -40,21 +40,21 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
 async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     let members = call.app.operator.member_health(&call.caller).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let shown = |(id, member): (&RaftId, &Member)| -> Value {
-        let leads = members.raft.leader == Some(*id);
-        let standing = members.standing.get(id).filter(|_| !leads);
-        let heard = standing.and_then(|standing| standing.last_acknowledged_ms);
-        let heard = heard.map(|ago_ms| now.saturating_sub(Duration::from_millis(ago_ms)));
+    let render_node = |(id, member): (&RaftId, &Member)| -> Value {
+        let is_leader = members.raft.leader == Some(*id);
+        let member_status = members.standing.get(id).filter(|_| !is_leader);
+        let last_contact_ms = member_status.and_then(|member_status| member_status.last_acknowledged_ms);
+        let last_contact = last_contact_ms.map(|ago_ms| now.saturating_sub(Duration::from_millis(ago_ms)));
         json!({
             "hostname": member.record.name,
             "api_address": "",
             "cluster_address": format!("https://{}", member.record.host_and_port()),
-            "active_node": leads,
-            "last_echo": heard.map(|heard| times::format_time(heard.as_millis() as u64)),
+            "active_node": is_leader,
+            "last_echo": last_contact.map(|last_contact| times::format_time(last_contact.as_millis() as u64)),
             "version": VERSION,
         })
     };
-    let nodes: Vec<Value> = members.raft.members.iter().map(shown).collect();
+    let nodes: Vec<Value> = members.raft.members.iter().map(render_node).collect();
     Ok(envelope::ok_flattened(&call.caller, &json!({ "nodes": nodes })))
 }
 

@@ -10,8 +10,8 @@ pub(super) async fn find(call: &Call, id: &str) -> Result<Option<AnyToken>, Vaul
     let Some((path, lease)) = parse(id) else {
         return Ok(None);
     };
-    let found = AnyToken::find(&call.app, &call.address, LeaseSelector::Id(lease)).await?;
-    Ok(found.filter(|found| found.describe().content.path == path))
+    let token = AnyToken::find(&call.app, &call.address, LeaseSelector::Id(lease)).await?;
+    Ok(token.filter(|token| token.describe().content.path == path))
 }
 
 /// Normalizes a prefix to a directory: empty, or with one trailing slash.

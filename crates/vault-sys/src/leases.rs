@@ -35,18 +35,18 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         "Whether to wait for the revocation. It is always complete when the response is sent.",
     )
     .informational();
-    let listed = || {
+    let list_route = || {
         RouteSpec::new("Lists the leases below a prefix.")
             .list(List, list)
             .with_options(RouteOptions::REQUIRES_SUDO)
     };
-    let renewed = || {
+    let renew_route = || {
         RouteSpec::new("Not supported: renew tokens at `auth/token/renew`.")
             .write(Renew, renew)
             .fields(&[LEASE, INCREMENT])
             .with_options(RouteOptions::UNAUDITED)
     };
-    let revoked = || {
+    let revoke_route = || {
         RouteSpec::new("Revokes a lease and its children.")
             .write(Revoke, revoke)
             .fields(&[LEASE, SYNC])
@@ -66,16 +66,16 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .fields(&[LEASE])
                 .with_options(RouteOptions::LIST_REQUIRES_SUDO),
         ),
-        ("/sys/leases/lookup/", listed()),
-        ("/sys/leases/lookup/{*prefix}", listed()),
-        ("/sys/leases/renew", renewed()),
-        ("/sys/leases/renew/{*id}", renewed()),
-        ("/sys/renew", renewed()),
-        ("/sys/renew/{*id}", renewed()),
-        ("/sys/leases/revoke", revoked()),
-        ("/sys/leases/revoke/{*id}", revoked()),
-        ("/sys/revoke", revoked()),
-        ("/sys/revoke/{*id}", revoked()),
+        ("/sys/leases/lookup/", list_route()),
+        ("/sys/leases/lookup/{*prefix}", list_route()),
+        ("/sys/leases/renew", renew_route()),
+        ("/sys/leases/renew/{*id}", renew_route()),
+        ("/sys/renew", renew_route()),
+        ("/sys/renew/{*id}", renew_route()),
+        ("/sys/leases/revoke", revoke_route()),
+        ("/sys/leases/revoke/{*id}", revoke_route()),
+        ("/sys/revoke", revoke_route()),
+        ("/sys/revoke/{*id}", revoke_route()),
         ("/sys/leases/revoke-prefix/{*prefix}", prefix_revoked()),
         ("/sys/revoke-prefix/{*prefix}", prefix_revoked()),
         ("/sys/leases/revoke-force/{*prefix}", prefix_revoked()),
@@ -109,11 +109,11 @@ fn lease_id_segment(lease: LeaseId, address: &MountAddress) -> String {
 
 /// The lease ID in the body or in the path.
 fn requested_lease_id(fields: &Fields, address: &MountAddress) -> Result<String, VaultError> {
-    let in_body = fields.string(ID)?.filter(|id| !id.is_empty());
-    let in_body = in_body.as_ref().map(|id| id.as_str());
-    match (in_body, split_lease_path(address.rest()).1) {
+    let body_id = fields.string(ID)?.filter(|id| !id.is_empty());
+    let body_id = body_id.as_ref().map(|id| id.as_str());
+    match (body_id, split_lease_path(address.rest()).1) {
         // Policies authorized the path, so the body must not redirect the request to another lease.
-        (Some(in_body), Some(in_path)) if in_body != in_path => {
+        (Some(body_id), Some(path_id)) if body_id != path_id => {
             Err(VaultError::field(ID, "it differs from the lease ID in the path"))
         }
         (Some(id), _) | (None, Some(id)) => Ok(id.to_owned()),
@@ -123,26 +123,26 @@ fn requested_lease_id(fields: &Fields, address: &MountAddress) -> Result<String,
 
 async fn lookup(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let address = &call.address;
-    let found = find(&call, &requested_lease_id(&Fields::read(&body)?, address)?).await?;
-    let found = found.ok_or_else(|| invalid("invalid lease"))?;
-    found.audit_lookup(&call.app, &call.caller).await?;
-    let found = found.describe();
-    let left_s = found
+    let token = find(&call, &requested_lease_id(&Fields::read(&body)?, address)?).await?;
+    let token = token.ok_or_else(|| invalid("invalid lease"))?;
+    token.audit_lookup(&call.app, &call.caller).await?;
+    let token = token.describe();
+    let remaining_s = token
         .ends_ms
-        .map(|ends_ms| ends_ms.saturating_sub(found.seen_ms) / 1_000);
-    let mut shown = json!({
-        "id": format!("{}/{}", found.content.path, lease_id_segment(found.id, address)),
-        "issue_time": times::format_time(found.made_ms),
-        "expire_time": found.ends_ms.map(times::format_time),
-        "last_renewal": found.last_renewal_ms().map(times::format_time),
-        "path": found.content.path,
-        "renewable": found.content.is_renewable,
-        "ttl": left_s.unwrap_or(0),
+        .map(|ends_ms| ends_ms.saturating_sub(token.seen_ms) / 1_000);
+    let mut view = json!({
+        "id": format!("{}/{}", token.content.path, lease_id_segment(token.id, address)),
+        "issue_time": times::format_time(token.made_ms),
+        "expire_time": token.ends_ms.map(times::format_time),
+        "last_renewal": token.last_renewal_ms().map(times::format_time),
+        "path": token.content.path,
+        "renewable": token.content.is_renewable,
+        "ttl": remaining_s.unwrap_or(0),
     });
     if !address.namespace.is_root() {
-        shown["namespace_path"] = format!("{}/", address.namespace.path.as_str()).into();
+        view["namespace_path"] = format!("{}/", address.namespace.path.as_str()).into();
     }
-    Ok(envelope::ok(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 /// Lists the next segment of the lease IDs below a prefix.
@@ -151,28 +151,28 @@ async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     leases
         .record_listing::<Token>(&call.caller, call.deadline())
         .await?;
-    let (folder, mut keys) = (
+    let (prefix, mut keys) = (
         normalize_prefix(split_lease_path(address.rest()).1),
         BTreeSet::new(),
     );
     let tokens = leases
-        .scan::<Token>(call.namespace_path(), &folder, call.deadline())
+        .scan::<Token>(call.namespace_path(), &prefix, call.deadline())
         .await?;
-    add_keys(&call, tokens, &folder, &mut keys).await?;
-    let wrapped = wrapping::scan(&call.app, &address.namespace, &folder).await?;
-    add_keys(&call, wrapped, &folder, &mut keys).await?;
+    add_keys(&call, tokens, &prefix, &mut keys).await?;
+    let wrapping_scan = wrapping::scan(&call.app, &address.namespace, &prefix).await?;
+    add_keys(&call, wrapping_scan, &prefix, &mut keys).await?;
     listing::list_response(&call, keys.into_iter().collect())
 }
 
 async fn add_keys<T: PathIndexed>(
     call: &Call,
     mut scan: PathScan<'_, T>,
-    folder: &str,
+    prefix: &str,
     keys: &mut BTreeSet<String>,
 ) -> Result<(), VaultError> {
     while let Some(lease) = scan.next_lease(call.deadline()).await? {
-        let below = relative_directory(lease.content.path(), folder).unwrap_or_default();
-        if let Some((first, _)) = below.split_once('/') {
+        let relative_path = relative_directory(lease.content.path(), prefix).unwrap_or_default();
+        if let Some((first, _)) = relative_path.split_once('/') {
             keys.insert(format!("{first}/"));
             scan.skip_subdirectory(&lease);
         } else {
@@ -185,20 +185,20 @@ async fn add_keys<T: PathIndexed>(
     Ok(())
 }
 
-/// The subdirectories between `folder` and a lease that `path` issued, such as `login/`. `None` if the lease
-/// is not below `folder`.
-fn relative_directory(path: &str, folder: &str) -> Option<String> {
-    format!("{path}/").strip_prefix(folder).map(str::to_owned)
+/// The subdirectories between `prefix` and a lease that `path` issued, such as `login/`. `None` if the lease
+/// is not below `prefix`.
+fn relative_directory(path: &str, prefix: &str) -> Option<String> {
+    format!("{path}/").strip_prefix(prefix).map(str::to_owned)
 }
 
 /// Always fails, with the reason: tokens are renewed at `auth/token/`.
 async fn renew(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     fields.lifetime("increment")?;
-    let found = find(&call, &requested_lease_id(&fields, &call.address)?).await?;
-    Err(invalid(match found {
+    let token = find(&call, &requested_lease_id(&fields, &call.address)?).await?;
+    Err(invalid(match token {
         None => "lease not found",
-        Some(found) if !found.describe().content.is_renewable => "lease is not renewable",
+        Some(token) if !token.describe().content.is_renewable => "lease is not renewable",
         Some(_) => "tokens cannot be renewed through this endpoint",
     }))
 }
@@ -206,16 +206,16 @@ async fn renew(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 async fn revoke(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let sync = fields.flag("sync")?;
-    if let Some(found) = find(&call, &requested_lease_id(&fields, &call.address)?).await? {
-        found.revoke(&call.app, &call.caller).await?;
+    if let Some(token) = find(&call, &requested_lease_id(&fields, &call.address)?).await? {
+        token.revoke(&call.app, &call.caller).await?;
     }
     Ok(revocation_response(sync))
 }
 
 /// Lists or counts irrevocable leases, of which there are none. No other `type` is supported.
 async fn irrevocable(call: Call) -> Result<ApiResponse, VaultError> {
-    let wanted = query::parameter(call.query(), "type").unwrap_or_default();
-    if !wanted.eq_ignore_ascii_case("irrevocable") {
+    let lease_type = query::parameter(call.query(), "type").unwrap_or_default();
+    if !lease_type.eq_ignore_ascii_case("irrevocable") {
         return Err(VaultError::field("type", "it must be irrevocable"));
     }
     let none = json!({ "lease_count": 0, "counts": {}, "leases": [] });

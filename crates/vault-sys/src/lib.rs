@@ -98,13 +98,13 @@ pub fn responder(app: Arc<AppState>, backends: Backends) -> Responder {
 
 async fn respond_with_status(app: &AppState, status: &Router, request: Request) -> Response {
     // A load balancer must not scatter unseal keys over the nodes.
-    let wanted_node = request.headers().get(NODE_HEADER);
-    if wanted_node.is_some_and(|wanted| wanted != app.node_name.as_str()) {
+    let requested_node = request.headers().get(NODE_HEADER);
+    if requested_node.is_some_and(|node_name| node_name != app.node_name.as_str()) {
         let message = "the request reached another node than the one that X-Conclave-Node names";
         return error_response(StatusCode::MISDIRECTED_REQUEST, message).into_response();
     }
-    let answer = status.clone().oneshot(request).await;
-    answer.unwrap_or_else(|never| match never {})
+    let response = status.clone().oneshot(request).await;
+    response.unwrap_or_else(|never| match never {})
 }
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {

@@ -139,19 +139,19 @@ pub(super) fn update(config: &mut MountSettings, fields: &Fields) -> Result<(), 
     Ok(())
 }
 
-/// Rejects a TTL in a part of the request where it has no effect, unless the mount has that TTL anyway. `place` says
+/// Rejects a TTL in a part of the request where it has no effect, unless the mount has that TTL anyway. `expected_location` says
 /// where it belongs.
 pub(super) fn reject_misplaced_ttls(
     config: &MountSettings,
-    misplaced: &Fields,
-    place: &str,
+    misplaced_fields: &Fields,
+    expected_location: &str,
 ) -> Result<(), VaultError> {
     for (name, stored_s) in [
         (DEFAULT_LEASE_TTL, config.default_lease_ttl),
         (MAX_LEASE_TTL, config.max_lease_ttl),
     ] {
-        if LeaseTtl::parse(misplaced, name)?.is_some_and(|ttl_s| ttl_s != 0 && ttl_s != stored_s) {
-            return Err(VaultError::field(name, format!("it must be {place}")));
+        if LeaseTtl::parse(misplaced_fields, name)?.is_some_and(|ttl_s| ttl_s != 0 && ttl_s != stored_s) {
+            return Err(VaultError::field(name, format!("it must be {expected_location}")));
         }
     }
     Ok(())
@@ -242,8 +242,8 @@ impl Codec for LeaseTtl {
         }
     }
 
-    fn render(stored: &u64) -> Value {
-        json!(stored)
+    fn render(stored_value: &u64) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -269,8 +269,8 @@ impl<C: Choice> Codec for OneOf<C> {
         }
     }
 
-    fn render(stored: &String) -> Value {
-        json!(stored)
+    fn render(stored_value: &String) -> Value {
+        json!(stored_value)
     }
 }
 

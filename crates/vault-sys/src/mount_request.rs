@@ -144,9 +144,9 @@ impl MountRequest {
     }
 
     /// Returns the mount with the requested changes.
-    pub(super) fn tune_mount(&self, present: &LocatedMount) -> Result<Mount, VaultError> {
-        let mut mount = Mount::clone(&present.mount);
-        let path = &present.path;
+    pub(super) fn tune_mount(&self, existing_mount: &LocatedMount) -> Result<Mount, VaultError> {
+        let mut mount = Mount::clone(&existing_mount.mount);
+        let path = &existing_mount.path;
         if matches!(
             mount.engine,
             Engine::Cubbyhole | Engine::Identity | Engine::System
@@ -180,10 +180,14 @@ impl MountRequest {
     }
 
     fn tune_options(&self, mount: &mut Mount) -> Result<(), VaultError> {
-        let Some(supplied) = self.options.as_ref().filter(|supplied| !supplied.is_empty()) else {
+        let Some(new_options) = self
+            .options
+            .as_ref()
+            .filter(|new_options| !new_options.is_empty())
+        else {
             return Ok(());
         };
-        if let Some(version) = supplied.get(VERSION) {
+        if let Some(version) = new_options.get(VERSION) {
             mount.engine = match (mount.engine, version.as_deref().unwrap_or_default()) {
                 (Engine::KvV1 | Engine::KvV2, "2") => Engine::KvV2,
                 (Engine::KvV1, "1") => Engine::KvV1,
@@ -192,7 +196,7 @@ impl MountRequest {
             };
         }
         let options = mount.options.get_or_insert_default();
-        for (name, value) in supplied {
+        for (name, value) in new_options {
             match value.as_ref().filter(|value| !value.is_empty()) {
                 Some(value) => drop(options.insert(name.clone(), value.clone())),
                 None => drop(options.remove(name)),
@@ -202,8 +206,8 @@ impl MountRequest {
     }
 
     fn options(&self) -> BTreeMap<String, String> {
-        let supplied = self.options.iter().flatten();
-        supplied
+        let options = self.options.iter().flatten();
+        options
             .filter_map(|(name, value)| Some((name.clone(), value.clone()?)))
             .collect()
     }
@@ -232,13 +236,13 @@ impl MountRequest {
     }
 }
 
-fn kv_version(supplied: &str) -> Result<Engine, VaultError> {
-    match supplied {
+fn kv_version(version: &str) -> Result<Engine, VaultError> {
+    match version {
         "" | "1" => Ok(Engine::KvV1),
         "2" => Ok(Engine::KvV2),
         _ => Err(VaultError::field(
             "options",
-            format!("unsupported kv version {supplied:?}; use 1 or 2"),
+            format!("unsupported kv version {version:?}; use 1 or 2"),
         )),
     }
 }
@@ -255,9 +259,9 @@ mod tests {
     static BACKENDS: Backends = Backends(&[&APPROLE, &JWT, &USERPASS]);
 
     fn build_from_json(is_login: bool, body: &str) -> Result<Mount, String> {
-        let wanted = Fields::read(body.as_bytes())
+        let mount = Fields::read(body.as_bytes())
             .and_then(|body| MountRequest::parse(body)?.build_mount(BACKENDS, is_login));
-        wanted.map_err(|refusal| format!("{refusal:?}"))
+        mount.map_err(|error| format!("{error:?}"))
     }
 
     fn tune_from_json(mount: &Mount, body: &str) -> Result<Mount, String> {
@@ -268,7 +272,7 @@ mod tests {
         };
         let mount =
             Fields::read(body.as_bytes()).and_then(|body| MountRequest::parse(body)?.tune_mount(&present));
-        mount.map_err(|refusal| format!("{refusal:?}"))
+        mount.map_err(|error| format!("{error:?}"))
     }
 
     #[test]

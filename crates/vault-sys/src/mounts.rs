@@ -110,53 +110,61 @@ async fn disable_auth_method(call: Call, path: PathParameter) -> Result<ApiRespo
 
 impl MountTable {
     async fn list(self, call: &Call) -> Result<ApiResponse, VaultError> {
-        let all = audited_list(call, "what is mounted").await?;
-        let mut shown = Map::new();
-        for mounted in all {
-            let is_login = mounted.path.starts_with(Self::Auth.prefix());
+        let mounts = audited_list(call, "what is mounted").await?;
+        let mut views = Map::new();
+        for located_mount in mounts {
+            let is_login = located_mount.path.starts_with(Self::Auth.prefix());
             if is_login == (self == Self::Auth) {
-                let path = mounted.path.strip_prefix(self.prefix()).unwrap_or(&mounted.path);
-                shown.insert(path.to_owned(), self::render_mount(&mounted));
+                let path = located_mount
+                    .path
+                    .strip_prefix(self.prefix())
+                    .unwrap_or(&located_mount.path);
+                views.insert(path.to_owned(), self::render_mount(&located_mount));
             }
         }
-        Ok(envelope::ok_flattened(&call.caller, &shown))
+        Ok(envelope::ok_flattened(&call.caller, &views))
     }
 
-    async fn read(self, call: &Call, supplied: &str) -> Result<ApiResponse, VaultError> {
-        let tuned = supplied.trim_end_matches('/').strip_suffix(TUNE);
-        let path = self.path(tuned.unwrap_or(supplied));
-        let all = audited_list(call, &format!("mount {path}")).await?;
-        let found = all.into_iter().find(|mounted| mounted.path == path);
-        match (found, tuned) {
-            (Some(mounted), None) => Ok(envelope::ok_flattened(
+    async fn read(self, call: &Call, raw_path: &str) -> Result<ApiResponse, VaultError> {
+        let tune_path = raw_path.trim_end_matches('/').strip_suffix(TUNE);
+        let path = self.path(tune_path.unwrap_or(raw_path));
+        let mounts = audited_list(call, &format!("mount {path}")).await?;
+        let located_mount = mounts
+            .into_iter()
+            .find(|located_mount| located_mount.path == path);
+        match (located_mount, tune_path) {
+            (Some(located_mount), None) => Ok(envelope::ok_flattened(
                 &call.caller,
-                &self::render_mount(&mounted),
+                &self::render_mount(&located_mount),
             )),
-            (Some(mounted), Some(_)) => Ok(envelope::ok_flattened(&call.caller, &render_tuning(&mounted))),
+            (Some(located_mount), Some(_)) => Ok(envelope::ok_flattened(
+                &call.caller,
+                &render_tuning(&located_mount),
+            )),
             (None, Some(_)) => Err(invalid(format!("cannot fetch sysview for path {path:?}"))),
             (None, None) => {
-                let at = path.strip_prefix(self.prefix()).unwrap_or(&path);
+                let mount_path = path.strip_prefix(self.prefix()).unwrap_or(&path);
                 Err(invalid(match self {
-                    Self::Secrets => format!("No secret engine mount at {at}"),
-                    Self::Auth => format!("No auth engine at {at}"),
+                    Self::Secrets => format!("No secret engine mount at {mount_path}"),
+                    Self::Auth => format!("No auth engine at {mount_path}"),
                 }))
             }
         }
     }
 
-    async fn write(self, call: &Call, supplied: &str, body: &Body) -> Result<ApiResponse, VaultError> {
-        let wanted = MountRequest::parse(Fields::read(body)?)?;
-        if let Some(tuned) = supplied.trim_end_matches('/').strip_suffix(TUNE) {
-            return tune(call, &self.path(tuned), &wanted).await;
+    async fn write(self, call: &Call, raw_path: &str, body: &Body) -> Result<ApiResponse, VaultError> {
+        let request = MountRequest::parse(Fields::read(body)?)?;
+        if let Some(tune_path) = raw_path.trim_end_matches('/').strip_suffix(TUNE) {
+            return tune(call, &self.path(tune_path), &request).await;
         }
-        let mount = wanted.build_mount(call.address.backends, self == Self::Auth)?;
+        let mount = request.build_mount(call.address.backends, self == Self::Auth)?;
         if let Engine::Registered(engine_type) = mount.engine {
             let operations = &call.app.operations;
             operations
                 .wait_briefly_for_version(engine_type.min_rules_version, call.deadline())
                 .await?;
         }
-        let (path, mounts) = (self.path(supplied), &call.app.mounts);
+        let (path, mounts) = (self.path(raw_path), &call.app.mounts);
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
         mounts
             .enable(&call.caller, namespace, &path, &mount, deadline)
@@ -167,8 +175,8 @@ impl MountTable {
         ))
     }
 
-    async fn disable(self, call: &Call, supplied: &str) -> Result<ApiResponse, VaultError> {
-        let path = self.path(supplied);
+    async fn disable(self, call: &Call, raw_path: &str) -> Result<ApiResponse, VaultError> {
+        let path = self.path(raw_path);
         // Disabling an auth method requires `sudo` at `sys/auth`, so it must not be possible through
         // `sys/mounts`.
         if self == Self::Secrets && path.starts_with(Self::Auth.prefix()) {
@@ -188,18 +196,18 @@ impl MountTable {
     }
 
     /// The mount's path within the namespace, with a trailing slash.
-    fn path(self, supplied: &str) -> String {
-        format!("{}{}/", self.prefix(), supplied.trim_matches('/'))
+    fn path(self, raw_path: &str) -> String {
+        format!("{}{}/", self.prefix(), raw_path.trim_matches('/'))
     }
 }
 
-async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<ApiResponse, VaultError> {
+async fn tune(call: &Call, path: &str, request: &MountRequest) -> Result<ApiResponse, VaultError> {
     let warnings = Mutex::new(Vec::new());
-    let change = |present: &LocatedMount| {
-        let mount = wanted.tune_mount(present).map_err(into_operation_error)?;
+    let change = |existing_mount: &LocatedMount| {
+        let mount = request.tune_mount(existing_mount).map_err(into_operation_error)?;
         let mut warnings = warnings.lock().unwrap_or_else(PoisonError::into_inner);
         *warnings = mount_config::warnings(&mount);
-        if mount.engine != present.mount.engine {
+        if mount.engine != existing_mount.mount.engine {
             warnings.push("Upgraded mount from version 1 to version 2.".to_owned());
         }
         Ok(mount)
@@ -220,47 +228,50 @@ async fn tune(call: &Call, path: &str, wanted: &MountRequest) -> Result<ApiRespo
 }
 
 /// Audits the lookup and returns all mounts of the namespace.
-pub(super) async fn audited_list(call: &Call, what: &str) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    call.audit_lookup(what).await?;
+pub(super) async fn audited_list(
+    call: &Call,
+    description: &str,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    call.audit_lookup(description).await?;
     let (mounts, namespace) = (&call.app.mounts, &call.address.namespace);
     mounts.all(namespace, call.deadline()).await
 }
 
 /// A mount as a read returns it.
-pub(super) fn render_mount(mounted: &LocatedMount) -> Value {
-    let mount = &mounted.mount;
-    let kept = |name| mount.kept.get(name).copied().unwrap_or_default();
-    let mut shown = json!({
+pub(super) fn render_mount(located_mount: &LocatedMount) -> Value {
+    let mount = &located_mount.mount;
+    let flag = |name| mount.kept.get(name).copied().unwrap_or_default();
+    let mut view = json!({
         "accessor": mount.accessor,
         "config": mount_config::render(mount),
         "description": mount.description,
-        "external_entropy_access": kept("external_entropy_access"),
-        "local": kept("local"),
+        "external_entropy_access": flag("external_entropy_access"),
+        "local": flag("local"),
         "options": mount.options,
         "plugin_version": "",
         "running_plugin_version": "",
         "running_sha256": "",
-        "seal_wrap": kept("seal_wrap"),
+        "seal_wrap": flag("seal_wrap"),
         "type": mount.type_name(),
         "uuid": mount.uuid,
     });
-    if !mounted.is_built_in() {
-        shown["deprecation_status"] = "supported".into();
+    if !located_mount.is_built_in() {
+        view["deprecation_status"] = "supported".into();
     }
-    shown
+    view
 }
 
 /// A mount's settings as `tune` returns them, with the effective default TTLs.
-fn render_tuning(mounted: &LocatedMount) -> Value {
-    let (mount, of_all) = (&mounted.mount, MAX_TTL.as_secs());
-    let or_of_all = |ttl_s| if ttl_s == 0 { of_all } else { ttl_s };
-    let max = or_of_all(mount.config.max_lease_ttl);
-    let mut shown = mount_config::render(mount);
-    shown[mount_config::DEFAULT_LEASE_TTL] = or_of_all(mount.config.default_lease_ttl).min(max).into();
-    shown[mount_config::MAX_LEASE_TTL] = max.into();
-    shown["description"] = mount.description.as_str().into();
+fn render_tuning(located_mount: &LocatedMount) -> Value {
+    let (mount, system_max_s) = (&located_mount.mount, MAX_TTL.as_secs());
+    let effective_ttl_s = |ttl_s| if ttl_s == 0 { system_max_s } else { ttl_s };
+    let max = effective_ttl_s(mount.config.max_lease_ttl);
+    let mut view = mount_config::render(mount);
+    view[mount_config::DEFAULT_LEASE_TTL] = effective_ttl_s(mount.config.default_lease_ttl).min(max).into();
+    view[mount_config::MAX_LEASE_TTL] = max.into();
+    view["description"] = mount.description.as_str().into();
     if let Some(options) = mount.options.as_ref().filter(|options| !options.is_empty()) {
-        shown["options"] = json!(options);
+        view["options"] = json!(options);
     }
-    shown
+    view
 }

@@ -24,14 +24,14 @@ const SEAL: &str = "seal";
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || {
+    let list_route = || {
         RouteSpec::new("Lists the child namespaces. A scan returns all descendants.")
             .list(List, list)
             .scan(List, scan)
     };
     vec![
-        ("/sys/namespaces", all()),
-        ("/sys/namespaces/", all()),
+        ("/sys/namespaces", list_route()),
+        ("/sys/namespaces/", list_route()),
         (
             "/sys/namespaces/{*path}",
             RouteSpec::new("A child namespace, with its own policies, mounts and tokens.")
@@ -65,9 +65,9 @@ async fn scan(call: Call) -> Result<ApiResponse, VaultError> {
     list_response(&call, true).await
 }
 
-async fn list_response(call: &Call, at_any_depth: bool) -> Result<ApiResponse, VaultError> {
-    let below = audited_list(call, "the namespaces", at_any_depth).await?;
-    let mut keys: Vec<String> = below
+async fn list_response(call: &Call, is_recursive: bool) -> Result<ApiResponse, VaultError> {
+    let namespaces = audited_list(call, "the namespaces", is_recursive).await?;
+    let mut keys: Vec<String> = namespaces
         .iter()
         .map(|namespace| relative_path(&call.address, namespace))
         .collect();
@@ -75,15 +75,15 @@ async fn list_response(call: &Call, at_any_depth: bool) -> Result<ApiResponse, V
     if keys.is_empty() {
         return Err(VaultError::Nothing);
     }
-    let info = below.iter().map(|namespace| {
+    let info = namespaces.iter().map(|namespace| {
         (
             relative_path(&call.address, namespace),
             render_namespace(namespace),
         )
     });
-    let may_be_shown: BTreeSet<&str> = keys.iter().map(String::as_str).collect();
+    let visible_keys: BTreeSet<&str> = keys.iter().map(String::as_str).collect();
     let info: Map<String, Value> = info
-        .filter(|(key, _)| may_be_shown.contains(key.as_str()))
+        .filter(|(key, _)| visible_keys.contains(key.as_str()))
         .collect();
     Ok(envelope::ok(
         &call.caller,
@@ -93,33 +93,33 @@ async fn list_response(call: &Call, at_any_depth: bool) -> Result<ApiResponse, V
 
 async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let name = path.as_str().trim_matches('/');
-    let below = audited_list(&call, &format!("namespace {name}"), false).await?;
+    let children = audited_list(&call, &format!("namespace {name}"), false).await?;
     let key = format!("{name}/");
-    let found = below
+    let namespace = children
         .iter()
         .find(|namespace| relative_path(&call.address, namespace) == key);
     Ok(envelope::ok(
         &call.caller,
-        &render_namespace(found.ok_or(VaultError::Nothing)?),
+        &render_namespace(namespace.ok_or(VaultError::Nothing)?),
     ))
 }
 
 async fn write(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
-    let supplied = parse_metadata(&body)?.flatten().unwrap_or_default();
-    let supplied: Metadata = supplied
+    let new_metadata = parse_metadata(&body)?.flatten().unwrap_or_default();
+    let new_metadata: Metadata = new_metadata
         .into_iter()
         .filter_map(|(key, value)| Some((key, value?)))
         .collect();
-    upsert(&call, &path, |_| Ok(supplied.clone())).await
+    upsert(&call, &path, |_| Ok(new_metadata.clone())).await
 }
 
 /// Merges the request into the custom metadata.
 async fn patch(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
-    let supplied = parse_metadata(&body)?;
-    let change = |present: Option<&Metadata>| {
+    let metadata_patch = parse_metadata(&body)?;
+    let change = |existing_metadata: Option<&Metadata>| {
         let missing = || OperationError::Invalid("namespace not found".to_owned());
-        let mut metadata = present.ok_or_else(missing)?.clone();
-        match &supplied {
+        let mut metadata = existing_metadata.ok_or_else(missing)?.clone();
+        match &metadata_patch {
             None => {}
             Some(None) => metadata.clear(),
             Some(Some(pairs)) => {
@@ -166,37 +166,44 @@ async fn delete(call: Call, path: PathParameter) -> Result<ApiResponse, VaultErr
     if name.contains('/') {
         return Err(invalid("namespace name cannot contain /"));
     }
-    let deleting = call
+    let deletion = call
         .app
         .mounts
         .delete_namespace(&call.caller, &call.address.namespace, name, deadline);
-    if !deleting.await? {
-        let supplied = "requested namespace does not exist".to_owned();
-        return Ok(envelope::no_content(&call.caller, &[supplied]));
+    if !deletion.await? {
+        let warning = "requested namespace does not exist".to_owned();
+        return Ok(envelope::no_content(&call.caller, &[warning]));
     }
     // The namespace's data is destroyed in the background.
     Ok(envelope::ok(&call.caller, &json!({ "status": "in-progress" })))
 }
 
 /// Audits the lookup and returns the child namespaces, or all descendants.
-async fn audited_list(call: &Call, what: &str, at_any_depth: bool) -> Result<Vec<Namespace>, OperationError> {
+async fn audited_list(
+    call: &Call,
+    description: &str,
+    is_recursive: bool,
+) -> Result<Vec<Namespace>, OperationError> {
     let deadline = call.deadline();
     call.app
         .operations
-        .look_at_records(&call.caller, what, deadline)
+        .look_at_records(&call.caller, description, deadline)
         .await?;
-    let (mounts, here) = (&call.app.mounts, &call.address.namespace);
-    if at_any_depth {
-        mounts.namespaces(here, deadline).await
+    let (mounts, current_namespace) = (&call.app.mounts, &call.address.namespace);
+    if is_recursive {
+        mounts.namespaces(current_namespace, deadline).await
     } else {
-        mounts.namespaces_in(here, deadline).await
+        mounts.namespaces_in(current_namespace, deadline).await
     }
 }
 
 /// A namespace's path relative to the request's, with a trailing slash.
 fn relative_path(address: &MountAddress, namespace: &Namespace) -> String {
-    let here = address.namespace.path.as_str().len();
-    format!("{}/", namespace.path.as_str()[here..].trim_start_matches('/'))
+    let prefix_bytes = address.namespace.path.as_str().len();
+    format!(
+        "{}/",
+        namespace.path.as_str()[prefix_bytes..].trim_start_matches('/')
+    )
 }
 
 fn render_namespace(namespace: &Namespace) -> Value {

@@ -68,8 +68,8 @@ impl NodeStatus {
         let has_majority =
             raft.leader.is_some() && !status.quorum_lost && raft.halted.is_none() && !status.removed;
         let is_formed = raft.cluster_id.is_some();
-        let shared = app.operator.shared_seal();
-        let (is_initialised, is_sealed) = match &shared {
+        let shamir_state = app.operator.shared_seal();
+        let (is_initialised, is_sealed) = match &shamir_state {
             // A node that is only waiting for its keyring does not count as sealed.
             None => (
                 is_formed,
@@ -86,16 +86,16 @@ impl NodeStatus {
             is_sealed,
             is_removed: status.removed,
             serves: has_majority && without_keys.is_none(),
-            shared,
+            shared: shamir_state,
             cluster_id: raft.cluster_id.map(|id| id.to_string()),
         }
     }
 }
 
 /// Adds the cluster's name and ID. Only an unsealed development cluster reveals them without a token.
-pub(super) fn add_cluster_identity(body: &mut Value, app: &AppState, standing: &NodeStatus) {
-    let is_told = app.cluster.status().borrow().dev && !standing.is_sealed;
-    if let Some(id) = standing.cluster_id.as_ref().filter(|_| is_told) {
+pub(super) fn add_cluster_identity(body: &mut Value, app: &AppState, node_status: &NodeStatus) {
+    let is_reported = app.cluster.status().borrow().dev && !node_status.is_sealed;
+    if let Some(id) = node_status.cluster_id.as_ref().filter(|_| is_reported) {
         body["cluster_id"] = id.as_str().into();
         body["cluster_name"] = app.cluster_name.as_str().into();
     }

@@ -40,33 +40,35 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 async fn remount(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let path = |name: &'static str| -> Result<String, VaultError> {
-        let supplied = fields.string(name)?.filter(|path| !path.is_empty());
+        let path = fields.string(name)?.filter(|path| !path.is_empty());
         let missing = || invalid("both 'from' and 'to' path must be specified as a string");
-        let supplied = supplied.ok_or_else(missing)?;
-        if supplied.trim() != supplied.as_str() {
+        let path = path.ok_or_else(missing)?;
+        if path.trim() != path.as_str() {
             return Err(invalid(format!(
                 "'{name}' path cannot contain trailing whitespace"
             )));
         }
-        Ok(format!("{}/", supplied.trim_matches('/')))
+        Ok(format!("{}/", path.trim_matches('/')))
     };
     let (from, to, deadline) = (path("from")?, path("to")?, call.deadline());
-    let (here, mounts) = (&call.address.namespace, &call.app.mounts);
+    let (current_namespace, mounts) = (&call.address.namespace, &call.app.mounts);
     for path in [&from, &to] {
-        let found = mounts
+        let resolution = mounts
             .find_local(
-                here.path.as_str(),
+                current_namespace.path.as_str(),
                 path,
                 PreconditionGranularity::Namespaces,
                 deadline,
             )
             .await?;
-        if found.is_some_and(|found| found.namespace.uuid != here.uuid) {
+        if resolution.is_some_and(|resolution| resolution.namespace.uuid != current_namespace.uuid) {
             let reason = format!("{path:?} is in another namespace: a mount can move only within its own");
             return Err(invalid(reason));
         }
     }
-    let id = mounts.move_to(&call.caller, here, &from, &to, deadline).await?;
+    let id = mounts
+        .move_to(&call.caller, current_namespace, &from, &to, deadline)
+        .await?;
     Ok(envelope::ok_flattened(
         &call.caller,
         &json!({ "migration_id": id }),
@@ -74,20 +76,20 @@ async fn remount(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 }
 
 async fn status(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
-    let all = mounts::audited_list(&call, "how a mount moved").await?;
-    let last_move = |mounted: &_| {
-        let mounted: &Arc<conclave_service::mounts::LocatedMount> = mounted;
-        mounted
+    let located_mounts = mounts::audited_list(&call, "how a mount moved").await?;
+    let last_move = |located_mount: &_| {
+        let located_mount: &Arc<conclave_service::mounts::LocatedMount> = located_mount;
+        located_mount
             .mount
             .moved
             .clone()
-            .filter(|moved| moved.id == id.as_str())
+            .filter(|mount_move| mount_move.id == id.as_str())
     };
-    let found = all
+    let move_and_path = located_mounts
         .iter()
-        .find_map(|mounted| Some((last_move(mounted)?, &mounted.path)));
-    let (moved, path) = found.ok_or(VaultError::Nothing)?;
-    let info = json!({ "source_mount": moved.from, "target_mount": path, "status": "success" });
-    let shown = json!({ "migration_id": moved.id, "migration_info": info });
-    Ok(envelope::ok(&call.caller, &shown))
+        .find_map(|located_mount| Some((last_move(located_mount)?, &located_mount.path)));
+    let (mount_move, path) = move_and_path.ok_or(VaultError::Nothing)?;
+    let info = json!({ "source_mount": mount_move.from, "target_mount": path, "status": "success" });
+    let view = json!({ "migration_id": mount_move.id, "migration_info": info });
+    Ok(envelope::ok(&call.caller, &view))
 }

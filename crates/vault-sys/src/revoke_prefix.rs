@@ -27,48 +27,59 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<ApiResponse,
     let sync = Fields::read(&body)?.flag("sync")?;
     let (app, caller, namespace) = (&call.app, &call.caller, &call.address.namespace);
     let prefix = split_lease_path(call.address.rest()).1;
-    if let Some(found) = find(&call, prefix.unwrap_or_default()).await? {
-        found.revoke(app, caller).await?;
+    if let Some(token) = find(&call, prefix.unwrap_or_default()).await? {
+        token.revoke(app, caller).await?;
         return Ok(revocation_response(sync));
     }
-    let folder = normalize_prefix(prefix);
+    let directory = normalize_prefix(prefix);
     // Starting a scan is a read barrier, so the list of mounts below is current too.
-    let wrapped = wrapping::scan(app, namespace, &folder).await?;
-    let own_ancestry = token_lineage(app, call.bearer.token.as_ref())?;
-    let mut mounted = app.mounts.all(namespace, call.deadline()).await?;
-    mounted.retain(|mounted| {
-        let auth = call.address.backends.for_engine(mounted.mount.engine).auth;
-        is_within(mounted, auth.map_or("", |auth| auth.login_prefix), &folder)
+    let wrapping_scan = wrapping::scan(app, namespace, &directory).await?;
+    let caller_lineage = token_lineage(app, call.bearer.token.as_ref())?;
+    let mut mounts = app.mounts.all(namespace, call.deadline()).await?;
+    mounts.retain(|located_mount| {
+        let auth = call.address.backends.for_engine(located_mount.mount.engine).auth;
+        is_within(
+            located_mount,
+            auth.map_or("", |auth| auth.login_prefix),
+            &directory,
+        )
     });
-    let holds_own = |mounted: &Arc<LocatedMount>| {
-        let logins = mounted.mount.logins;
-        logins.is_some_and(|logins| own_ancestry.contains(&logins))
+    let holds_own = |located_mount: &Arc<LocatedMount>| {
+        let logins = located_mount.mount.logins;
+        logins.is_some_and(|logins| caller_lineage.contains(&logins))
     };
-    let own_mount = mounted.iter().position(holds_own).map(|at| mounted.remove(at));
-    for mounted in &mounted {
-        app.mounts.log_out(caller, mounted, call.deadline()).await?;
+    let caller_mount = mounts
+        .iter()
+        .position(holds_own)
+        .map(|index| mounts.remove(index));
+    for located_mount in &mounts {
+        app.mounts.log_out(caller, located_mount, call.deadline()).await?;
     }
-    let deferred = DeferredLeases {
-        logins: own_mount.as_ref().and_then(|mounted| mounted.mount.logins),
-        own_ancestry,
+    let deferred_leases = DeferredLeases {
+        logins: caller_mount
+            .as_ref()
+            .and_then(|located_mount| located_mount.mount.logins),
+        own_ancestry: caller_lineage,
     };
     let tokens = app
         .leases
-        .scan::<Token>(call.namespace_path(), &folder, call.deadline());
-    let own = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred).await?;
-    revoke_all(&call, wrapped, WRAPPED_BATCH, &deferred).await?;
-    if let Some(mounted) = own_mount {
-        app.mounts.log_out(caller, &mounted, call.deadline()).await?;
-    } else if let Some(token) = own {
+        .scan::<Token>(call.namespace_path(), &directory, call.deadline());
+    let caller_lease = revoke_all(&call, tokens.await?, TOKEN_BATCH, &deferred_leases).await?;
+    revoke_all(&call, wrapping_scan, WRAPPED_BATCH, &deferred_leases).await?;
+    if let Some(located_mount) = caller_mount {
+        app.mounts
+            .log_out(caller, &located_mount, call.deadline())
+            .await?;
+    } else if let Some(token) = caller_lease {
         revoke_lease(app, caller, &token, false).await?;
     }
     Ok(revocation_response(sync))
 }
 
-/// Whether all login paths of a mount are below `folder`.
-fn is_within(mounted: &LocatedMount, login_prefix: &str, folder: &str) -> bool {
-    let path = format!("{}{login_prefix}", mounted.path);
-    mounted.mount.logins.is_some() && path.starts_with(folder)
+/// Whether all login paths of a mount are below `directory`.
+fn is_within(located_mount: &LocatedMount, login_prefix: &str, directory: &str) -> bool {
+    let path = format!("{}{login_prefix}", located_mount.path);
+    located_mount.mount.logins.is_some() && path.starts_with(directory)
 }
 
 /// The IDs of a token and all its ancestors.
@@ -77,8 +88,8 @@ fn token_lineage(app: &AppState, token: Option<&Lease<Token>>) -> Result<Vec<Lea
     let mut next = token.map(|token| token.id);
     while let Some(lease) = next {
         line.push(lease);
-        let found = view.lease(lease, view.time_ms()).map_err(OperationError::from)?;
-        next = found.and_then(|found| found.parent);
+        let lease_view = view.lease(lease, view.time_ms()).map_err(OperationError::from)?;
+        next = lease_view.and_then(|lease_view| lease_view.parent);
     }
     Ok(line)
 }
@@ -97,13 +108,16 @@ async fn revoke_all<T: PathIndexed>(
     call: &Call,
     mut scan: PathScan<'_, T>,
     batch_size: usize,
-    deferred: &DeferredLeases,
+    deferred_leases: &DeferredLeases,
 ) -> Result<Option<Lease<T>>, VaultError> {
-    let (mut own, mut batch) = (None::<Lease<T>>, Vec::new());
+    let (mut caller_lease, mut batch) = (None::<Lease<T>>, Vec::new());
     while let Some(lease) = scan.next_lease(call.deadline()).await? {
-        if deferred.own_ancestry.contains(&lease.id) {
-            own = own.into_iter().chain([lease]).min_by_key(|lease| lease.depth);
-        } else if deferred.logins.is_none() || lease.parent != deferred.logins {
+        if deferred_leases.own_ancestry.contains(&lease.id) {
+            caller_lease = caller_lease
+                .into_iter()
+                .chain([lease])
+                .min_by_key(|lease| lease.depth);
+        } else if deferred_leases.logins.is_none() || lease.parent != deferred_leases.logins {
             batch.push(lease);
         }
         if batch.len() == batch_size {
@@ -111,7 +125,7 @@ async fn revoke_all<T: PathIndexed>(
         }
     }
     revoke_batch(call, batch).await?;
-    Ok(own)
+    Ok(caller_lease)
 }
 
 async fn revoke_batch<T: PathIndexed>(call: &Call, batch: Vec<Lease<T>>) -> Result<(), VaultError> {

@@ -72,7 +72,7 @@ pub(super) fn routes() -> [(&'static str, RouteSpec); 6] {
         ignores_field_case: true,
         ..RouteOptions::LOGIN
     };
-    let open = |about| RouteSpec::new(about).with_options(terms);
+    let open = |description| RouteSpec::new(description).with_options(terms);
     [
         (
             HEALTH,
@@ -114,29 +114,29 @@ async fn health(
     State(app): State<Arc<AppState>>,
     RawQuery(query): RawQuery,
 ) -> Result<ApiResponse, VaultError> {
-    let (standing, wanted) = (NodeStatus::current(&app), HealthCodes::parse(query.as_deref())?);
-    let status = if !standing.is_initialised {
-        wanted.uninitialised
-    } else if standing.is_removed {
-        wanted.removed
-    } else if standing.is_sealed {
-        wanted.sealed
-    } else if standing.serves {
-        wanted.active
+    let (node_status, codes) = (NodeStatus::current(&app), HealthCodes::parse(query.as_deref())?);
+    let status = if !node_status.is_initialised {
+        codes.uninitialised
+    } else if node_status.is_removed {
+        codes.removed
+    } else if node_status.is_sealed {
+        codes.sealed
+    } else if node_status.serves {
+        codes.active
     } else {
-        wanted.partitioned
+        codes.partitioned
     };
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut body = json!({
-        "initialized": standing.is_initialised,
-        "sealed": standing.is_sealed,
-        "standby": !standing.serves,
+        "initialized": node_status.is_initialised,
+        "sealed": node_status.is_sealed,
+        "standby": !node_status.serves,
         "replication_performance_mode": "disabled",
         "replication_dr_mode": "disabled",
         "server_time_utc": now.as_secs(),
         "version": VERSION,
     });
-    add_cluster_identity(&mut body, &app, &standing);
+    add_cluster_identity(&mut body, &app, &node_status);
     Ok(ApiResponse::json(status, &body))
 }
 
@@ -156,9 +156,11 @@ const PARTITIONED: u16 = 474;
 impl HealthCodes {
     fn parse(query: Option<&str>) -> Result<Self, VaultError> {
         let status = |name: &'static str, else_: u16| {
-            let wanted = query::parameter(query, name);
-            let status =
-                wanted.map_or_else(|| StatusCode::from_u16(else_).ok(), |wanted| wanted.parse().ok());
+            let code_text = query::parameter(query, name);
+            let status = code_text.map_or_else(
+                || StatusCode::from_u16(else_).ok(),
+                |code_text| code_text.parse().ok(),
+            );
             status
                 .filter(|status| status.as_u16() >= 200)
                 .ok_or_else(|| VaultError::field(name, "it must be an HTTP status code from 200 to 999"))
@@ -171,12 +173,12 @@ impl HealthCodes {
             query::flag_parameter(query, name)?;
         }
         // OpenBao's Go client misspells the parameter this way.
-        let partitioned = status("haunhealhty", PARTITIONED)?.as_u16();
+        let partitioned_code = status("haunhealhty", PARTITIONED)?.as_u16();
         Ok(Self {
             uninitialised: status("uninitcode", 501)?,
             removed: status("removedcode", REMOVED)?,
             sealed: status("sealedcode", 503)?,
-            partitioned: status("haunhealthycode", partitioned)?,
+            partitioned: status("haunhealthycode", partitioned_code)?,
             active: status("activecode", 200)?,
         })
     }
@@ -221,26 +223,29 @@ mod tests {
 
     #[test]
     fn the_query_overrides_health_codes() {
-        let wanted = |query| HealthCodes::parse(Some(query)).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        let statuses = |wanted: HealthCodes| {
+        let parse_codes = |query| HealthCodes::parse(Some(query)).unwrap_or_else(|error| panic!("{error:?}"));
+        let statuses = |codes: HealthCodes| {
             let HealthCodes {
                 uninitialised,
                 removed,
                 sealed,
                 partitioned,
                 active,
-            } = wanted;
+            } = codes;
             [uninitialised, removed, sealed, partitioned, active].map(|status| status.as_u16())
         };
-        assert_eq!(statuses(wanted("")), [501, 530, 503, 474, 200]);
+        assert_eq!(statuses(parse_codes("")), [501, 530, 503, 474, 200]);
         // The standby parameters never apply: a node is either active or partitioned.
         assert_eq!(
-            statuses(wanted("standbyok=true&standbycode=200")),
+            statuses(parse_codes("standbyok=true&standbycode=200")),
             [501, 530, 503, 474, 200]
         );
         let chosen = "uninitcode=204&removedcode=205&sealedcode=299&haunhealthycode=202&activecode=201";
-        assert_eq!(statuses(wanted(chosen)), [204, 205, 299, 202, 201]);
-        assert_eq!(statuses(wanted("haunhealhty=299")), [501, 530, 503, 299, 200]);
+        assert_eq!(statuses(parse_codes(chosen)), [204, 205, 299, 202, 201]);
+        assert_eq!(
+            statuses(parse_codes("haunhealhty=299")),
+            [501, 530, 503, 299, 200]
+        );
         for wrong in [
             "activecode=99",
             "sealedcode=1000",
@@ -249,9 +254,9 @@ mod tests {
             "perfstandbyok=2",
         ] {
             let name = wrong.split('=').next();
-            let refusal = HealthCodes::parse(Some(wrong)).err();
+            let error = HealthCodes::parse(Some(wrong)).err();
             assert!(
-                matches!(refusal, Some(VaultError::Field { name: named, .. }) if Some(named) == name),
+                matches!(error, Some(VaultError::Field { name: named, .. }) if Some(named) == name),
                 "{wrong}"
             );
         }

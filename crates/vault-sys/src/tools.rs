@@ -72,9 +72,9 @@ async fn random(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     }
     let fields = Fields::read(&body)?;
     let format = Format::parse(&fields, Format::Base64)?;
-    let (source, supplied) = parse_random_path(path_after_tool(&call, RANDOM))?;
-    let bytes = match supplied {
-        Some(supplied) => supplied,
+    let (source, path_count) = parse_random_path(path_after_tool(&call, RANDOM))?;
+    let bytes = match path_count {
+        Some(count) => count,
         None => fields.integer("bytes")?.unwrap_or(BYTES),
     };
     let bytes = match usize::try_from(bytes) {
@@ -84,7 +84,7 @@ async fn random(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         }
         Ok(bytes) => bytes,
     };
-    let drawn = format.encode(&generate_bytes(bytes));
+    let encoded_bytes = format.encode(&generate_bytes(bytes));
     let warnings = match source {
         Source::Platform => Vec::new(),
         Source::Seal => {
@@ -92,8 +92,10 @@ async fn random(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             vec![warning.to_owned()]
         }
     };
-    let drawn = RandomResponse { random_bytes: &drawn };
-    Ok(envelope::ok_with_warnings(&call.caller, &drawn, &warnings))
+    let view = RandomResponse {
+        random_bytes: &encoded_bytes,
+    };
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
 /// The requested entropy source. The bytes always come from the operating system.
@@ -142,9 +144,9 @@ fn generate_bytes(count: usize) -> Zeroizing<Vec<u8>> {
     // Reserve the full length, because a reallocation would leave a copy in freed memory.
     let mut bytes = Zeroizing::new(Vec::with_capacity(count));
     while bytes.len() < count {
-        let drawn = Zeroizing::new(random_bytes::<256>());
+        let block = Zeroizing::new(random_bytes::<256>());
         let missing = count - bytes.len();
-        bytes.extend(drawn.iter().take(missing));
+        bytes.extend(block.iter().take(missing));
     }
     bytes
 }
@@ -159,13 +161,11 @@ async fn hash(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let input = STANDARD.decode(input.as_bytes()).map(Zeroizing::new);
     let input = input.map_err(|error| invalid(format!("unable to decode input as base64: {error}")))?;
     let format = Format::parse(&fields, Format::Hexadecimal)?;
-    let supplied = fields
-        .string("algorithm")?
-        .filter(|supplied| !supplied.is_empty());
-    let algorithm = match (path_after_tool(&call, HASH), &supplied) {
-        ("", Some(supplied)) => supplied.as_str(),
+    let body_algorithm = fields.string("algorithm")?.filter(|name| !name.is_empty());
+    let algorithm = match (path_after_tool(&call, HASH), &body_algorithm) {
+        ("", Some(name)) => name.as_str(),
         ("", None) => "sha2-256",
-        (in_path, _) => in_path,
+        (path_algorithm, _) => path_algorithm,
     };
     let sum = compute_hash(algorithm, &input)
         .ok_or_else(|| invalid(format!("unsupported algorithm {algorithm}")))?;
@@ -193,8 +193,8 @@ fn compute_hash(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
 
 /// The part of the path after the tool's name.
 fn path_after_tool<'c>(call: &'c Call, tool: &str) -> &'c str {
-    let supplied = call.address.rest().strip_prefix(tool).unwrap_or_default();
-    supplied.trim_matches('/')
+    let suffix = call.address.rest().strip_prefix(tool).unwrap_or_default();
+    suffix.trim_matches('/')
 }
 
 /// The output encoding.

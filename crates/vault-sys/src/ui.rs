@@ -25,62 +25,73 @@ pub(super) async fn mounts(call: PublicCall) -> Result<ApiResponse, VaultError> 
         bearer,
         ..
     } = call;
-    let mut of_stores = Map::new();
-    let mut of_logins = Map::new();
-    for mounted in app.mounts.all(&address.namespace, app.deadline()).await? {
-        let is_public = mounted.mount.config.listing_visibility == "unauth";
-        let shown = match &bearer {
-            Some(bearer) if is_public || bearer.has_capability_below(&mounted.path) => render_mount(&mounted),
-            None if is_public => render_unauthenticated(&mounted),
+    let mut secret_mounts = Map::new();
+    let mut auth_mounts = Map::new();
+    for located_mount in app.mounts.all(&address.namespace, app.deadline()).await? {
+        let is_public = located_mount.mount.config.listing_visibility == "unauth";
+        let view = match &bearer {
+            Some(bearer) if is_public || bearer.has_capability_below(&located_mount.path) => {
+                render_mount(&located_mount)
+            }
+            None if is_public => render_unauthenticated(&located_mount),
             _ => continue,
         };
-        match mounted.path.strip_prefix("auth/") {
-            Some(path) => of_logins.insert(path.to_owned(), shown),
-            None => of_stores.insert(mounted.path.clone(), shown),
+        match located_mount.path.strip_prefix("auth/") {
+            Some(path) => auth_mounts.insert(path.to_owned(), view),
+            None => secret_mounts.insert(located_mount.path.clone(), view),
         };
     }
-    let mounts = json!({ "secret": of_stores, "auth": of_logins });
+    let mounts = json!({ "secret": secret_mounts, "auth": auth_mounts });
     Ok(envelope::ok(&caller, &mounts))
 }
 
 /// Returns the mount that contains a path.
 pub(super) async fn mount_of_path(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
     let path = path.as_str().trim_matches('/');
-    let within = call.address.namespace.path.as_str();
-    let found = call
+    let namespace_path = call.address.namespace.path.as_str();
+    let resolution = call
         .app
         .mounts
-        .find_local(within, path, PreconditionGranularity::Namespaces, call.deadline())
+        .find_local(
+            namespace_path,
+            path,
+            PreconditionGranularity::Namespaces,
+            call.deadline(),
+        )
         .await?;
-    let mounted = found.and_then(|found| found.mounted);
+    let located_mount = resolution.and_then(|resolution| resolution.mounted);
     // The response does not reveal whether a mount exists that the token may not use.
-    let is_reached = |mounted: &Arc<LocatedMount>| {
+    let is_reached = |located_mount: &Arc<LocatedMount>| {
         call.bearer
-            .has_capability_in(&mounted.namespace.path, &mounted.path)
-            && call.caller.grants.reach_into(&mounted.store())
+            .has_capability_in(&located_mount.namespace.path, &located_mount.path)
+            && call.caller.grants.reach_into(&located_mount.store())
     };
-    let mounted = mounted.filter(is_reached);
-    let mounted = mounted.ok_or_else(|| VaultError::NoMount(path.to_owned()))?;
-    let mut shown = render_mount(&mounted);
-    shown["path"] = mounted.path.as_str().into();
-    Ok(envelope::ok(&call.caller, &shown))
+    let located_mount = located_mount.filter(is_reached);
+    let located_mount = located_mount.ok_or_else(|| VaultError::NoMount(path.to_owned()))?;
+    let mut view = render_mount(&located_mount);
+    view["path"] = located_mount.path.as_str().into();
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 /// Lists the namespaces in which the token has any capability, relative to the request's.
 pub(super) async fn namespaces(call: Call) -> Result<ApiResponse, VaultError> {
-    let here = &call.address.namespace;
-    let below = call.app.mounts.namespaces(here, call.deadline()).await?;
-    let from_here = |path: &str| {
-        path[here.path.as_str().len()..]
+    let current_namespace = &call.address.namespace;
+    let descendants = call
+        .app
+        .mounts
+        .namespaces(current_namespace, call.deadline())
+        .await?;
+    let relative_path = |path: &str| {
+        path[current_namespace.path.as_str().len()..]
             .trim_start_matches('/')
             .to_owned()
             + "/"
     };
-    let reached = below
+    let accessible_namespaces = descendants
         .iter()
         .filter(|namespace| call.bearer.has_capability_in(&namespace.path, ""));
-    let keys: Vec<String> = reached
-        .map(|namespace| from_here(namespace.path.as_str()))
+    let keys: Vec<String> = accessible_namespaces
+        .map(|namespace| relative_path(namespace.path.as_str()))
         .collect();
     if keys.is_empty() {
         return Err(VaultError::Nothing);
@@ -97,13 +108,14 @@ pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
     let Some([exact, prefixes]) = bearer.acl().and_then(Acl::capabilities_by_path) else {
         return envelope::ok(&caller, &json!({ "root": true }));
     };
-    let shown = |rules: BTreeMap<&str, Vec<&str>>| -> Value {
+    let render_rules = |rules: BTreeMap<&str, Vec<&str>>| -> Value {
         let rules = rules.into_iter();
         rules
             .map(|(path, capabilities)| (path.to_owned(), json!({ "capabilities": capabilities })))
             .collect()
     };
-    let mut rules = json!({ "root": false, "exact_paths": shown(exact), "glob_paths": shown(prefixes) });
+    let mut rules =
+        json!({ "root": false, "exact_paths": render_rules(exact), "glob_paths": render_rules(prefixes) });
     let wildcards = bearer.acl().map(Acl::capabilities_by_wildcard);
     for (pattern, capabilities) in wildcards.unwrap_or_default() {
         rules["wildcard_paths"][pattern] = json!({ "capabilities": capabilities });
@@ -111,10 +123,10 @@ pub(super) async fn resultant_acl(call: PublicCall) -> ApiResponse {
     envelope::ok(&caller, &rules)
 }
 
-fn render_unauthenticated(mounted: &LocatedMount) -> Value {
+fn render_unauthenticated(located_mount: &LocatedMount) -> Value {
     json!({
-        "description": mounted.mount.description,
-        "options": mounted.mount.options,
-        "type": mounted.mount.engine.name(),
+        "description": located_mount.mount.description,
+        "options": located_mount.mount.options,
+        "type": located_mount.mount.engine.name(),
     })
 }

@@ -50,8 +50,8 @@ impl PolicyAccess for Backends {
         let (runtime, root) = (Handle::current(), Namespace::root());
         let descendants = runtime.block_on(app.mounts.namespaces(&root, app.deadline()))?;
         for namespace in [root].into_iter().chain(descendants) {
-            let within = Acl::root(&namespace.path);
-            let is_within = |request: &&KvRequest<'_>| request.is_allowed_by(&within);
+            let root_acl = Acl::root(&namespace.path);
+            let is_within = |request: &&KvRequest<'_>| request.is_allowed_by(&root_acl);
             let requests: Vec<_> = requests.iter().filter(is_within).collect();
             if !requests.is_empty() {
                 let evaluator = Evaluator {
@@ -111,11 +111,11 @@ impl KvRequest<'_> {
         let Some(pattern) = acl.deciding_pattern(self.namespace, &self.path) else {
             return "policy root".to_owned();
         };
-        let deciding = policies.iter().filter(|(_, acl)| {
+        let deciding_policies = policies.iter().filter(|(_, acl)| {
             self.is_allowed_by(acl)
                 && acl.deciding_pattern(self.namespace, &self.path).as_ref() == Some(&pattern)
         });
-        let names: Vec<&str> = deciding.map(|(name, _)| name.as_str()).collect();
+        let names: Vec<&str> = deciding_policies.map(|(name, _)| name.as_str()).collect();
         format!("policy {}: path {pattern}", names.join(", "))
     }
 }
@@ -123,7 +123,7 @@ impl KvRequest<'_> {
 /// All requests that read, write or delete a secret.
 fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
     use SecretPermission::{Delete, Read, Write};
-    let Some(mounted) = &target.mount else {
+    let Some(located_mount) = &target.mount else {
         return Vec::new();
     };
     let write = if target.exists {
@@ -131,7 +131,7 @@ fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
     } else {
         Operation::Create
     };
-    let mut routes = match mounted.mount.engine {
+    let mut routes = match located_mount.mount.engine {
         Engine::KvV1 => vec![
             (Read, "", Operation::Read),
             (Write, "", write),
@@ -155,8 +155,8 @@ fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
         .map(|(permission, route, operation)| KvRequest {
             target,
             permission,
-            namespace: &mounted.namespace.path,
-            path: format!("{}{route}{}", mounted.path, target.name.name.as_str()),
+            namespace: &located_mount.namespace.path,
+            path: format!("{}{route}{}", located_mount.path, target.name.name.as_str()),
             operation,
         });
     requests.collect()
@@ -192,37 +192,37 @@ impl Evaluator<'_> {
         let records = self.runtime.block_on(records)?;
         let mut policies = SinglePolicies::default();
         for (name, is_templated) in separate::policy_names(app, namespace, &records)? {
-            let allowed = self.allowed_with(vec![name.clone()], None)?;
-            if !allowed.is_empty() {
-                policies.allowed.insert(name.clone(), allowed.clone());
+            let accesses = self.allowed_with(vec![name.clone()], None)?;
+            if !accesses.is_empty() {
+                policies.allowed.insert(name.clone(), accesses.clone());
             }
             visit(access_rows(
                 HolderKind::Policy,
                 &format!("policy:{name}"),
                 &self.describe(""),
-                allowed,
+                accesses,
             ))?;
             policies.templated.extend(is_templated.then_some(name));
         }
-        let mut by_accessor = BTreeMap::new();
-        for mounted in self.runtime.block_on(app.mounts.all(namespace, app.deadline()))? {
-            let names = self.visit_roles(backends, &mounted, &policies, visit)?;
-            let mount_path = namespace.path_of(&mounted.path);
-            by_accessor.insert(
-                mounted.mount.accessor.clone(),
+        let mut mount_policies = BTreeMap::new();
+        for located_mount in self.runtime.block_on(app.mounts.all(namespace, app.deadline()))? {
+            let names = self.visit_roles(backends, &located_mount, &policies, visit)?;
+            let mount_path = namespace.path_of(&located_mount.path);
+            mount_policies.insert(
+                located_mount.mount.accessor.clone(),
                 TemplatedPolicies { mount_path, names },
             );
         }
         for (name, policies) in holders::group_policies(&records)? {
-            let allowed = self.allowed_with(policies, None)?;
+            let accesses = self.allowed_with(policies, None)?;
             visit(access_rows(
                 HolderKind::Group,
                 &format!("group:{name}"),
                 &self.describe(""),
-                allowed,
+                accesses,
             ))?;
         }
-        self.visit_entities(&by_accessor, visit)?;
+        self.visit_entities(&mount_policies, visit)?;
         self.visit_tokens(visit)
     }
 
@@ -231,16 +231,19 @@ impl Evaluator<'_> {
     fn visit_roles(
         &self,
         backends: Backends,
-        mounted: &LocatedMount,
+        located_mount: &LocatedMount,
         policies: &SinglePolicies,
         visit: &mut AccessVisitor<'_>,
     ) -> Result<BTreeSet<String>, OperationError> {
-        let (app, home, engine) = (self.app, &self.namespace.home, mounted.mount.engine);
-        let mut used = BTreeSet::new();
+        let (app, home, engine) = (self.app, &self.namespace.home, located_mount.mount.engine);
+        let mut templated_names = BTreeSet::new();
         let Some(list) = backends.for_engine(engine).auth.and_then(|method| method.roles) else {
-            return Ok(used);
+            return Ok(templated_names);
         };
-        let (accessor, description) = (&mounted.mount.accessor, self.namespace.path_of(&mounted.path));
+        let (accessor, description) = (
+            &located_mount.mount.accessor,
+            self.namespace.path_of(&located_mount.path),
+        );
         let mut after: Option<String> = None;
         loop {
             let listing = RoleListing {
@@ -258,21 +261,25 @@ impl Evaluator<'_> {
                     ("user", self.runtime.block_on(entity)?)
                 } else {
                     let can_give = |name: &&String| {
-                        role.policies.contains(name) || role.can_select.as_ref().is_some_and(|can| can(name))
+                        role.policies.contains(name)
+                            || role
+                                .can_select
+                                .as_ref()
+                                .is_some_and(|can_select| can_select(name))
                     };
-                    used.extend(policies.templated.iter().filter(can_give).cloned());
+                    templated_names.extend(policies.templated.iter().filter(can_give).cloned());
                     ("role", None)
                 };
-                let allowed = self.allowed_for_role(&role, entity, policies)?;
+                let accesses = self.allowed_for_role(&role, entity, policies)?;
                 visit(access_rows(
                     HolderKind::Role,
                     &format!("{kind}:{}", role.name),
                     &description,
-                    allowed,
+                    accesses,
                 ))?;
             }
             if !page.has_more {
-                return Ok(used);
+                return Ok(templated_names);
             }
         }
     }
@@ -285,29 +292,35 @@ impl Evaluator<'_> {
         entity: Option<String>,
         policies: &SinglePolicies,
     ) -> Result<Vec<AllowedAccess>, OperationError> {
-        let by_default = self.allowed_with(role.policies.clone(), entity)?;
-        let mut allowed = by_default.clone();
-        for (name, alone) in &policies.allowed {
+        let default_accesses = self.allowed_with(role.policies.clone(), entity)?;
+        let mut accesses = default_accesses.clone();
+        for (name, policy_accesses) in &policies.allowed {
             if role
                 .can_select
                 .as_ref()
                 .is_some_and(|can_select| can_select(name))
             {
-                let mut added = alone.clone();
-                added.retain(|access| !by_default.iter().any(|known| is_same_permission(known, access)));
-                allowed.extend(with_condition(
-                    added,
+                let mut extra_accesses = policy_accesses.clone();
+                extra_accesses.retain(|access| {
+                    !default_accesses
+                        .iter()
+                        .any(|existing| is_same_permission(existing, access))
+                });
+                accesses.extend(with_condition(
+                    extra_accesses,
                     &format!("with a token that is created with policy {name}"),
                 ));
             }
         }
         let conditions = role.conditions.iter();
-        Ok(conditions.fold(allowed, |allowed, condition| with_condition(allowed, condition)))
+        Ok(conditions.fold(accesses, |accesses, condition| {
+            with_condition(accesses, condition)
+        }))
     }
 
     fn visit_entities(
         &self,
-        by_accessor: &BTreeMap<String, TemplatedPolicies>,
+        mount_policies: &BTreeMap<String, TemplatedPolicies>,
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError> {
         let mut after: Option<String> = None;
@@ -315,15 +328,15 @@ impl Evaluator<'_> {
             let page = holders::entity_page(self.app, &self.namespace.home, after.as_deref());
             let page = self.runtime.block_on(page)?;
             for entity in &page.picked {
-                let (who, allowed) = (
+                let (principal, accesses) = (
                     format!("entity:{}", entity.id),
-                    self.allowed_for_entity(entity, by_accessor)?,
+                    self.allowed_for_entity(entity, mount_policies)?,
                 );
                 visit(access_rows(
                     HolderKind::Entity,
-                    &who,
-                    &self.describe(&describe_entity(entity, by_accessor)),
-                    allowed,
+                    &principal,
+                    &self.describe(&describe_entity(entity, mount_policies)),
+                    accesses,
                 ))?;
             }
             if !page.has_more {
@@ -337,33 +350,33 @@ impl Evaluator<'_> {
     fn allowed_for_entity(
         &self,
         entity: &EntitySummary,
-        by_accessor: &BTreeMap<String, TemplatedPolicies>,
+        mount_policies: &BTreeMap<String, TemplatedPolicies>,
     ) -> Result<Vec<AllowedAccess>, OperationError> {
-        let own = self.allowed_with(Vec::new(), Some(entity.id.clone()))?;
-        let mut allowed = own.clone();
+        let entity_accesses = self.allowed_with(Vec::new(), Some(entity.id.clone()))?;
+        let mut accesses = entity_accesses.clone();
         for mount in entity
             .aliases
             .iter()
-            .filter_map(|alias| by_accessor.get(&alias.mount_accessor))
+            .filter_map(|alias| mount_policies.get(&alias.mount_accessor))
         {
             for name in &mount.names {
-                let mut added = self.allowed_with(vec![name.clone()], Some(entity.id.clone()))?;
-                if added.is_empty() {
+                let mut extra_accesses = self.allowed_with(vec![name.clone()], Some(entity.id.clone()))?;
+                if extra_accesses.is_empty() {
                     continue;
                 }
-                let for_anyone = self.allowed_with(vec![name.clone()], None)?;
-                added.retain(|access| {
-                    let mut known = own.iter().chain(&for_anyone);
-                    !known.any(|known| is_same_permission(known, access))
+                let generic_accesses = self.allowed_with(vec![name.clone()], None)?;
+                extra_accesses.retain(|access| {
+                    let mut baseline = entity_accesses.iter().chain(&generic_accesses);
+                    !baseline.any(|existing| is_same_permission(existing, access))
                 });
                 let condition = format!(
                     "after a login at {} with a role that has this policy",
                     mount.mount_path
                 );
-                allowed.extend(with_condition(added, &condition));
+                accesses.extend(with_condition(extra_accesses, &condition));
             }
         }
-        Ok(allowed)
+        Ok(accesses)
     }
 
     fn visit_tokens(&self, visit: &mut AccessVisitor<'_>) -> Result<(), OperationError> {
@@ -377,15 +390,15 @@ impl Evaluator<'_> {
             for token in &tokens {
                 let role = token.content.role.as_ref();
                 let issuer = role.map_or_else(String::new, |role| format!("{} {}", role.method, role.name));
-                let (who, allowed) = (
+                let (principal, accesses) = (
                     format!("token:{}", token.holder()),
                     self.allowed_for_token(token)?,
                 );
                 visit(access_rows(
                     HolderKind::Token,
-                    &who,
+                    &principal,
                     &self.describe(&issuer),
-                    allowed,
+                    accesses,
                 ))?;
             }
             if !has_more {
@@ -396,15 +409,15 @@ impl Evaluator<'_> {
     }
 
     fn allowed_for_token(&self, token: &Lease<Token>) -> Result<Vec<AllowedAccess>, OperationError> {
-        let mut allowed = self.allowed(&token.content)?;
+        let mut accesses = self.allowed(&token.content)?;
         if !token.content.bound_to.is_empty() {
             let networks: Vec<String> = token.content.bound_to.iter().map(ToString::to_string).collect();
-            allowed = with_condition(allowed, &format!("from {}", networks.join(", ")));
+            accesses = with_condition(accesses, &format!("from {}", networks.join(", ")));
         }
         if let Some(uses) = token.uses_left {
-            allowed = with_condition(allowed, &format!("uses left: {uses}"));
+            accesses = with_condition(accesses, &format!("uses left: {uses}"));
         }
-        Ok(allowed)
+        Ok(accesses)
     }
 
     fn allowed_with(
@@ -425,23 +438,21 @@ impl Evaluator<'_> {
         let acl = if token.is_root() {
             Arc::new(Acl::root(&namespace.path))
         } else {
-            let by = PreconditionGranularity::Namespaces;
+            let granularity = PreconditionGranularity::Namespaces;
             self.runtime
-                .block_on(acl_for_token(app, namespace, token, by, app.deadline()))?
+                .block_on(acl_for_token(app, namespace, token, granularity, app.deadline()))?
                 .0
         };
         let mut requests = self.requests.to_vec();
         requests.retain(|request| request.is_allowed_by(&acl));
-        requests.dedup_by(|one, other| {
-            one.target.path == other.target.path && one.permission == other.permission
-        });
+        requests.dedup_by(|lhs, rhs| lhs.target.path == rhs.target.path && lhs.permission == rhs.permission);
         if requests.is_empty() {
             return Ok(Vec::new());
         }
         let policies = self
             .runtime
             .block_on(separate::separate_acls(app, namespace, token))?;
-        let allowed = requests.into_iter().map(|request| {
+        let accesses = requests.into_iter().map(|request| {
             let mut conditions = Vec::new();
             if !request.is_allowed_without_parameters(&acl) {
                 conditions.push("with the parameters or response wrapping that the rule requires".to_owned());
@@ -453,27 +464,27 @@ impl Evaluator<'_> {
                 conditions,
             }
         });
-        Ok(allowed.collect())
+        Ok(accesses.collect())
     }
 
     /// Adds the namespace to a holder's description, unless it is the root.
-    fn describe(&self, holder: &str) -> String {
+    fn describe(&self, description: &str) -> String {
         if self.namespace.is_root() {
-            return holder.to_owned();
+            return description.to_owned();
         }
-        let description = format!("{holder} in namespace {}", self.namespace.path.as_str());
+        let description = format!("{description} in namespace {}", self.namespace.path.as_str());
         description.trim_start().to_owned()
     }
 }
 
-fn is_same_permission(one: &AllowedAccess, other: &AllowedAccess) -> bool {
-    one.path == other.path && one.permission == other.permission
+fn is_same_permission(lhs: &AllowedAccess, rhs: &AllowedAccess) -> bool {
+    lhs.path == rhs.path && lhs.permission == rhs.permission
 }
 
 /// An entity's name and its aliases. A login generates the name, so only the aliases tell who it is.
-fn describe_entity(entity: &EntitySummary, by_accessor: &BTreeMap<String, TemplatedPolicies>) -> String {
+fn describe_entity(entity: &EntitySummary, mount_policies: &BTreeMap<String, TemplatedPolicies>) -> String {
     let aliases = entity.aliases.iter().filter_map(|alias| {
-        let mount = by_accessor.get(&alias.mount_accessor)?;
+        let mount = mount_policies.get(&alias.mount_accessor)?;
         Some(format!("{} at {}", alias.name, mount.mount_path))
     });
     match aliases.collect::<Vec<_>>().as_slice() {

@@ -113,31 +113,41 @@ impl RequestTarget {
         app: &AppState,
         backends: Backends,
         headers: &HeaderMap,
-        encoded: &str,
+        encoded_path: &str,
     ) -> Result<Self, VaultError> {
-        let within = headers.get(NAMESPACE).map(|value| value.as_bytes());
-        let within = str::from_utf8(within.unwrap_or_default()).map_err(|_| VaultError::NoSuchNamespace)?;
-        Self::resolve(app, backends, within, &paths::percent_decode_path(encoded)?).await
+        let namespace_path = headers.get(NAMESPACE).map(|value| value.as_bytes());
+        let namespace_path =
+            str::from_utf8(namespace_path.unwrap_or_default()).map_err(|_| VaultError::NoSuchNamespace)?;
+        Self::resolve(
+            app,
+            backends,
+            namespace_path,
+            &paths::percent_decode_path(encoded_path)?,
+        )
+        .await
     }
 
-    /// Resolves a path, starting in the namespace `within`.
+    /// Resolves a path, starting in the namespace `namespace_path`.
     pub(super) async fn resolve(
         app: &AppState,
         backends: Backends,
-        within: &str,
+        namespace_path: &str,
         path: &str,
     ) -> Result<Self, VaultError> {
-        let found = app.mounts.find(within, path, app.deadline()).await?;
-        let found = found.ok_or(VaultError::NoSuchNamespace)?;
-        let engine = found.mounted.as_ref().map(|mounted| mounted.mount.engine);
+        let resolution = app.mounts.find(namespace_path, path, app.deadline()).await?;
+        let resolution = resolution.ok_or(VaultError::NoSuchNamespace)?;
+        let engine = resolution
+            .mounted
+            .as_ref()
+            .map(|located_mount| located_mount.mount.engine);
         Ok(Self {
             backend: backends.for_engine(engine.unwrap_or(Engine::Unsupported)),
             backends,
-            by: supported_preconditions(app, found.by),
-            namespace: found.namespace,
-            above: found.above,
-            path: found.path.into(),
-            mounted: found.mounted,
+            by: supported_preconditions(app, resolution.by),
+            namespace: resolution.namespace,
+            above: resolution.above,
+            path: resolution.path.into(),
+            mounted: resolution.mounted,
             is_stale: AtomicBool::new(false),
         })
     }
@@ -147,17 +157,17 @@ impl RequestTarget {
     pub(super) async fn resolve_again(
         &self,
         app: &AppState,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Vec<Precondition>, OperationError> {
-        let preconditions = app.mounts.recheck(self, by, deadline).await?;
+        let preconditions = app.mounts.recheck(self, granularity, deadline).await?;
         preconditions.ok_or(OperationError::JudgedAnew)
     }
 
     /// The path within the mount. `None` if nothing is mounted.
     pub fn rest(&self) -> Option<&str> {
-        let mounted = self.mounted.as_ref()?;
-        Some(self.path.get(mounted.path.len()..).unwrap_or_default())
+        let located_mount = self.mounted.as_ref()?;
+        Some(self.path.get(located_mount.path.len()..).unwrap_or_default())
     }
 
     /// Describes the request for its audit entries, with the token's policies and its lease, if it has one.
@@ -180,7 +190,7 @@ impl RequestTarget {
     /// The error for a path without a route. It may quote the path, which came from the caller.
     pub(super) fn no_route_error(&self) -> VaultError {
         match &self.mounted {
-            Some(mounted) => match mounted.mount.check_supported() {
+            Some(located_mount) => match located_mount.mount.check_supported() {
                 Ok(()) => VaultError::UnsupportedPath,
                 Err(error) => error.into(),
             },
@@ -190,8 +200,9 @@ impl RequestTarget {
 
     /// Applies the mount's `trim_request_trailing_slashes`. This precedes routing and authorization, so both see one path.
     fn trim_trailing_slash(&mut self) {
-        let mounted = self.mounted.as_ref();
-        if mounted.is_some_and(|mounted| mounted.mount.config.trim_request_trailing_slashes) {
+        let located_mount = self.mounted.as_ref();
+        if located_mount.is_some_and(|located_mount| located_mount.mount.config.trim_request_trailing_slashes)
+        {
             self.path = self.path.trim_end_matches('/').into();
         }
     }
@@ -215,18 +226,18 @@ impl ResolvedPath for RequestTarget {
         (&self.namespace.path, &self.path)
     }
 
-    fn is_same(&self, found: &PathResolution<'_>) -> bool {
-        fn key(mounted: Option<&LocatedMount>) -> Option<(&str, &str, Engine)> {
-            mounted.map(|mounted| {
+    fn is_same(&self, resolution: &PathResolution<'_>) -> bool {
+        fn key(located_mount: Option<&LocatedMount>) -> Option<(&str, &str, Engine)> {
+            located_mount.map(|located_mount| {
                 (
-                    mounted.path.as_str(),
-                    mounted.mount.accessor.as_str(),
-                    mounted.mount.engine,
+                    located_mount.path.as_str(),
+                    located_mount.mount.accessor.as_str(),
+                    located_mount.mount.engine,
                 )
             })
         }
-        found.namespace.home == self.namespace.home
-            && key(found.mounted.as_deref()) == key(self.mounted.as_deref())
+        resolution.namespace.home == self.namespace.home
+            && key(resolution.mounted.as_deref()) == key(self.mounted.as_deref())
     }
 
     /// The request is routed again, to where its path resolves now.
@@ -238,11 +249,11 @@ impl ResolvedPath for RequestTarget {
 
 /// Drops the preconditions while the state machine version is too old for them, during an upgrade or just
 /// after bootstrap. Mounts cannot be enabled or disabled then either.
-fn supported_preconditions(app: &AppState, by: Vec<Precondition>) -> Vec<Precondition> {
+fn supported_preconditions(app: &AppState, preconditions: Vec<Precondition>) -> Vec<Precondition> {
     if app.cluster.view().meta().rules_version < FETCH {
         return Vec::new();
     }
-    by
+    preconditions
 }
 
 const NAMESPACE: &str = "x-vault-namespace";
@@ -252,8 +263,10 @@ const NAMESPACE: &str = "x-vault-namespace";
 fn truncated_policies(policies: &[String]) -> Vec<String> {
     let mut budget_bytes = 512_usize;
     let fits = |policy: &&String| {
-        let left = budget_bytes.checked_sub(policy.len());
-        left.inspect(|left| budget_bytes = *left).is_some()
+        let remaining_bytes = budget_bytes.checked_sub(policy.len());
+        remaining_bytes
+            .inspect(|remaining_bytes| budget_bytes = *remaining_bytes)
+            .is_some()
     };
     policies.iter().take_while(fits).cloned().collect()
 }
@@ -282,19 +295,19 @@ impl Dispatcher {
 /// Routes a request. If its mount changes before its command applies, nothing is done: a request without a
 /// body is then routed once more, and the others get a 503.
 async fn dispatch(app: &AppState, backends: Backends, table: &Responder, request: Request) -> Response {
-    if let Some(elsewhere) = paths::redirect_to_clean(request.uri()) {
-        return elsewhere.into_response();
+    if let Some(redirect) = paths::redirect_to_clean(request.uri()) {
+        return redirect.into_response();
     }
     let has_no_body = matches!(*request.method(), Method::GET | Method::DELETE);
     let (parts, body) = request.into_parts();
-    let again = has_no_body.then(|| parts.clone());
+    let retry_parts = has_no_body.then(|| parts.clone());
     let request = Request::from_parts(parts, body);
-    match (dispatch_once(app, backends, table, request).await, again) {
+    match (dispatch_once(app, backends, table, request).await, retry_parts) {
         (RoutedResponse::Elsewhere(_), Some(parts)) => {
             let request = Request::from_parts(parts, Body::empty());
             dispatch_once(app, backends, table, request).await.into_response()
         }
-        (answered, _) => answered.into_response(),
+        (response, _) => response.into_response(),
     }
 }
 
@@ -318,7 +331,7 @@ async fn dispatch_once(
     table: &Responder,
     mut request: Request,
 ) -> RoutedResponse {
-    let addressed = async {
+    let resolve_future = async {
         let mut target = RequestTarget::find(app, backends, request.headers(), request.uri().path()).await?;
         if matches!(*request.method(), Method::POST | Method::PUT | Method::PATCH) {
             target.trim_trailing_slash();
@@ -328,9 +341,9 @@ async fn dispatch_once(
         request.extensions_mut().insert(target.clone());
         Ok::<_, VaultError>((target, request))
     };
-    let (target, request) = match addressed.await {
-        Ok(addressed) => addressed,
-        Err(refusal) => return RoutedResponse::There(refusal.into_response()),
+    let (target, request) = match resolve_future.await {
+        Ok(target_and_request) => target_and_request,
+        Err(error) => return RoutedResponse::There(error.into_response()),
     };
     let response = table(request).await;
     let is_refused = response.status() == StatusCode::SERVICE_UNAVAILABLE;

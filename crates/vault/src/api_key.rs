@@ -28,13 +28,14 @@ const MOUNT_OF_PATH: &str = "sys/internal/ui/mounts/";
 pub(super) async fn admit_with_credential(
     app: &Arc<AppState>,
     parts: &mut Parts,
-    presented: &[u8],
-    asked: RouteOperation,
+    credential: &[u8],
+    route_operation: RouteOperation,
 ) -> Result<(), VaultError> {
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let mut caller = api_key_auth::admit(app, parts, presented, ApiKind::Vault, asked.action).await?;
-    caller.asked = Some(target.audit_request(asked.operation, &[], None));
-    let refused = if !accepts_api_key(&target, asked.operation) {
+    let mut caller =
+        api_key_auth::admit(app, parts, credential, ApiKind::Vault, route_operation.action).await?;
+    caller.asked = Some(target.audit_request(route_operation.operation, &[], None));
+    let denial_reason = if !accepts_api_key(&target, route_operation.operation) {
         Some("permission denied: a Tailscale API key can access only KV mounts")
     } else if wrapping::requested_ttl(&parts.headers)?.is_some() {
         Some(
@@ -44,12 +45,12 @@ pub(super) async fn admit_with_credential(
     } else {
         None
     };
-    if let Some(reason) = refused {
+    if let Some(reason) = denial_reason {
         let subject = Subject::Other("a path of Vault's API that keys do not open");
-        let denied = app
+        let denial = app
             .operations
-            .deny(&caller, asked.action, subject, app.deadline());
-        return Err(match denied.await {
+            .deny(&caller, route_operation.action, subject, app.deadline());
+        return Err(match denial.await {
             OperationError::Denied => VaultError::Forbidden(reason.to_owned()),
             // The denial could not be audited.
             error => error.into(),
@@ -57,12 +58,12 @@ pub(super) async fn admit_with_credential(
     }
     let caller = MountUnchanged::require(&app.mounts, target.clone(), target.by.clone(), caller);
     // A request without a command has no precondition that would notice a revoked key.
-    if asked.options.is_unaudited {
-        let judging = caller
+    if route_operation.options.is_unaudited {
+        let is_allowed = caller
             .basis
             .reauthorize(PreconditionGranularity::Namespaces, app.deadline())
             .await;
-        if !judging.map_err(OperationError::from)? {
+        if !is_allowed.map_err(OperationError::from)? {
             return Err(CallerAdmissionError::UnknownKey.into());
         }
     }
@@ -74,7 +75,10 @@ pub(super) async fn admit_with_credential(
 }
 
 fn accepts_api_key(target: &RequestTarget, operation: Operation) -> bool {
-    let engine = target.mounted.as_ref().map(|mounted| mounted.mount.engine);
+    let engine = target
+        .mounted
+        .as_ref()
+        .map(|located_mount| located_mount.mount.engine);
     let is_store = matches!(engine, Some(Engine::KvV1 | Engine::KvV2));
     (is_store || target.path.starts_with(MOUNT_OF_PATH)) && operation != Operation::Help
 }

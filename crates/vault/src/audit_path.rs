@@ -27,10 +27,10 @@ pub(super) fn redact(path: &str) -> String {
         path.strip_prefix(*parent)
             .is_some_and(|rest| rest.starts_with('/'))
     };
-    let redacted = redact_tokens(TRUNCATED_AFTER.into_iter().find(is_parent).unwrap_or(path));
-    let mut ends = (0..=redacted.len().min(PATH_BYTES_MAX)).rev();
-    let end = ends.find(|end| redacted.is_char_boundary(*end));
-    redacted[..end.unwrap_or_default()].to_owned()
+    let redacted_path = redact_tokens(TRUNCATED_AFTER.into_iter().find(is_parent).unwrap_or(path));
+    let mut offsets = (0..=redacted_path.len().min(PATH_BYTES_MAX)).rev();
+    let end = offsets.find(|end| redacted_path.is_char_boundary(*end));
+    redacted_path[..end.unwrap_or_default()].to_owned()
 }
 
 #[cfg(test)]

@@ -39,19 +39,25 @@ const TOKEN: &str = "x-vault-token";
 pub(super) async fn admit_with_credential(
     app: &Arc<AppState>,
     parts: &mut Parts,
-    asked: RouteOperation,
+    route_operation: RouteOperation,
 ) -> Result<(), VaultError> {
     if let Some(key) =
         token_from_headers(&parts.headers).filter(|token| api::api_key_auth::has_key_prefix(token))
     {
         let key = Zeroizing::new(key.to_vec());
-        return Box::pin(api_key::admit_with_credential(app, parts, &key, asked)).await;
+        return Box::pin(api_key::admit_with_credential(app, parts, &key, route_operation)).await;
     }
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let (mut caller, held) = admit_token(app, parts, &target, ApiKind::Vault, asked.action).await?;
-    let target = token_namespace::retarget(app, parts, target, held.as_ref()).await?;
-    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
-    let bearer = authorize::authorize(app, &mut caller, parts, target, held, asked).await?;
+    let (mut caller, presented_token) =
+        admit_token(app, parts, &target, ApiKind::Vault, route_operation.action).await?;
+    let target = token_namespace::retarget(app, parts, target, presented_token.as_ref()).await?;
+    caller.asked = Some(describe_for_audit(
+        presented_token.as_ref(),
+        &target,
+        route_operation.operation,
+    ));
+    let bearer =
+        authorize::authorize(app, &mut caller, parts, target, presented_token, route_operation).await?;
     parts.extensions.insert(bearer);
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
@@ -66,30 +72,34 @@ pub(super) async fn admit_token(
     action: Action,
 ) -> Result<(Caller, Option<PresentedToken>), VaultError> {
     let deadline = app.deadline();
-    let (identified, held) = match look_up_token(app, parts, target, deadline).await? {
-        TokenLookup::As(identity, held) => (identity, held),
-        TokenLookup::Not(reason, refusal) => {
+    let (identity, presented_token) = match look_up_token(app, parts, target, deadline).await? {
+        TokenLookup::As(identity, presented_token) => (identity, presented_token),
+        TokenLookup::Not(reason, error) => {
             // Only logs and counts the failure.
             let _ = admission::admit_as(app, parts, Err(reason), api, action);
-            return Err(refusal);
+            return Err(error);
         }
     };
-    let account = held.as_ref().map(|held| held.cached.account.clone());
-    let mut caller = admission::admit_with_shared_limits(app, parts, Ok(identified), account, api, action)?;
-    caller.identity = held.as_ref().map(|held| held.cached.audit_identity.clone());
-    Ok((caller, held))
+    let account = presented_token
+        .as_ref()
+        .map(|presented_token| presented_token.cached.account.clone());
+    let mut caller = admission::admit_with_shared_limits(app, parts, Ok(identity), account, api, action)?;
+    caller.identity = presented_token
+        .as_ref()
+        .map(|presented_token| presented_token.cached.audit_identity.clone());
+    Ok((caller, presented_token))
 }
 
 /// Admits a request that needs no token. Its handler gets a [`PublicCall`](crate::call::PublicCall).
 pub(super) async fn admit_anonymous(
     app: &Arc<AppState>,
     parts: &mut Parts,
-    asked: RouteOperation,
+    route_operation: RouteOperation,
 ) -> Result<(), VaultError> {
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let mut caller = admission::admit_anonymous(app, parts, ApiKind::Vault, asked.action)?;
-    caller.asked = Some(target.audit_request(asked.operation, &[], None));
-    authorize::authorize(app, &mut caller, parts, target, None, asked).await?;
+    let mut caller = admission::admit_anonymous(app, parts, ApiKind::Vault, route_operation.action)?;
+    caller.asked = Some(target.audit_request(route_operation.operation, &[], None));
+    authorize::authorize(app, &mut caller, parts, target, None, route_operation).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
@@ -99,36 +109,54 @@ pub(super) async fn admit_anonymous(
 pub(super) async fn admit_share_holder(
     app: &Arc<AppState>,
     parts: &mut Parts,
-    asked: RouteOperation,
+    route_operation: RouteOperation,
 ) -> Result<(), VaultError> {
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
-    let identified = match asked.operation {
+    let lookup = match route_operation.operation {
         // Reading the progress is not audited, so the caller's identity is not needed.
         Operation::Read => None,
         _ => look_up_token(app, parts, &target, app.deadline()).await.ok(),
     };
-    let Some(TokenLookup::As(identity, held)) = identified else {
-        return admit_anonymous(app, parts, asked).await;
+    let Some(TokenLookup::As(identity, presented_token)) = lookup else {
+        return admit_anonymous(app, parts, route_operation).await;
     };
-    let account = held.as_ref().map(|held| held.cached.account.clone());
-    let caller =
-        admission::admit_with_shared_limits(app, parts, Ok(identity), account, ApiKind::Vault, asked.action);
+    let account = presented_token
+        .as_ref()
+        .map(|presented_token| presented_token.cached.account.clone());
+    let caller = admission::admit_with_shared_limits(
+        app,
+        parts,
+        Ok(identity),
+        account,
+        ApiKind::Vault,
+        route_operation.action,
+    );
     let mut caller = caller?;
-    caller.identity = held.as_ref().map(|held| held.cached.audit_identity.clone());
-    caller.asked = Some(describe_for_audit(held.as_ref(), &target, asked.operation));
-    authorize::authorize(app, &mut caller, parts, target, None, asked).await?;
+    caller.identity = presented_token
+        .as_ref()
+        .map(|presented_token| presented_token.cached.audit_identity.clone());
+    caller.asked = Some(describe_for_audit(
+        presented_token.as_ref(),
+        &target,
+        route_operation.operation,
+    ));
+    authorize::authorize(app, &mut caller, parts, target, None, route_operation).await?;
     parts.extensions.insert(AuthorizedCaller(caller));
     Ok(())
 }
 
-/// Describes the request for the audit log. `held` is `None` for the root token of a development cluster.
+/// Describes the request for the audit log. `presented_token` is `None` for the root token of a development cluster.
 pub(super) fn describe_for_audit(
-    held: Option<&PresentedToken>,
+    presented_token: Option<&PresentedToken>,
     target: &RequestTarget,
     operation: Operation,
 ) -> Arc<AuditedVaultRequest> {
-    match held {
-        Some(held) => target.audit_request(operation, &held.token.content.policies, Some(held.token.id)),
+    match presented_token {
+        Some(presented_token) => target.audit_request(
+            operation,
+            &presented_token.token.content.policies,
+            Some(presented_token.token.id),
+        ),
         None => target.audit_request(operation, &[Token::ROOT.to_owned()], None),
     }
 }
@@ -149,46 +177,47 @@ async fn look_up_token(
     target: &RequestTarget,
     deadline: Instant,
 ) -> Result<TokenLookup, VaultError> {
-    let presented = token_from_headers(&parts.headers);
-    let arrival = RequestContext::of(&parts.extensions);
-    if presented.is_none() && arrival.is_from_console() {
+    let credential = token_from_headers(&parts.headers);
+    let context = RequestContext::of(&parts.extensions);
+    if credential.is_none() && context.is_from_console() {
         // Boxed, because few requests are from the console.
         return Box::pin(look_up_session(app, parts, target, deadline)).await;
     }
-    let connection = &arrival.connection;
-    let identified = app.identifier.identify_by_token(connection, presented);
-    let presented = match (identified, presented) {
+    let connection = &context.connection;
+    let identification = app.identifier.identify_by_token(connection, credential);
+    let credential = match (identification, credential) {
         (Ok(identity), _) => return Ok(TokenLookup::As(identity, None)),
-        (Err(CallerAuthError::TokenUnknown), Some(presented)) => presented,
+        (Err(CallerAuthError::TokenUnknown), Some(credential)) => credential,
         (Err(reason @ CallerAuthError::TokenMissing), _) => {
             return Ok(TokenLookup::Not(reason, VaultError::TokenMissing));
         }
         (Err(reason), _) => return Ok(TokenLookup::Not(reason, unidentified_error())),
     };
     let from = connection.remote.ip();
-    failed_auth_limiter::allow_lookup(app, presented, from, deadline).await?;
+    failed_auth_limiter::allow_lookup(app, credential, from, deadline).await?;
     let on_the_way: Vec<&Namespace> = target.above.iter().chain([&target.namespace]).collect();
-    let elsewhere = token_namespace::foreign_namespace(app, &on_the_way, presented, from, deadline).await?;
-    let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&elsewhere).collect();
+    let foreign_namespace =
+        token_namespace::foreign_namespace(app, &on_the_way, credential, from, deadline).await?;
+    let namespaces: Vec<&Namespace> = on_the_way.iter().copied().chain(&foreign_namespace).collect();
     let homes: Vec<&NamespacePath> = namespaces.iter().map(|namespace| &namespace.home).collect();
-    let found = app
+    let index_and_token = app
         .leases
-        .presented_in::<Token>(&homes, presented, from, deadline)
+        .presented_in::<Token>(&homes, credential, from, deadline)
         .await?;
-    let Some((at, token)) = found else {
+    let Some((index, token)) = index_and_token else {
         app.guesses.count(from);
         return Ok(TokenLookup::Not(
             CallerAuthError::TokenUnknown,
             VaultError::InvalidToken,
         ));
     };
-    let held = PresentedToken {
+    let presented_token = PresentedToken {
         cached: CachedToken::of(app, &token),
         token,
-        namespace: namespaces[at].clone(),
+        namespace: namespaces[index].clone(),
         session: None,
     };
-    Ok(accept_if_usable(held, at < on_the_way.len(), from))
+    Ok(accept_if_usable(presented_token, index < on_the_way.len(), from))
 }
 
 /// Looks up the session of a request from the console, and the token that it stands for.
@@ -198,22 +227,22 @@ async fn look_up_session(
     target: &RequestTarget,
     deadline: Instant,
 ) -> Result<TokenLookup, VaultError> {
-    let ended = || TokenLookup::Not(CallerAuthError::TokenUnknown, VaultError::SessionEnded);
+    let session_ended = || TokenLookup::Not(CallerAuthError::TokenUnknown, VaultError::SessionEnded);
     let Some(session) = session_auth::find(app, parts, deadline).await? else {
-        return Ok(ended());
+        return Ok(session_ended());
     };
     let namespace_id = session.content.namespace_id.as_str();
     let mut on_the_way = target.above.iter().chain([&target.namespace]);
-    let own = on_the_way
+    let local_namespace = on_the_way
         .find(|namespace| namespace.id() == namespace_id)
         .cloned();
-    let is_on_the_way = own.is_some();
-    let namespace = match own {
+    let is_on_the_way = local_namespace.is_some();
+    let namespace = match local_namespace {
         Some(namespace) => Some(namespace),
         None => app.mounts.namespace_by_id(namespace_id, deadline).await?,
     };
     let Some(namespace) = namespace else {
-        return Ok(ended());
+        return Ok(session_ended());
     };
     let (home, id) = (&namespace.home, LeaseSelector::Id(session.content.token));
     let mut token = app.leases.find::<Token>(home, id, 0, deadline).await?;
@@ -221,32 +250,32 @@ async fn look_up_session(
         token = app.leases.find_now(home, id, deadline).await?;
     }
     let Some(token) = token else {
-        return Ok(ended());
+        return Ok(session_ended());
     };
-    let held = PresentedToken {
+    let presented_token = PresentedToken {
         cached: CachedToken::of(app, &token),
         token,
         namespace,
         session: Some(session),
     };
     let from = RequestContext::of(&parts.extensions).connection.remote.ip();
-    Ok(accept_if_usable(held, is_on_the_way, from))
+    Ok(accept_if_usable(presented_token, is_on_the_way, from))
 }
 
 /// A token is unusable outside its bound CIDRs. A root token is unusable outside its namespace and those below.
 /// `is_on_the_way` says whether the token's namespace is the request's or one of its ancestors.
-fn accept_if_usable(held: PresentedToken, is_on_the_way: bool, from: IpAddr) -> TokenLookup {
-    let token: &Lease<Token> = &held.token;
+fn accept_if_usable(presented_token: PresentedToken, is_on_the_way: bool, from: IpAddr) -> TokenLookup {
+    let token: &Lease<Token> = &presented_token.token;
     if !token.content.is_usable_from(from) || (token.content.is_root() && !is_on_the_way) {
         // Not `InvalidToken`: a client that logged in again would be denied again.
         return TokenLookup::Not(CallerAuthError::TokenUnknown, unidentified_error());
     }
     let identity = Identity {
-        principal: held.cached.principal.clone(),
+        principal: presented_token.cached.principal.clone(),
         device: None,
-        grants: held.cached.grants.clone(),
+        grants: presented_token.cached.grants.clone(),
     };
-    TokenLookup::As(identity, Some(held))
+    TokenLookup::As(identity, Some(presented_token))
 }
 
 fn unidentified_error() -> VaultError {
@@ -254,18 +283,18 @@ fn unidentified_error() -> VaultError {
 }
 
 /// Whether this is the root token of a development cluster, which has no lease.
-pub fn is_dev_root_token(app: &AppState, arrival: &RequestContext, token: &str) -> bool {
+pub fn is_dev_root_token(app: &AppState, context: &RequestContext, token: &str) -> bool {
     let token = Some(token.as_bytes());
     app.identifier
-        .identify_by_token(&arrival.connection, token)
+        .identify_by_token(&context.connection, token)
         .is_ok()
 }
 
 /// The presented token, from `X-Vault-Token` or otherwise from `Authorization: Bearer`.
 pub fn token_from_headers(headers: &HeaderMap) -> Option<&[u8]> {
-    let own = headers.get(TOKEN).map(|token| token.as_bytes());
-    let own = own.filter(|token| !token.is_empty());
-    own.or_else(|| api::api_key_auth::bearer(headers).map(str::as_bytes))
+    let header_token = headers.get(TOKEN).map(|token| token.as_bytes());
+    let header_token = header_token.filter(|token| !token.is_empty());
+    header_token.or_else(|| api::api_key_auth::bearer(headers).map(str::as_bytes))
 }
 
 #[cfg(test)]
@@ -283,7 +312,7 @@ mod tests {
 
     #[test]
     fn a_token_is_in_one_of_two_headers() {
-        for (given, found) in [
+        for (pairs, expected) in [
             (
                 &[("X-Vault-Token", "a"), ("Authorization", "Bearer b")][..],
                 Some("a"),
@@ -298,9 +327,9 @@ mod tests {
             (&[], None),
         ] {
             assert_eq!(
-                token_from_headers(&headers(given)),
-                found.map(str::as_bytes),
-                "{given:?}"
+                token_from_headers(&headers(pairs)),
+                expected.map(str::as_bytes),
+                "{pairs:?}"
             );
         }
     }

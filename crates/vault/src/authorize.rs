@@ -106,8 +106,8 @@ impl Bearer {
 
     /// Whether the token has any capability within this mount of the request's namespace.
     pub fn has_capability_below(&self, mount: &str) -> bool {
-        let asked = self.asked.as_ref();
-        asked.is_none_or(|asked| self.has_capability_in(asked.namespace(), mount))
+        let request = self.asked.as_ref();
+        request.is_none_or(|request| self.has_capability_in(request.namespace(), mount))
     }
 
     /// Like [`Self::has_capability_below`], for any namespace. An empty `mount` stands for all its mounts.
@@ -123,41 +123,41 @@ impl Bearer {
 
     /// Whether a `deny` applies to the KV path that lists this directory, or that describes this secret, of the request's mount.
     pub fn has_metadata_deny(&self, name: &str) -> bool {
-        let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
+        let (Some(acl), Some(request)) = (&self.acl, &self.asked) else {
             return false;
         };
-        let path = asked.target.mounted.as_ref();
-        let path = path.map(|mounted| native_tokens::metadata_path(mounted, name));
-        path.is_some_and(|path| acl.has_deny(asked.namespace(), &path))
+        let path = request.target.mounted.as_ref();
+        let path = path.map(|located_mount| native_tokens::metadata_path(located_mount, name));
+        path.is_some_and(|path| acl.has_deny(request.namespace(), &path))
     }
 
     /// Removes the keys that the token's policies hide from a list response.
     pub fn retain_visible(&self, keys: &mut Vec<String>) {
-        let (Some(acl), Some(asked)) = (&self.acl, &self.asked) else {
+        let (Some(acl), Some(request)) = (&self.acl, &self.asked) else {
             return;
         };
         let list = Request {
             parameters: Parameters::None,
-            ..asked.request(asked.asked.operation)
+            ..request.request(request.asked.operation)
         };
-        if let Some(filter) = acl.decide(&list).and_then(|allowed| allowed.keys) {
+        if let Some(filter) = acl.decide(&list).and_then(|decision| decision.keys) {
             keys.retain(|key| acl.passes_keys_filter(filter, &list, key));
         }
     }
 }
 
-/// Authorizes a request, and spends one use of a limited-use token. `held` is `None` if the caller needs no
+/// Authorizes a request, and spends one use of a limited-use token. `presented_token` is `None` if the caller needs no
 /// policy.
 pub(super) async fn authorize(
     app: &Arc<AppState>,
     caller: &mut Caller,
     parts: &mut Parts,
     target: Arc<RequestTarget>,
-    held: Option<PresentedToken>,
-    asked: RouteOperation,
+    presented_token: Option<PresentedToken>,
+    route_operation: RouteOperation,
 ) -> Result<Bearer, VaultError> {
-    let question = PolicyRequest::read(app, parts, target, held.as_ref(), asked).await?;
-    let (bearer, limit) = authorize_request(app, caller, question, held).await?;
+    let question = PolicyRequest::read(app, parts, target, presented_token.as_ref(), route_operation).await?;
+    let (bearer, limit) = authorize_request(app, caller, question, presented_token).await?;
     if let Some(limit) = limit {
         parts.uri = query::with_limit(&parts.uri, limit)?;
     }
@@ -170,33 +170,36 @@ pub(super) async fn authorize_request(
     app: &Arc<AppState>,
     caller: &mut Caller,
     question: PolicyRequest,
-    held: Option<PresentedToken>,
+    presented_token: Option<PresentedToken>,
 ) -> Result<(Bearer, Option<u64>), VaultError> {
-    let (asked, question, deadline) = (question.asked, Arc::new(question), app.deadline());
-    let judge = Arc::new(PolicyAuthorizer::new(app, question.clone(), held));
+    let (route_operation, question, deadline) = (question.asked, Arc::new(question), app.deadline());
+    let authorizer = Arc::new(PolicyAuthorizer::new(app, question.clone(), presented_token));
     let path_preconditions = question.target.by.clone();
-    let mut decision = judge
+    let mut decision = authorizer
         .decide(path_preconditions, PreconditionGranularity::Namespaces, deadline)
         .await?;
-    if decision.permission.is_none() || asked.options.is_unaudited {
+    if decision.permission.is_none() || route_operation.options.is_unaudited {
         // Boxed, like the denial and the spent use below, to keep the future of other requests small.
         decision =
-            Box::pin(judge.decide_after_barrier(PreconditionGranularity::Namespaces, deadline)).await?;
+            Box::pin(authorizer.decide_after_barrier(PreconditionGranularity::Namespaces, deadline)).await?;
     }
     let Some(permission) = decision.permission else {
-        let denied = app
+        let denial = app
             .operations
-            .deny(caller, asked.action, question.subject(), deadline);
-        let is_session = judge.held.as_ref().is_some_and(|held| held.session.is_some());
-        return Err(match Box::pin(denied).await {
+            .deny(caller, route_operation.action, question.subject(), deadline);
+        let is_session = authorizer
+            .held
+            .as_ref()
+            .is_some_and(|presented_token| presented_token.session.is_some());
+        return Err(match Box::pin(denial).await {
             OperationError::Denied if decision.is_token_invalid && is_session => VaultError::SessionEnded,
             OperationError::Denied if decision.is_token_invalid => VaultError::InvalidToken,
             error => error.into(),
         });
     };
-    let _ = judge.permission.set(permission);
-    caller.basis = std::mem::take(&mut caller.basis).and(judge.clone(), decision.by);
-    let (Some(mut token), Some(held)) = (decision.token, &judge.held) else {
+    let _ = authorizer.permission.set(permission);
+    caller.basis = std::mem::take(&mut caller.basis).and(authorizer.clone(), decision.by);
+    let (Some(mut token), Some(presented_token)) = (decision.token, &authorizer.held) else {
         let bearer = Bearer {
             asked: Some(question),
             ..Bearer::for_dev_root_token()
@@ -204,16 +207,16 @@ pub(super) async fn authorize_request(
         return Ok((bearer, permission.limit));
     };
     // The preflight requests of clients spend no use.
-    if token.uses_left.is_some() && !asked.options.allows_any_token {
+    if token.uses_left.is_some() && !route_operation.options.allows_any_token {
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
-        if asked.options.is_unaudited {
+        if route_operation.options.is_unaudited {
             let subject = question.subject();
             token.uses_left = Box::pin(app.operations.spend_use(caller, subject, deadline)).await?;
         }
     }
     let bearer = Bearer {
         token: Some(token),
-        namespace: held.namespace.clone(),
+        namespace: presented_token.namespace.clone(),
         has_sudo: permission.has_sudo,
         acl: decision.acl,
         asked: Some(question),
@@ -251,13 +254,13 @@ impl PolicyRequest {
     /// A request whose response is not wrapped.
     pub(super) fn new(
         target: Arc<RequestTarget>,
-        asked: RouteOperation,
+        route_operation: RouteOperation,
         parameters: RequestParameters,
     ) -> Self {
         Self {
-            asked,
+            asked: route_operation,
             secret: target_secret(&target),
-            path: paths::normalize_for_policies(&target.path, asked.operation),
+            path: paths::normalize_for_policies(&target.path, route_operation.operation),
             target,
             parameters,
             wrap_for: None,
@@ -268,31 +271,32 @@ impl PolicyRequest {
         app: &AppState,
         parts: &mut Parts,
         target: Arc<RequestTarget>,
-        held: Option<&PresentedToken>,
-        asked: RouteOperation,
+        presented_token: Option<&PresentedToken>,
+        route_operation: RouteOperation,
     ) -> Result<Self, VaultError> {
-        let wrap_for = wrapping::requested_ttl(&parts.headers)?;
-        let is_write = matches!(asked.operation, Operation::Update | Operation::Patch);
-        let is_restricted = held.is_some_and(|held| !held.token.content.is_root());
+        let wrap_ttl = wrapping::requested_ttl(&parts.headers)?;
+        let is_write = matches!(route_operation.operation, Operation::Update | Operation::Patch);
+        let is_restricted =
+            presented_token.is_some_and(|presented_token| !presented_token.token.content.is_root());
         let parameters = if !is_write {
             let query = parts.uri.query().map(query::without_listing);
             query.map_or(RequestParameters::None, RequestParameters::Query)
-        } else if is_restricted && !asked.options.has_file_body {
+        } else if is_restricted && !route_operation.options.has_file_body {
             let object = Body::read_early(app, &mut parts.extensions).await?.to_object()?;
             let format = parts.extensions.get::<BodyFormat>();
-            let declared = format
+            let field_types = format
                 .and_then(|format| format.declared.clone())
                 .unwrap_or_default();
             object.map_or(RequestParameters::None, |object| RequestParameters::Body {
                 object,
-                declared,
+                declared: field_types,
             })
         } else {
             RequestParameters::None
         };
         Ok(Self {
-            wrap_for,
-            ..Self::new(target, asked, parameters)
+            wrap_for: wrap_ttl,
+            ..Self::new(target, route_operation, parameters)
         })
     }
 
@@ -334,9 +338,9 @@ impl PolicyRequest {
 
 /// The secret that a resolved path names, if any.
 fn target_secret(target: &RequestTarget) -> Option<FullName> {
-    let mounted = target.mounted.as_ref()?;
+    let located_mount = target.mounted.as_ref()?;
     let name = (target.backend.secret_name)(target.rest()?)?;
-    Some(mounted.store().secret(SecretName::new(name).ok()?))
+    Some(located_mount.store().secret(SecretName::new(name).ok()?))
 }
 
 /// Whether the secret that a request's path names exists.
@@ -397,12 +401,12 @@ impl PolicyAuthorizer {
     pub(super) fn new(
         app: &Arc<AppState>,
         question: Arc<PolicyRequest>,
-        held: Option<PresentedToken>,
+        presented_token: Option<PresentedToken>,
     ) -> Self {
         Self {
             app: app.clone(),
             question,
-            held,
+            held: presented_token,
             is_use_spent: AtomicBool::new(false),
             lives_by: Mutex::default(),
             permission: OnceLock::new(),
@@ -413,29 +417,39 @@ impl PolicyAuthorizer {
     pub(super) async fn decide(
         &self,
         path_preconditions: Vec<Precondition>,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
-        let mut by_what = self.lease_preconditions()?;
-        by_what.extend(path_preconditions);
+        let mut preconditions = self.lease_preconditions()?;
+        preconditions.extend(path_preconditions);
         let mut decision = Decision {
             permission: Some(AccessDetails {
                 has_sudo: true,
                 limit: None,
             }),
-            token: self.held.as_ref().map(|held| held.token.clone()),
+            token: self
+                .held
+                .as_ref()
+                .map(|presented_token| presented_token.token.clone()),
             is_token_invalid: false,
             acl: None,
-            by: by_what,
+            by: preconditions,
         };
-        let is_restricted = |held: &&PresentedToken| !held.token.content.is_root();
-        if let Some(held) = self.held.as_ref().filter(is_restricted) {
-            let (token, cache) = (&held.token.content, Some(&held.cached.acl));
-            let rights = policies::acl_with_cache(&self.app, &held.namespace, token, cache, by, deadline);
-            let (acl, unchanged) = rights.await?;
+        let is_restricted = |presented_token: &&PresentedToken| !presented_token.token.content.is_root();
+        if let Some(presented_token) = self.held.as_ref().filter(is_restricted) {
+            let (token, cache) = (&presented_token.token.content, Some(&presented_token.cached.acl));
+            let acl_future = policies::acl_with_cache(
+                &self.app,
+                &presented_token.namespace,
+                token,
+                cache,
+                granularity,
+                deadline,
+            );
+            let (acl, acl_preconditions) = acl_future.await?;
             decision.permission = self.evaluate(&acl, deadline).await?;
             decision.acl = Some(acl);
-            decision.by.extend(unchanged);
+            decision.by.extend(acl_preconditions);
         }
         Ok(decision)
     }
@@ -443,11 +457,11 @@ impl PolicyAuthorizer {
     /// Decides after a read barrier.
     pub(super) async fn decide_after_barrier(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
         let (app, target) = (&self.app, &self.question.target);
-        let found = match &self.held {
+        let current_token = match &self.held {
             Some(PresentedToken {
                 token,
                 namespace,
@@ -455,16 +469,16 @@ impl PolicyAuthorizer {
                 ..
             }) => {
                 let id = leases::LeaseSelector::Id(token.id);
-                let found = app
+                let current_token = app
                     .leases
                     .find_now::<Token>(&namespace.home, id, deadline)
                     .await?;
-                match (found, session) {
+                match (current_token, session) {
                     (Some(token), Some(session)) => {
                         let session = app.cluster.view().lease(session.id, token.seen_ms)?;
                         session.is_some_and(|session| session.is_living).then_some(token)
                     }
-                    (found, _) => found,
+                    (current_token, _) => current_token,
                 }
             }
             None => {
@@ -472,9 +486,9 @@ impl PolicyAuthorizer {
                 None
             }
         };
-        let path_preconditions = target.resolve_again(app, by, deadline).await?;
-        let mut decision = self.decide(path_preconditions, by, deadline).await?;
-        match found {
+        let path_preconditions = target.resolve_again(app, granularity, deadline).await?;
+        let mut decision = self.decide(path_preconditions, granularity, deadline).await?;
+        match current_token {
             Some(token) => decision.token = Some(token),
             None if self.held.is_none() || self.is_use_spent.load(Ordering::Acquire) => {}
             None => {
@@ -492,27 +506,29 @@ impl PolicyAuthorizer {
             return Ok(Vec::new());
         };
         let is_own_left = !self.is_use_spent.load(Ordering::Acquire);
-        let mut lives_by = self.lives_by.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live_parent = self.lives_by.lock().unwrap_or_else(PoisonError::into_inner);
         if is_own_left {
             // A valid token whose parent has ended was orphaned.
-            let above = token.parent.filter(|_| token.uses_left.is_some());
-            *lives_by = match above {
-                Some(above) => {
+            let parent = token.parent.filter(|_| token.uses_left.is_some());
+            *live_parent = match parent {
+                Some(parent) => {
                     let view = self.app.cluster.view();
-                    let found = view.lease(above, view.time_ms())?;
-                    found.filter(|found| found.is_living).map(|_| above)
+                    let parent_lease = view.lease(parent, view.time_ms())?;
+                    parent_lease
+                        .filter(|parent_lease| parent_lease.is_living)
+                        .map(|_| parent)
                 }
                 None => None,
             };
         }
-        let own = Some(token.id).filter(|_| is_own_left);
-        let living = |lease| Precondition::Living { lease };
+        let token_id = Some(token.id).filter(|_| is_own_left);
+        let to_precondition = |lease| Precondition::Living { lease };
         let session = session.as_ref().map(|session| session.id);
-        Ok(own
+        Ok(token_id
             .into_iter()
-            .chain(*lives_by)
+            .chain(*live_parent)
             .chain(session)
-            .map(living)
+            .map(to_precondition)
             .collect())
     }
 
@@ -520,15 +536,15 @@ impl PolicyAuthorizer {
         let RouteOperation {
             operation, options, ..
         } = self.question.asked;
-        let ordinary = AccessDetails {
+        let default_access = AccessDetails {
             has_sudo: false,
             limit: None,
         };
         if options.allows_any_token {
-            return Ok(Some(ordinary));
+            return Ok(Some(default_access));
         }
         if operation == Operation::Help {
-            return Ok(self.has_any_capability(acl).then_some(ordinary));
+            return Ok(self.has_any_capability(acl).then_some(default_access));
         }
         let PolicyRequest { target, path, .. } = &*self.question;
         if options.requires_root || other_spellings::is_denied(acl, target, path, operation) {
@@ -539,25 +555,27 @@ impl PolicyAuthorizer {
         {
             return Ok(None);
         }
-        let allowed = |operation| {
+        let permission_for = |operation| {
             let request = self.question.request(operation);
-            let mut allowed = acl.decide(&request)?;
+            let mut decision = acl.decide(&request)?;
             if let Some(path) = self.question.path_without_slash() {
-                allowed.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
+                decision.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
             }
-            (allowed.with_sudo || !options.requires_sudo_for(self.question.asked.operation)).then_some(
+            (decision.with_sudo || !options.requires_sudo_for(self.question.asked.operation)).then_some(
                 AccessDetails {
-                    has_sudo: allowed.with_sudo,
-                    limit: allowed.limit,
+                    has_sudo: decision.with_sudo,
+                    limit: decision.limit,
                 },
             )
         };
-        let permission = allowed(operation);
+        let permission = permission_for(operation);
         if let (Some(existence_check), Operation::Update) = (options.existence_check, operation) {
-            let to_make = allowed(Operation::Create);
+            let create_permission = permission_for(Operation::Create);
             // Usually `create` and `update` are both allowed or both denied, which saves the existence check.
-            if to_make != permission && !existence_check(&self.app, &self.question.target, deadline).await? {
-                return Ok(to_make);
+            if create_permission != permission
+                && !existence_check(&self.app, &self.question.target, deadline).await?
+            {
+                return Ok(create_permission);
             }
         }
         Ok(permission)
@@ -569,19 +587,19 @@ impl PolicyAuthorizer {
             self.question.namespace(),
             self.question.path.trim_end_matches('/'),
         );
-        let can = acl.capabilities(namespace, path);
-        can != ["deny"] || acl.has_capability_below(namespace, &format!("{path}/"))
+        let capabilities = acl.capabilities(namespace, path);
+        capabilities != ["deny"] || acl.has_capability_below(namespace, &format!("{path}/"))
     }
 }
 
 impl Authorizer for PolicyAuthorizer {
     fn judge(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let decision = self.decide_after_barrier(by, deadline).await?;
+            let decision = self.decide_after_barrier(granularity, deadline).await?;
             Ok(AuthzDecision {
                 is_allowed: decision.permission.is_some()
                     && decision.permission.as_ref() == self.permission.get(),

@@ -114,14 +114,14 @@ impl Backends {
 
     /// The backend that serves mounts of this type.
     pub fn for_engine(self, engine: Engine) -> &'static Backend {
-        let found = self.0.iter().copied().find(|backend| backend.engine == engine);
-        found.unwrap_or(&UNSUPPORTED)
+        let backend = self.0.iter().copied().find(|backend| backend.engine == engine);
+        backend.unwrap_or(&UNSUPPORTED)
     }
 
     /// The auth method (`is_login`) or secrets engine with this type name.
     pub fn by_name(self, name: &str, is_login: bool) -> Option<&'static Backend> {
-        let mut all = self.0.iter().copied();
-        all.find(|backend| backend.engine.name() == name && backend.engine.is_login() == is_login)
+        let mut backends = self.0.iter().copied();
+        backends.find(|backend| backend.engine.name() == name && backend.engine.is_login() == is_login)
     }
 
     /// The routes of all backends.

@@ -121,15 +121,15 @@ impl Body {
             BodyLimit::Unauthenticated => UNAUTHENTICATED_BYTES_MAX.min(app.limits.body_bytes),
             _ => app.limits.body_bytes,
         };
-        let arrival = RequestContext::of(extensions).clone();
-        let bytes = match arrival.read_body(limit_bytes, app.limits.body_timeout_ms).await {
+        let context = RequestContext::of(extensions).clone();
+        let bytes = match context.read_body(limit_bytes, app.limits.body_timeout_ms).await {
             Err(BodyError::TooLarge { limit_bytes }) if format.limit == BodyLimit::Unauthenticated => {
                 return Err(VaultError::UnauthenticatedBodyTooLarge { limit_bytes });
             }
             read => read?,
         };
-        let parsed = format.parse(&bytes).map(|object| object.map(Arc::new));
-        let body = Self { parsed };
+        let object = format.parse(&bytes).map(|object| object.map(Arc::new));
+        let body = Self { parsed: object };
         extensions.insert(body.clone());
         Ok(body)
     }

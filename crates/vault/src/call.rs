@@ -94,12 +94,12 @@ impl Call {
         Self::new(parts, app, bearer)
     }
 
-    /// Writes the audit entry for a lookup of `what`. Afterwards this node's state is current.
-    pub fn audit_lookup<'a>(&'a self, what: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
+    /// Writes the audit entry for a lookup, with this `description`. Afterwards this node's state is current.
+    pub fn audit_lookup<'a>(&'a self, description: &'a str) -> BoxFuture<'a, Result<(), OperationError>> {
         let operations = &self.app.operations;
         Box::pin(async move {
             operations
-                .look_at_records(&self.caller, what, self.deadline())
+                .look_at_records(&self.caller, description, self.deadline())
                 .await
         })
     }
@@ -107,12 +107,12 @@ impl Call {
     /// Changes records atomically. `change` may run more than once.
     pub async fn change<T: Send>(
         &self,
-        what: &str,
+        description: &str,
         change: impl Fn(&mut Draft<'_>) -> Result<T, OperationError> + Send + Sync,
     ) -> Result<T, OperationError> {
         let operations = &self.app.operations;
         operations
-            .change_records(&self.caller, what, change, self.deadline())
+            .change_records(&self.caller, description, change, self.deadline())
             .await
     }
 }

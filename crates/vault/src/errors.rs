@@ -106,8 +106,8 @@ pub fn invalid(reason: impl Into<String>) -> VaultError {
 }
 
 impl From<CallerAdmissionError> for VaultError {
-    fn from(refusal: CallerAdmissionError) -> Self {
-        Self::NotAdmitted(refusal)
+    fn from(error: CallerAdmissionError) -> Self {
+        Self::NotAdmitted(error)
     }
 }
 
@@ -171,9 +171,9 @@ pub async fn unsupported_operation() -> VaultError {
 
 const DENIED: &str = "permission denied";
 
-fn to_response(refusal: &VaultError) -> ApiResponse {
-    let bad = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
-    match refusal {
+fn to_response(error: &VaultError) -> ApiResponse {
+    let bad_request = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
+    match error {
         VaultError::TokenMissing => error_response(
             StatusCode::FORBIDDEN,
             &format!("{DENIED}: the request has no token (X-Vault-Token)"),
@@ -189,8 +189,8 @@ fn to_response(refusal: &VaultError) -> ApiResponse {
             | CallerAdmissionError::UnknownDevice
             | CallerAdmissionError::UnknownKey,
         ) => error_response(StatusCode::FORBIDDEN, DENIED),
-        VaultError::NotAdmitted(lacking @ CallerAdmissionError::KeyWithoutSecrets) => {
-            error_response(StatusCode::FORBIDDEN, &format!("{DENIED}: {lacking}"))
+        VaultError::NotAdmitted(admission_error @ CallerAdmissionError::KeyWithoutSecrets) => {
+            error_response(StatusCode::FORBIDDEN, &format!("{DENIED}: {admission_error}"))
         }
         VaultError::NotAdmitted(CallerAdmissionError::Limited(error)) => operation_error_response(error),
         VaultError::NotAdmitted(CallerAdmissionError::Busy) => error_response(
@@ -222,18 +222,22 @@ fn to_response(refusal: &VaultError) -> ApiResponse {
                 "the request body has more than {limit_bytes} bytes, the limit for paths that need no token"
             ),
         ),
-        VaultError::Json(error) => bad(&format!("failed to decode JSON input: {error}")),
+        VaultError::Json(error) => bad_request(&format!("failed to decode JSON input: {error}")),
         VaultError::Untyped => {
-            bad("Content-Type: mime: no media type; PATCH requires application/merge-patch+json")
+            bad_request("Content-Type: mime: no media type; PATCH requires application/merge-patch+json")
         }
         VaultError::NoPatch => error_response(
             StatusCode::UNSUPPORTED_MEDIA_TYPE,
             "PATCH requires Content-Type of application/merge-patch+json",
         ),
-        VaultError::Field { name, reason } => bad(&format!("{name}: {reason}")),
-        VaultError::NoData => bad("no data provided: the body needs a field \"data\" that is an object"),
-        VaultError::NoVersions => bad("No version number provided: the body needs a list \"versions\""),
-        VaultError::WriteToFolder => bad("cannot write to a path ending in '/'"),
+        VaultError::Field { name, reason } => bad_request(&format!("{name}: {reason}")),
+        VaultError::NoData => {
+            bad_request("no data provided: the body needs a field \"data\" that is an object")
+        }
+        VaultError::NoVersions => {
+            bad_request("No version number provided: the body needs a list \"versions\"")
+        }
+        VaultError::WriteToFolder => bad_request("cannot write to a path ending in '/'"),
         VaultError::UnsupportedOperation => {
             error_response(StatusCode::METHOD_NOT_ALLOWED, "unsupported operation")
         }
@@ -257,19 +261,21 @@ fn empty_not_found() -> ApiResponse {
 }
 
 fn operation_error_response(error: &OperationError) -> ApiResponse {
-    let with = |status: StatusCode| error_response(status, &error.to_string());
-    let bad = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
+    let with_status = |status: StatusCode| error_response(status, &error.to_string());
+    let bad_request = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
     match error {
         OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
             empty_not_found()
         }
         OperationError::Denied => error_response(StatusCode::FORBIDDEN, DENIED),
-        OperationError::CheckAndSet => bad("check-and-set parameter did not match the current version"),
-        OperationError::CheckAndSetRequired => bad("check-and-set parameter required for this call"),
+        OperationError::CheckAndSet => {
+            bad_request("check-and-set parameter did not match the current version")
+        }
+        OperationError::CheckAndSetRequired => bad_request("check-and-set parameter required for this call"),
         OperationError::TooLarge { .. } => {
             error_response(StatusCode::PAYLOAD_TOO_LARGE, &format!("data: {error}"))
         }
-        OperationError::MetadataTooLarge { .. } => bad(&format!("custom_metadata: {error}")),
+        OperationError::MetadataTooLarge { .. } => bad_request(&format!("custom_metadata: {error}")),
         OperationError::Invalid(_)
         | OperationError::ActiveVersion
         | OperationError::VersionUsed
@@ -279,9 +285,9 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         | OperationError::Deleted
         | OperationError::NotDeleted
         | OperationError::NotRestorable
-        | OperationError::Protected => with(StatusCode::BAD_REQUEST),
+        | OperationError::Protected => with_status(StatusCode::BAD_REQUEST),
         OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            with(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
+            with_status(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
         }
         OperationError::Sealed { reason } => {
             let message = format!("Vault is sealed: {reason}; ask an unsealed node");
@@ -295,10 +301,10 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         | OperationError::NoSpace
         | OperationError::AuditFull
         | OperationError::NeedsUpgrade => {
-            with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::TRANSIENT_OUTAGE)
+            with_status(StatusCode::SERVICE_UNAVAILABLE).outage(retry::TRANSIENT_OUTAGE)
         }
         OperationError::PreconditionFailed(_) | OperationError::Changing | OperationError::JudgedAnew => {
-            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
+            with_status(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
         }
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed with an internal error");
@@ -325,7 +331,7 @@ mod tests {
             size_bytes: 2,
             limit_bytes: 1,
         };
-        for (refusal, status, words) in [
+        for (error, status, words) in [
             (VaultError::TokenMissing, 403, "permission denied"),
             (VaultError::InvalidToken, 403, "permission denied: invalid token"),
             (
@@ -366,24 +372,24 @@ mod tests {
                 "internal error",
             ),
         ] {
-            let answer = to_response(&refusal);
-            let body = String::from_utf8_lossy(answer.body()).into_owned();
-            assert_eq!(answer.status().as_u16(), status, "{refusal:?}");
+            let response = to_response(&error);
+            let body = String::from_utf8_lossy(response.body()).into_owned();
+            assert_eq!(response.status().as_u16(), status, "{error:?}");
             assert!(
                 body.starts_with(r#"{"errors":["#) && body.contains(words),
                 "{body}"
             );
             assert!(!body.contains("the path"));
             // `vault kv` waits that long, twice, before it prints anything.
-            let retry_after = answer.headers().get(hyper::header::RETRY_AFTER);
-            assert!(retry_after.is_none_or(|seconds| seconds == "1"), "{refusal:?}");
-            assert_eq!(retry_after.is_some(), matches!(status, 429 | 503), "{refusal:?}");
+            let retry_after = response.headers().get(hyper::header::RETRY_AFTER);
+            assert!(retry_after.is_none_or(|seconds| seconds == "1"), "{error:?}");
+            assert_eq!(retry_after.is_some(), matches!(status, 429 | 503), "{error:?}");
         }
     }
 
     #[test]
     fn conversion_to_an_operation_error_keeps_the_message() {
-        for (refusal, expected) in [
+        for (error, expected) in [
             (
                 VaultError::Forbidden("the role was deleted".to_owned()),
                 "the role was deleted",
@@ -392,7 +398,7 @@ mod tests {
             (VaultError::BadToken, "bad token"),
             (VaultError::Nothing, "not found"),
         ] {
-            assert_eq!(crate::logins::into_operation_error(refusal).to_string(), expected);
+            assert_eq!(crate::logins::into_operation_error(error).to_string(), expected);
         }
     }
 }

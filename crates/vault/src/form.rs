@@ -12,7 +12,7 @@ pub(super) const MEDIA_TYPE: &str = "application/x-www-form-urlencoded";
 /// Returns `None` unless every part is `name=value` with a plain name. curl labels JSON as a form too, and JSON with a
 /// quoting mistake must fail instead of becoming one unknown parameter that the handler ignores.
 pub(super) fn parse(form: &[u8], values_max: usize) -> Result<Option<Object>, ObjectError> {
-    let mut encoded: BTreeMap<&str, Vec<&[u8]>> = BTreeMap::new();
+    let mut encoded_values: BTreeMap<&str, Vec<&[u8]>> = BTreeMap::new();
     let pairs = form.split(|byte| *byte == b'&').filter(|pair| !pair.is_empty());
     for (count, pair) in pairs.enumerate() {
         let Some((name, value)) = split_pair(pair) else {
@@ -21,14 +21,14 @@ pub(super) fn parse(form: &[u8], values_max: usize) -> Result<Option<Object>, Ob
         if count == values_max {
             return Err(ObjectError::TooManyValues { limit: values_max });
         }
-        encoded.entry(name).or_default().push(value);
+        encoded_values.entry(name).or_default().push(value);
     }
-    if encoded.is_empty() {
+    if encoded_values.is_empty() {
         return Ok(None);
     }
-    let decoded: Vec<_> = encoded.values().map(|values| decode(values)).collect();
+    let decoded_values: Vec<_> = encoded_values.values().map(|values| decode(values)).collect();
     let mut fields = BTreeMap::new();
-    for (name, value) in encoded.keys().zip(&decoded) {
+    for (name, value) in encoded_values.keys().zip(&decoded_values) {
         fields.insert(*name, str::from_utf8(value).map_err(|_| ObjectError::NotText)?);
     }
     Ok(Some(Object::from_strings(&fields)))
@@ -44,17 +44,17 @@ fn split_pair(pair: &[u8]) -> Option<(&str, &[u8])> {
 /// Decodes into a buffer that never grows. `form_urlencoded` would leave copies of passwords in freed memory.
 fn decode(values: &[&[u8]]) -> Zeroizing<Vec<u8>> {
     let capacity_bytes: usize = values.iter().map(|value| value.len() + 1).sum();
-    let mut decoded = Zeroizing::new(Vec::with_capacity(capacity_bytes));
+    let mut bytes = Zeroizing::new(Vec::with_capacity(capacity_bytes));
     for value in values {
         for word in value.split(|byte| *byte == b'+') {
-            decoded.extend(percent_decode(word));
-            decoded.push(b' ');
+            bytes.extend(percent_decode(word));
+            bytes.push(b' ');
         }
-        decoded.pop();
-        decoded.push(b',');
+        bytes.pop();
+        bytes.push(b',');
     }
-    decoded.pop();
-    decoded
+    bytes.pop();
+    bytes
 }
 
 #[cfg(test)]

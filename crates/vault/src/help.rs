@@ -30,14 +30,14 @@ pub(super) struct RouteDescription {
 }
 
 impl RouteDescription {
-    pub(super) fn new(route: &'static str, at: &RouteSpec) -> Self {
+    pub(super) fn new(route: &'static str, spec: &RouteSpec) -> Self {
         Self {
             route,
-            about: at.about,
-            fields: at.fields.clone(),
-            operations: at.operations().collect(),
-            is_public: at.is_public(),
-            requires_sudo: at.requires_sudo(),
+            about: spec.about,
+            fields: spec.fields.clone(),
+            operations: spec.operations().collect(),
+            is_public: spec.is_public(),
+            requires_sudo: spec.requires_sudo(),
         }
     }
 
@@ -51,11 +51,11 @@ impl RouteDescription {
 
 impl Help {
     pub(super) fn new(paths: &[(&'static str, RouteSpec)]) -> Self {
-        let is_told = |(route, at): &&(&str, RouteSpec)| !(at.is_catch_all || route.ends_with('/'));
-        let paths = paths.iter().filter(is_told);
+        let is_documented = |(route, spec): &&(&str, RouteSpec)| !(spec.is_catch_all || route.ends_with('/'));
+        let paths = paths.iter().filter(is_documented);
         Self {
             paths: paths
-                .map(|(route, at)| RouteDescription::new(route, at))
+                .map(|(route, spec)| RouteDescription::new(route, spec))
                 .collect(),
         }
     }
@@ -66,8 +66,8 @@ impl Help {
         route: Option<&str>,
         target: &RequestTarget,
     ) -> Result<ApiResponse, VaultError> {
-        let nowhere = || target.no_route_error();
-        let mounted = target.mounted.as_ref().ok_or_else(nowhere)?;
+        let no_route = || target.no_route_error();
+        let located_mount = target.mounted.as_ref().ok_or_else(no_route)?;
         let (text, paths) = if target.rest() == Some("") {
             let paths = self.routes_for_backend(target.backend.route_prefix);
             (mount_help(&target.path, &paths), paths)
@@ -75,10 +75,10 @@ impl Help {
             // A trailing slash makes no difference.
             let route = route.map(|route| route.trim_end_matches('/'));
             let path = self.paths.iter().find(|path| Some(path.route) == route);
-            let path = path.ok_or_else(nowhere)?;
+            let path = path.ok_or_else(no_route)?;
             (self::path_help(&target.path, path), vec![path])
         };
-        let openapi = openapi::document(openapi::paths(&paths, &mounted.path, None));
+        let openapi = openapi::document(openapi::paths(&paths, &located_mount.path, None));
         let help = json!({ "help": text, "see_also": null, "openapi": openapi });
         Ok(ApiResponse::json(StatusCode::OK, &help))
     }
@@ -106,10 +106,10 @@ fn display_route(route: &str) -> &str {
     if route.is_empty() { "/" } else { route }
 }
 
-fn path_help(asked: &str, path: &RouteDescription) -> String {
+fn path_help(request_path: &str, path: &RouteDescription) -> String {
     let (_, route) = path.split_route();
     let mut text = format!(
-        "Request:        {asked}\nMatching Route: {}\n\n{}\n",
+        "Request:        {request_path}\nMatching Route: {}\n\n{}\n",
         display_route(&route),
         path.about
     );

@@ -24,7 +24,7 @@ pub(crate) fn namespace_in_id(id: &str) -> Option<&str> {
 pub fn split_lease_path(path: &str) -> (&str, Option<&str>) {
     let path = path.strip_prefix("leases/").unwrap_or(path);
     match path.split_once('/') {
-        Some((done, to)) => (done, Some(to).filter(|to| !to.is_empty())),
+        Some((operation, to)) => (operation, Some(to).filter(|to| !to.is_empty())),
         None => (path, None),
     }
 }

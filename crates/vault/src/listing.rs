@@ -33,12 +33,12 @@ pub async fn accessors_response<T: LeaseContent>(
     namespace: &NamespacePath,
 ) -> Result<ApiResponse, VaultError> {
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
-    let (wanted, leases) = (limit(call)?, &call.app.leases);
-    let most = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+    let (requested_limit, leases) = (limit(call)?, &call.app.leases);
+    let page_size = requested_limit.unwrap_or(LISTED_MAX).min(LISTED_MAX);
     leases.record_listing::<T>(&call.caller, call.deadline()).await?;
-    let page = leases.page::<T>(namespace, after.as_deref(), most, call.deadline());
+    let page = leases.page::<T>(namespace, after.as_deref(), page_size, call.deadline());
     let page = page.await?;
-    if page.has_more && wanted.is_none() {
+    if page.has_more && requested_limit.is_none() {
         return Err(too_many_keys_error());
     }
     list_response_in_order(call, page.handles)

@@ -38,10 +38,10 @@ const FIELDS: [Field; 2] = [
 
 /// The route of the document.
 pub fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("An OpenAPI document of every mount in which the token has any capability.");
+    let spec = RouteSpec::new("An OpenAPI document of every mount in which the token has any capability.");
     (
         ROUTE,
-        at.read(Action::Info, read)
+        spec.read(Action::Info, read)
             .fields(&FIELDS)
             .with_options(RouteOptions::ANY_TOKEN),
     )
@@ -55,18 +55,19 @@ async fn read(call: Call, Extension(help): Extension<Arc<Help>>) -> Result<ApiRe
         .all(&call.address.namespace, call.deadline())
         .await?;
     let mut paths = Map::new();
-    for mounted in mounts
+    for located_mount in mounts
         .iter()
-        .filter(|mounted| call.bearer.has_capability_below(&mounted.path))
+        .filter(|located_mount| call.bearer.has_capability_below(&located_mount.path))
     {
-        let described = help.routes_for_backend(
+        let routes = help.routes_for_backend(
             call.address
                 .backends
-                .for_engine(mounted.mount.engine)
+                .for_engine(located_mount.mount.engine)
                 .route_prefix,
         );
-        let parameter = mount_parameter(&mounted.path).filter(|_| is_generic && !mounted.is_built_in());
-        paths.extend(self::paths(&described, &mounted.path, parameter.as_deref()));
+        let parameter =
+            mount_parameter(&located_mount.path).filter(|_| is_generic && !located_mount.is_built_in());
+        paths.extend(self::paths(&routes, &located_mount.path, parameter.as_deref()));
     }
     Ok(ApiResponse::json(StatusCode::OK, &document(paths)))
 }
@@ -93,7 +94,7 @@ pub(super) fn document(paths: Map<String, Value>) -> Value {
 
 /// Builds the path items for a mount. `parameter`, if given, replaces the mount's path.
 pub(super) fn paths(
-    described: &[&RouteDescription],
+    routes: &[&RouteDescription],
     mount: &str,
     parameter: Option<&str>,
 ) -> Map<String, Value> {
@@ -101,7 +102,7 @@ pub(super) fn paths(
         Some(parameter) => generic_mount_path(mount, parameter),
         None => mount.to_owned(),
     };
-    let paths = described.iter().map(|path| {
+    let paths = routes.iter().map(|path| {
         let (_, route) = path.split_route();
         (format!("/{mount}{route}"), path_item(path, &route, parameter))
     });
@@ -115,10 +116,10 @@ fn generic_mount_path(mount: &str, parameter: &str) -> String {
 }
 
 fn path_item(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value {
-    let in_route = route.split('{').skip(1).filter_map(|part| part.split('}').next());
+    let route_parameters = route.split('{').skip(1).filter_map(|part| part.split('}').next());
     let parameters = mount
         .into_iter()
-        .chain(in_route)
+        .chain(route_parameters)
         .map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } }));
     let mut item = Map::from_iter([
         ("description".to_owned(), path.about.into()),
@@ -130,9 +131,11 @@ fn path_item(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value
     if path.is_public {
         item.insert("x-vault-unauthenticated".to_owned(), true.into());
     }
-    let can = |operation| path.operations.contains(&operation);
+    let has_operation = |operation| path.operations.contains(&operation);
     let lists = [(Operation::List, "list"), (Operation::Scan, "scan")];
-    let lists = lists.into_iter().filter(|(operation, _)| can(*operation));
+    let lists = lists
+        .into_iter()
+        .filter(|(operation, _)| has_operation(*operation));
     // OpenAPI has no `LIST` method, so a list is a `GET` with a parameter.
     let lists: Vec<Value> = lists
         .map(|(_, name)| {
@@ -142,23 +145,23 @@ fn path_item(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value
             })
         })
         .collect();
-    if can(Operation::Read) || !lists.is_empty() {
-        let in_query = path
+    if has_operation(Operation::Read) || !lists.is_empty() {
+        let query_fields = path
             .fields
             .iter()
             .filter(|field| field.location == Location::Query);
-        let in_query = in_query.map(
+        let query_parameters = query_fields.map(
             |field| json!({ "name": field.name, "in": "query", "required": false, "schema": schema(field) }),
         );
-        let parameters = lists.into_iter().chain(in_query).collect();
+        let parameters = lists.into_iter().chain(query_parameters).collect();
         item.insert("get".to_owned(), operation(path, Some(parameters), false));
     }
-    for (asked, method, has_body) in [
+    for (route_operation, method, has_body) in [
         (Operation::Update, "post", true),
         (Operation::Patch, "patch", true),
         (Operation::Delete, "delete", false),
     ] {
-        if can(asked) {
+        if has_operation(route_operation) {
             item.insert(method.to_owned(), operation(path, None, has_body));
         }
     }
@@ -170,11 +173,11 @@ fn operation(path: &RouteDescription, parameters: Option<Vec<Value>>, has_body: 
     if let Some(parameters) = parameters {
         operation["parameters"] = parameters.into();
     }
-    let in_body = path
+    let body_fields = path
         .fields
         .iter()
         .filter(|field| field.location == Location::Body);
-    let properties: Map<String, Value> = in_body
+    let properties: Map<String, Value> = body_fields
         .map(|field| (field.name.to_owned(), schema(field)))
         .collect();
     if has_body && !properties.is_empty() {

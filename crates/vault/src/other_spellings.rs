@@ -19,10 +19,14 @@ pub(super) fn is_denied(acl: &Acl, target: &RequestTarget, path: &str, operation
             || acl.denies_other_spelling(namespace, path.trim_end_matches('/'));
     }
     let kv = target.mounted.as_ref();
-    let Some(mounted) = kv.filter(|mounted| is_listing && mounted.mount.engine == Engine::KvV2) else {
+    let Some(located_mount) =
+        kv.filter(|located_mount| is_listing && located_mount.mount.engine == Engine::KvV2)
+    else {
         return false;
     };
-    let rest = path.strip_prefix(mounted.path.as_str());
+    let rest = path.strip_prefix(located_mount.path.as_str());
     rest.and_then(|rest| rest.strip_prefix("detailed-metadata/"))
-        .is_some_and(|directory| acl.has_deny(namespace, &format!("{}metadata/{directory}", mounted.path)))
+        .is_some_and(|directory| {
+            acl.has_deny(namespace, &format!("{}metadata/{directory}", located_mount.path))
+        })
 }

@@ -37,8 +37,8 @@ pub(super) fn percent_encode_path(path: &str) -> PercentEncode<'_> {
 }
 
 /// Percent-decodes a path and removes its leading slash.
-pub(super) fn percent_decode_path(encoded: &str) -> Result<Cow<'_, str>, VaultError> {
-    let path = encoded.strip_prefix('/').unwrap_or(encoded);
+pub(super) fn percent_decode_path(encoded_path: &str) -> Result<Cow<'_, str>, VaultError> {
+    let path = encoded_path.strip_prefix('/').unwrap_or(encoded_path);
     let path = percent_decode_str(path).decode_utf8();
     path.map_err(|_| VaultError::field("path", "it is not UTF-8"))
 }
@@ -57,12 +57,12 @@ const ENCODE_SET: &AsciiSet = &CONTROLS
     .add(b'}');
 
 /// Returns the clean form of a path, or `None` if it is already clean.
-fn clean_path(encoded: &str) -> Option<String> {
-    if !encoded.contains('%') && is_clean(encoded) {
+fn clean_path(encoded_path: &str) -> Option<String> {
+    if !encoded_path.contains('%') && is_clean(encoded_path) {
         return None;
     }
     // Invalid UTF-8 is rejected later, with a message.
-    let path = percent_decode_str(encoded).decode_utf8().ok()?;
+    let path = percent_decode_str(encoded_path).decode_utf8().ok()?;
     if is_clean(&path) {
         return None;
     }
@@ -76,11 +76,11 @@ fn clean_path(encoded: &str) -> Option<String> {
             part => parts.push(part),
         }
     }
-    let mut cleaned = format!("/{}", parts.join("/"));
+    let mut cleaned_path = format!("/{}", parts.join("/"));
     if path.ends_with('/') && !parts.is_empty() {
-        cleaned.push('/');
+        cleaned_path.push('/');
     }
-    Some(cleaned)
+    Some(cleaned_path)
 }
 
 /// Whether a whole path, which begins with a slash, is clean.
@@ -177,7 +177,7 @@ mod tests {
     #[test]
     fn policies_see_normalized_paths() {
         let normalized = |path: &str, operation| {
-            let path = percent_decode_path(path).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let path = percent_decode_path(path).unwrap_or_else(|error| panic!("{error:?}"));
             super::normalize_for_policies(&path.into(), operation).to_string()
         };
         for (path, operation, seen) in [

@@ -171,28 +171,31 @@ impl RouteOptions {
 pub fn build_router(backends: Backends, app: Arc<AppState>) -> Router {
     let paths = backends.routes();
     let help = Arc::new(Help::new(&paths));
-    let routed = |route, at: RouteSpec| {
-        let in_body = at.fields.iter().filter(|field| field.location == Location::Body);
-        let declared = in_body.map(|field| (field.name, field.kind)).collect();
+    let new_route = |route, spec: RouteSpec| {
+        let body_fields = spec
+            .fields
+            .iter()
+            .filter(|field| field.location == Location::Body);
+        let field_types = body_fields.map(|field| (field.name, field.kind)).collect();
         RouteService(Arc::new(Route {
             route,
-            at,
-            declared,
+            at: spec,
+            declared: field_types,
             help: help.clone(),
         }))
     };
-    let add = |router: Router<_>, (route, at)| {
-        let routed = any(routed(Some(route), at));
-        let routed = match route {
-            openapi::ROUTE => routed.layer(Extension(help.clone())),
-            _ => routed,
+    let add = |router: Router<_>, (route, spec)| {
+        let method_router = any(new_route(Some(route), spec));
+        let method_router = match route {
+            openapi::ROUTE => method_router.layer(Extension(help.clone())),
+            _ => method_router,
         };
-        router.route(route, routed)
+        router.route(route, method_router)
     };
-    let nowhere = RouteSpec::for_all_operations("An unknown path.", Action::Info, address::no_route)
+    let fallback_spec = RouteSpec::for_all_operations("An unknown path.", Action::Info, address::no_route)
         .with_options(RouteOptions::UNAUDITED);
     let router = paths.into_iter().fold(Router::new(), add);
-    router.fallback(routed(None, nowhere)).with_state(app)
+    router.fallback(new_route(None, fallback_spec)).with_state(app)
 }
 
 /// A route as it is installed in the router.
@@ -258,10 +261,10 @@ impl RouteSpec {
         delete;
     }
 
-    /// A route without handlers. `about` is its help text, in one sentence.
-    pub fn new(about: &'static str) -> Self {
+    /// A route without handlers. `description` is its help text, in one sentence.
+    pub fn new(description: &'static str) -> Self {
         Self {
-            about,
+            about: description,
             fields: Vec::new(),
             read: None,
             list: None,
@@ -277,7 +280,7 @@ impl RouteSpec {
     }
 
     /// A route that only returns an error: `handler` responds to every operation.
-    pub fn for_all_operations<H, T>(about: &'static str, action: Action, handler: H) -> Self
+    pub fn for_all_operations<H, T>(description: &'static str, action: Action, handler: H) -> Self
     where
         H: Handler<T, Arc<AppState>>,
         T: 'static,
@@ -291,7 +294,7 @@ impl RouteSpec {
             patch: route_handler.clone(),
             delete: route_handler,
             is_catch_all: true,
-            ..Self::new(about)
+            ..Self::new(description)
         }
     }
 
@@ -361,8 +364,8 @@ impl RouteSpec {
 impl Route {
     async fn handle(&self, request: Request, app: Arc<AppState>) -> Result<Response, VaultError> {
         let (mut parts, body) = request.into_parts();
-        let at = wrapping::cubbyhole_route(&parts).unwrap_or(&self.at);
-        if at.is_only_in_root
+        let spec = wrapping::cubbyhole_route(&parts).unwrap_or(&self.at);
+        if spec.is_only_in_root
             && !RequestTarget::from_extensions(&parts.extensions)
                 .namespace
                 .is_root()
@@ -382,13 +385,13 @@ impl Route {
         if operation == Operation::Patch {
             check_patch(&parts.headers)?;
         }
-        let route_handler = at.route_handler(operation);
-        let asked = RouteOperation {
+        let route_handler = spec.route_handler(operation);
+        let route_operation = RouteOperation {
             operation,
             action: route_handler.map_or(Action::Info, |route_handler| route_handler.action),
-            options: at.options,
+            options: spec.options,
         };
-        let is_public = match at.options.callers {
+        let is_public = match spec.options.callers {
             AllowedCallers::Holders | AllowedCallers::ShareHolders(_) => false,
             AllowedCallers::Anybody => true,
             AllowedCallers::WithOrWithoutToken => match authenticate::token_from_headers(&parts.headers) {
@@ -399,21 +402,26 @@ impl Route {
         let format = self.body_format(&parts, operation, is_public);
         parts.extensions.insert(format);
         // The rare cases are boxed, because every request allocates and moves this whole future.
-        match at.options.callers {
+        match spec.options.callers {
             _ if is_public => {
-                Box::pin(authenticate::admit_anonymous(&app, &mut parts, asked)).await?;
+                Box::pin(authenticate::admit_anonymous(&app, &mut parts, route_operation)).await?;
                 if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
                     check.check(&mut parts).await?;
                 }
             }
-            AllowedCallers::ShareHolders(theirs) if theirs.contains(&operation) => {
-                Box::pin(authenticate::admit_share_holder(&app, &mut parts, asked)).await?;
+            AllowedCallers::ShareHolders(operations) if operations.contains(&operation) => {
+                Box::pin(authenticate::admit_share_holder(
+                    &app,
+                    &mut parts,
+                    route_operation,
+                ))
+                .await?;
             }
             AllowedCallers::ShareHolders(_) => {
-                let admitted = authenticate::admit_with_credential(&app, &mut parts, asked).await;
-                admitted.map_err(VaultError::with_root_token_hint)?;
+                let admission = authenticate::admit_with_credential(&app, &mut parts, route_operation).await;
+                admission.map_err(VaultError::with_root_token_hint)?;
             }
-            _ => authenticate::admit_with_credential(&app, &mut parts, asked).await?,
+            _ => authenticate::admit_with_credential(&app, &mut parts, route_operation).await?,
         }
         if operation == Operation::Help {
             let target = RequestTarget::from_extensions(&parts.extensions);
@@ -422,12 +430,12 @@ impl Route {
         // This comes after authorization, so that a denied caller does not learn which methods the path
         // supports.
         let route_handler = route_handler.ok_or(VaultError::UnsupportedOperation)?;
-        Fields::check_query(parts.uri.query(), &at.fields)?;
-        if is_write && at.fields.iter().any(|field| field.location == Location::Body) {
+        Fields::check_query(parts.uri.query(), &spec.fields)?;
+        if is_write && spec.fields.iter().any(|field| field.location == Location::Body) {
             let body = Body::read_early(&app, &mut parts.extensions).await?;
-            Fields::read(&body)?.check(&at.fields)?;
+            Fields::read(&body)?.check(&spec.fields)?;
         }
-        let wrap = wrapping::WrapRequest::for_request(&parts, asked.action)?;
+        let wrap = wrapping::WrapRequest::for_request(&parts, route_operation.action)?;
         if let Some(wrap) = &wrap {
             Box::pin(wrap.check_quota(&app)).await?;
         }
@@ -470,13 +478,13 @@ pub fn operation(parts: &Parts) -> Result<Operation, VaultError> {
 
 /// Requires the merge patch `Content-Type` for a `PATCH`.
 fn check_patch(headers: &HeaderMap) -> Result<(), VaultError> {
-    let supplied = headers
+    let content_type = headers
         .get(CONTENT_TYPE)
         .ok_or(VaultError::Untyped)?
         .to_str()
         .ok();
-    let media_type = supplied
-        .and_then(|supplied| supplied.split(';').next())
+    let media_type = content_type
+        .and_then(|content_type| content_type.split(';').next())
         .unwrap_or_default();
     if media_type
         .trim()
@@ -497,8 +505,8 @@ impl Handler<(), Arc<AppState>> for RouteService {
 
     fn call(self, request: Request, app: Arc<AppState>) -> Self::Future {
         Box::pin(async move {
-            let answer = self.0.handle(request, app).await;
-            answer.unwrap_or_else(IntoResponse::into_response)
+            let response = self.0.handle(request, app).await;
+            response.unwrap_or_else(IntoResponse::into_response)
         })
     }
 }

@@ -37,11 +37,11 @@ fn id_in_token(token: &str) -> Option<&str> {
     Some(id).filter(|id| !id.is_empty())
 }
 
-/// Finds the namespace that a presented token names, unless it is one of `these`. `from` is the caller's
+/// Finds the namespace that a presented token names, unless it is one of `namespaces`. `from` is the caller's
 /// address.
 pub(super) async fn foreign_namespace(
     app: &AppState,
-    these: &[&Namespace],
+    namespaces: &[&Namespace],
     token: &[u8],
     from: IpAddr,
     deadline: Instant,
@@ -49,7 +49,7 @@ pub(super) async fn foreign_namespace(
     let Some(id) = str::from_utf8(token).ok().and_then(id_in_token) else {
         return Ok(None);
     };
-    if these.iter().any(|namespace| namespace.id() == id) {
+    if namespaces.iter().any(|namespace| namespace.id() == id) {
         return Ok(None);
     }
     // A forged token must not cause a search for its namespace.
@@ -63,16 +63,16 @@ pub(super) async fn foreign_namespace(
 pub(super) async fn retarget(
     app: &AppState,
     parts: &mut Parts,
-    asked: Arc<RequestTarget>,
-    held: Option<&PresentedToken>,
+    original_target: Arc<RequestTarget>,
+    presented_token: Option<&PresentedToken>,
 ) -> Result<Arc<RequestTarget>, VaultError> {
     let deadline = app.deadline();
-    let own = || held.map(|held| held.namespace.clone());
-    let namespace = match request_subject(&asked.path) {
+    let token_namespace = || presented_token.map(|presented_token| presented_token.namespace.clone());
+    let namespace = match request_subject(&original_target.path) {
         None => None,
-        Some(RequestSubject::OwnToken) => own(),
+        Some(RequestSubject::OwnToken) => token_namespace(),
         Some(RequestSubject::Named { field, in_path }) => {
-            let named = match parts.method {
+            let identifier = match parts.method {
                 Method::POST | Method::PUT => {
                     let body = Body::read_early(app, &mut parts.extensions).await?;
                     // The handler reports a malformed body.
@@ -81,22 +81,29 @@ pub(super) async fn retarget(
                 }
                 _ => None,
             };
-            let named = named.as_ref().map(|named| named.as_str());
-            match named.filter(|named| !named.is_empty()).or(in_path) {
-                None if &*asked.path == "auth/token/lookup" => own(),
+            let identifier = identifier.as_ref().map(|identifier| identifier.as_str());
+            match identifier.filter(|identifier| !identifier.is_empty()).or(in_path) {
+                None if &*original_target.path == "auth/token/lookup" => token_namespace(),
                 None => None,
-                Some(named) => match id_in_token(named).or_else(|| lease_id::namespace_in_id(named)) {
-                    None => None,
-                    Some(id) => app.mounts.namespace_by_id(id, deadline).await?,
-                },
+                Some(identifier) => {
+                    match id_in_token(identifier).or_else(|| lease_id::namespace_in_id(identifier)) {
+                        None => None,
+                        Some(id) => app.mounts.namespace_by_id(id, deadline).await?,
+                    }
+                }
             }
         }
     };
-    match namespace.filter(|namespace| namespace.home != asked.namespace.home) {
-        None => Ok(asked),
+    match namespace.filter(|namespace| namespace.home != original_target.namespace.home) {
+        None => Ok(original_target),
         Some(namespace) => {
-            let target =
-                RequestTarget::resolve(app, asked.backends, namespace.path.as_str(), &asked.path).await?;
+            let target = RequestTarget::resolve(
+                app,
+                original_target.backends,
+                namespace.path.as_str(),
+                &original_target.path,
+            )
+            .await?;
             let target = Arc::new(target);
             parts.extensions.insert(target.clone());
             Ok(target)
@@ -115,8 +122,8 @@ enum RequestSubject<'a> {
 }
 
 fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
-    if let Some(done) = path.strip_prefix("auth/token/") {
-        return match done {
+    if let Some(operation) = path.strip_prefix("auth/token/") {
+        return match operation {
             "lookup-self" | "renew-self" | "revoke-self" => Some(RequestSubject::OwnToken),
             "lookup" | "renew" | "revoke" | "revoke-orphan" => Some(RequestSubject::Named {
                 field: "token",
@@ -125,11 +132,11 @@ fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
             _ => None,
         };
     }
-    let (done, in_path) = lease_id::split_lease_path(path.strip_prefix("sys/")?);
-    let is_about_one = matches!((done, in_path), ("renew" | "revoke", _) | ("lookup", None));
+    let (operation, path_id) = lease_id::split_lease_path(path.strip_prefix("sys/")?);
+    let is_about_one = matches!((operation, path_id), ("renew" | "revoke", _) | ("lookup", None));
     is_about_one.then_some(RequestSubject::Named {
         field: lease_id::ID,
-        in_path,
+        in_path: path_id,
     })
 }
 

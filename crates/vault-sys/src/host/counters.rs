@@ -42,8 +42,12 @@ pub(super) async fn unsupported_counter() -> ApiResponse {
 }
 
 async fn namespaces(call: &Call) -> Result<Vec<Namespace>, OperationError> {
-    let here = &call.address.namespace;
-    let mut namespaces = call.app.mounts.namespaces(here, call.deadline()).await?;
-    namespaces.push(here.clone());
+    let current_namespace = &call.address.namespace;
+    let mut namespaces = call
+        .app
+        .mounts
+        .namespaces(current_namespace, call.deadline())
+        .await?;
+    namespaces.push(current_namespace.clone());
     Ok(namespaces)
 }

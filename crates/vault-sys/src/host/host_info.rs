@@ -18,10 +18,10 @@ use tokio::task::spawn_blocking;
 pub(super) async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the machine that a node runs on").await?;
     // File system calls may block.
-    let looked = spawn_blocking(in_current_span(collect_sections)).await;
-    let (shown, warnings) = looked
+    let join_result = spawn_blocking(in_current_span(collect_sections)).await;
+    let (sections, warnings) = join_result
         .map_err(|error| OperationError::Damaged(format!("cannot read the host information: {error}")))?;
-    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &sections, &warnings))
 }
 
 /// The start time of this process, in RFC 3339.
@@ -35,8 +35,8 @@ pub(super) fn process_start_time() -> Option<String> {
 /// Collects the sections that can be read, and a warning for each of the others.
 fn collect_sections() -> (Map<String, Value>, Vec<String>) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let mut found = Map::new();
-    found.insert(
+    let mut sections = Map::new();
+    sections.insert(
         "timestamp".to_owned(),
         times::format_time(now.as_millis() as u64).into(),
     );
@@ -50,11 +50,11 @@ fn collect_sections() -> (Map<String, Value>, Vec<String>) {
     ];
     for (name, part) in parts {
         match part {
-            Ok(part) => drop(found.insert(name.to_owned(), part)),
+            Ok(part) => drop(sections.insert(name.to_owned(), part)),
             Err(error) => warnings.push(format!("{name}: {error}")),
         }
     }
-    (found, warnings)
+    (sections, warnings)
 }
 
 fn cpus() -> Result<Value, ProcError> {
@@ -88,7 +88,7 @@ fn cpus() -> Result<Value, ProcError> {
 fn cpu_times() -> Result<Value, ProcError> {
     let ticks_per_s = procfs::ticks_per_second() as f64;
     let seconds = |ticks: u64| ticks as f64 / ticks_per_s;
-    let maybe = |ticks: Option<u64>| seconds(ticks.unwrap_or(0));
+    let seconds_or_zero = |ticks: Option<u64>| seconds(ticks.unwrap_or(0));
     let times = |(number, times): (usize, &CpuTime)| {
         json!({
             "cpu": format!("cpu{number}"),
@@ -96,12 +96,12 @@ fn cpu_times() -> Result<Value, ProcError> {
             "system": seconds(times.system),
             "idle": seconds(times.idle),
             "nice": seconds(times.nice),
-            "iowait": maybe(times.iowait),
-            "irq": maybe(times.irq),
-            "softirq": maybe(times.softirq),
-            "steal": maybe(times.steal),
-            "guest": maybe(times.guest),
-            "guestNice": maybe(times.guest_nice),
+            "iowait": seconds_or_zero(times.iowait),
+            "irq": seconds_or_zero(times.irq),
+            "softirq": seconds_or_zero(times.softirq),
+            "steal": seconds_or_zero(times.steal),
+            "guest": seconds_or_zero(times.guest),
+            "guestNice": seconds_or_zero(times.guest_nice),
         })
     };
     let stats = KernelStats::current()?;
@@ -110,15 +110,15 @@ fn cpu_times() -> Result<Value, ProcError> {
 
 /// Each local file system once. Network file systems are skipped, because they can hang.
 fn disks() -> Result<Value, ProcError> {
-    let (mut seen, mut disks) = (BTreeSet::new(), Vec::new());
+    let (mut seen_devices, mut disks) = (BTreeSet::new(), Vec::new());
     for mount in procfs::mounts()? {
-        if !mount.fs_spec.starts_with("/dev/") || !seen.insert(mount.fs_spec) {
+        if !mount.fs_spec.starts_with("/dev/") || !seen_devices.insert(mount.fs_spec) {
             continue;
         }
         let Ok(space) = statvfs(&mount.fs_file) else {
             continue;
         };
-        let used = (space.f_blocks - space.f_bfree) * space.f_frsize;
+        let used_bytes = (space.f_blocks - space.f_bfree) * space.f_frsize;
         let free = space.f_bavail * space.f_frsize;
         let files_used = space.f_files - space.f_ffree;
         disks.push(json!({
@@ -126,8 +126,8 @@ fn disks() -> Result<Value, ProcError> {
             "fstype": mount.fs_vfstype,
             "total": space.f_blocks * space.f_frsize,
             "free": free,
-            "used": used,
-            "usedPercent": percent(used, used + free),
+            "used": used_bytes,
+            "usedPercent": percent(used_bytes, used_bytes + free),
             "inodesTotal": space.f_files,
             "inodesUsed": files_used,
             "inodesFree": space.f_ffree,
@@ -141,9 +141,9 @@ fn host(now_s: u64) -> Result<Value, ProcError> {
     let (names, booted_s) = (system::uname(), procfs::boot_time_secs()?);
     let release = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let platform = |name: &str| {
-        let mut supplied = release.lines().filter_map(|line| line.strip_prefix(name));
-        let supplied = supplied.find_map(|supplied| supplied.strip_prefix('='));
-        supplied.unwrap_or_default().trim_matches('"').to_owned()
+        let mut suffixes = release.lines().filter_map(|line| line.strip_prefix(name));
+        let raw_value = suffixes.find_map(|suffix| suffix.strip_prefix('='));
+        raw_value.unwrap_or_default().trim_matches('"').to_owned()
     };
     Ok(json!({
         "hostname": names.nodename().to_string_lossy(),
@@ -164,12 +164,12 @@ fn memory() -> Result<Value, ProcError> {
     let memory = Meminfo::current()?;
     let available = memory.mem_available.unwrap_or(memory.mem_free);
     let not_used = memory.mem_free + memory.buffers + memory.cached;
-    let used = memory.mem_total.saturating_sub(not_used);
+    let used_bytes = memory.mem_total.saturating_sub(not_used);
     Ok(json!({
         "total": memory.mem_total,
         "available": available,
-        "used": used,
-        "usedPercent": percent(used, memory.mem_total),
+        "used": used_bytes,
+        "usedPercent": percent(used_bytes, memory.mem_total),
         "free": memory.mem_free,
         "active": memory.active,
         "inactive": memory.inactive,
@@ -189,6 +189,6 @@ fn memory() -> Result<Value, ProcError> {
     }))
 }
 
-fn percent(part: u64, whole: u64) -> f64 {
-    part as f64 * 100.0 / whole.max(1) as f64
+fn percent(part: u64, total: u64) -> f64 {
+    part as f64 * 100.0 / total.max(1) as f64
 }

@@ -32,20 +32,21 @@ pub(super) async fn show(headers: HeaderMap, call: Call) -> Result<ApiResponse, 
         ));
     };
     if wants_text {
-        let plain = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        return Ok(ApiResponse::bytes(text.into_bytes()).with_header(CONTENT_TYPE, plain));
+        let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+        return Ok(ApiResponse::bytes(text.into_bytes()).with_header(CONTENT_TYPE, content_type));
     }
     Ok(ApiResponse::json(StatusCode::OK, &to_vault_json(&text)))
 }
 
 /// Scrapers that send no `format` select the text format with `Accept`.
 fn accepts_text(headers: &HeaderMap) -> bool {
-    let mut accepted = headers
+    let mut accept_headers = headers
         .get_all(ACCEPT)
         .iter()
-        .filter_map(|supplied| supplied.to_str().ok());
-    accepted.any(|supplied| {
-        supplied.starts_with("application/openmetrics-text") || supplied.contains("prometheus/telemetry")
+        .filter_map(|media_types| media_types.to_str().ok());
+    accept_headers.any(|media_types| {
+        media_types.starts_with("application/openmetrics-text")
+            || media_types.contains("prometheus/telemetry")
     })
 }
 
@@ -55,24 +56,24 @@ fn to_vault_json(text: &str) -> Value {
     let (mut gauges, mut counters) = (Vec::new(), Vec::new());
     let mut samples: BTreeMap<(&str, String), Sample> = BTreeMap::new();
     for line in text.lines() {
-        if let Some(described) = line.strip_prefix("# TYPE ") {
-            kinds.extend(described.split_once(' '));
+        if let Some(declaration) = line.strip_prefix("# TYPE ") {
+            kinds.extend(declaration.split_once(' '));
             continue;
         }
         let Some((name, labels, value)) = parse_sample(line) else {
             continue;
         };
-        let (of, part) = match name.rsplit_once('_') {
-            Some((of, part)) if kinds.get(of) == Some(&"histogram") => (of, part),
+        let (family, part) = match name.rsplit_once('_') {
+            Some((family, part)) if kinds.get(family) == Some(&"histogram") => (family, part),
             _ => (name, ""),
         };
-        match (kinds.get(of), part) {
+        match (kinds.get(family), part) {
             (Some(&"gauge"), _) => gauges.push(json!({ "Name": name, "Value": value, "Labels": labels })),
             (Some(&"counter"), _) => {
                 counters.push(json!({ "Name": name, "Count": value, "Sum": value, "Labels": labels }));
             }
             (Some(&"histogram"), "sum" | "count") => {
-                let key = (of, Value::from(labels.clone()).to_string());
+                let key = (family, Value::from(labels.clone()).to_string());
                 let sample = samples.entry(key).or_default();
                 sample.labels = labels;
                 match part {
@@ -112,8 +113,8 @@ fn parse_sample(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
     if let Some(inside) = rest.strip_prefix('{') {
         rest = inside;
         while !rest.starts_with('}') {
-            let (label, quoted) = rest.trim_start_matches(',').split_once("=\"")?;
-            let (text, after) = unescape_label(quoted)?;
+            let (label, escaped_text) = rest.trim_start_matches(',').split_once("=\"")?;
+            let (text, after) = unescape_label(escaped_text)?;
             labels.insert(label.to_owned(), text.into());
             rest = after;
         }
@@ -123,11 +124,11 @@ fn parse_sample(line: &str) -> Option<(&str, Map<String, Value>, f64)> {
 }
 
 /// Unescapes a label value up to its closing quotation mark, and returns the rest too.
-fn unescape_label(quoted: &str) -> Option<(String, &str)> {
+fn unescape_label(escaped_text: &str) -> Option<(String, &str)> {
     let (mut text, mut is_escaped) = (String::new(), false);
-    for (at, character) in quoted.char_indices() {
+    for (offset, character) in escaped_text.char_indices() {
         match (is_escaped, character) {
-            (false, '"') => return Some((text, &quoted[at + 1..])),
+            (false, '"') => return Some((text, &escaped_text[offset + 1..])),
             (false, '\\') => {}
             (true, 'n') => text.push('\n'),
             (_, character) => text.push(character),

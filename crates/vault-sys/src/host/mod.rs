@@ -78,7 +78,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 async fn show_configuration(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("the configuration").await?;
-    let shown = json!({
+    let view = json!({
         "cluster_name": call.app.cluster_name,
         "default_lease_ttl": MAX_TTL.as_secs(),
         "max_lease_ttl": MAX_TTL.as_secs(),
@@ -87,18 +87,18 @@ async fn show_configuration(call: Call) -> Result<ApiResponse, VaultError> {
         "raw_storage_endpoint": false,
         "storage": { "type": "raft" },
     });
-    Ok(envelope::ok(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 /// Lists only the running version, because no history is stored.
 async fn list_versions(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("since when a node runs its version").await?;
-    let about = json!({
+    let version_info = json!({
         "timestamp_installed": host_info::process_start_time(),
         "build_date": "",
         "commit_date": "",
         "previous_version": null,
     });
-    let versions = json!({ "keys": [VERSION], "key_info": { VERSION: about } });
+    let versions = json!({ "keys": [VERSION], "key_info": { VERSION: version_info } });
     Ok(envelope::ok(&call.caller, &versions))
 }

@@ -27,6 +27,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         ("/sys/import/records/{source}", records::route()),
         ("/sys/import/prune-secret", prune::route()),
     ];
-    let for_root = |(path, route): (_, RouteSpec)| (path, route.with_options(RouteOptions::REQUIRES_ROOT));
-    routes.into_iter().map(for_root).collect()
+    let require_root =
+        |(path, route): (_, RouteSpec)| (path, route.with_options(RouteOptions::REQUIRES_ROOT));
+    routes.into_iter().map(require_root).collect()
 }

@@ -38,43 +38,43 @@ const FIELDS: [Field; 4] = [
 
 async fn prune(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let required = |name: &'static str| -> Result<String, VaultError> {
+    let required_field = |name: &'static str| -> Result<String, VaultError> {
         let text = fields.string(name)?.filter(|text| !text.is_empty());
         text.map(|text| text.to_string())
             .ok_or_else(|| VaultError::field(name, "it is required"))
     };
     let (path, source) = (
-        format!("{}/", required("mount")?.trim_matches('/')),
-        required("source")?,
+        format!("{}/", required_field("mount")?.trim_matches('/')),
+        required_field("source")?,
     );
-    let secret =
-        SecretName::new(required("secret")?.as_str()).map_err(|error| VaultError::field("secret", error))?;
+    let secret = SecretName::new(required_field("secret")?.as_str())
+        .map_err(|error| VaultError::field("secret", error))?;
     let mounts = call
         .app
         .mounts
         .all(&call.address.namespace, call.deadline())
         .await?;
-    let mounted = mounts.iter().find(|mounted| mounted.path == path);
+    let located_mount = mounts.iter().find(|located_mount| located_mount.path == path);
     let not_kv = || VaultError::field("mount", "there is no KV mount at this path");
-    let mounted = mounted.ok_or_else(not_kv)?;
-    let method = match mounted.mount.engine {
+    let located_mount = located_mount.ok_or_else(not_kv)?;
+    let method = match located_mount.mount.engine {
         Engine::KvV1 | Engine::KvV2 if fields.flag("dry_run")? == Some(true) => PruneMethod::DryRun,
         Engine::KvV1 => PruneMethod::ScheduleDeletion(RECOVERY_PERIOD),
         Engine::KvV2 => PruneMethod::DeleteVersions,
         _ => return Err(not_kv()),
     };
-    let (name, operations) = (mounted.store().secret(secret), &call.app.operations);
-    let pruning = operations.prune_imported(&call.caller, &name, &source, method, call.deadline());
-    let verdict = match pruning.await? {
+    let (name, operations) = (located_mount.store().secret(secret), &call.app.operations);
+    let prune_future = operations.prune_imported(&call.caller, &name, &source, method, call.deadline());
+    let verdict = match prune_future.await? {
         PruneVerdict::Prunable => "prunable",
         PruneVerdict::Deleted => "deleted",
         PruneVerdict::Changed => "changed",
         PruneVerdict::NotImported => "not-imported",
     };
-    let shown = json!({ "verdict": verdict });
+    let view = json!({ "verdict": verdict });
     Ok(envelope::ok_with_warnings(
         &call.caller,
-        &shown,
+        &view,
         &fields.warnings(&FIELDS),
     ))
 }

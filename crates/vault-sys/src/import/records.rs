@@ -56,16 +56,16 @@ impl Record for ImportRecord {
 }
 
 async fn read(call: Call, source: PathParameter) -> Result<ApiResponse, VaultError> {
-    let folder = folder(&call, &source)?;
+    let prefix = folder(&call, &source)?;
     call.audit_lookup(&format!("{}s of {}", ImportRecord::KIND, source.as_str()))
         .await?;
     let (registry, home) = (call.app.operations.registry(), call.namespace_path());
-    let name = |parameter| query::parameter(call.query(), parameter).map(|key| format!("{folder}/{key}"));
+    let name = |parameter| query::parameter(call.query(), parameter).map(|key| format!("{prefix}/{key}"));
     if let Some(name) = name("key") {
-        let found = registry
+        let lookup = registry
             .lookup::<ImportRecord>(home, &name, call.deadline())
             .await;
-        let record = found.map_err(OperationError::from)?.record;
+        let record = lookup.map_err(OperationError::from)?.record;
         return Ok(envelope::ok(&call.caller, &record.ok_or(VaultError::Nothing)?.0));
     }
     let pick =
@@ -73,7 +73,7 @@ async fn read(call: Call, source: PathParameter) -> Result<ApiResponse, VaultErr
     let after = name("after");
     let page = registry.page::<ImportRecord, _>(
         home,
-        &folder,
+        &prefix,
         after.as_deref(),
         PAGE_RECORDS,
         pick,
@@ -93,7 +93,7 @@ async fn read(call: Call, source: PathParameter) -> Result<ApiResponse, VaultErr
 }
 
 async fn write(call: Call, source: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
-    let (folder, fields) = (folder(&call, &source)?, Fields::read(&body)?);
+    let (prefix, fields) = (folder(&call, &source)?, Fields::read(&body)?);
     let records: BTreeMap<String, Option<Map<String, Value>>> = fields
         .deserialized(RECORDS, "an object whose values are objects or null")?
         .ok_or_else(|| VaultError::field(RECORDS, "it is required"))?;
@@ -110,7 +110,7 @@ async fn write(call: Call, source: PathParameter, body: Body) -> Result<ApiRespo
         .await?;
     let change = |draft: &mut Draft<'_>| {
         for (key, record) in &records {
-            let name = format!("{folder}/{key}");
+            let name = format!("{prefix}/{key}");
             match record {
                 Some(record) => draft.put(call.namespace_path(), &name, &ImportRecord(record.clone()))?,
                 None => draft.delete::<ImportRecord>(call.namespace_path(), &name)?,

@@ -15,12 +15,12 @@ pub(super) struct CharacterGroup {
     pub(super) characters: Vec<char>,
 }
 
-/// Generates a password. `wanted` has the minimum number of characters from each set. Returns `None` if the
+/// Generates a password. `set_minimums` has the minimum number of characters from each set. Returns `None` if the
 /// sets overlap in too many ways.
 pub(super) fn generate_password(
     length: usize,
     groups: &[CharacterGroup],
-    wanted: Vec<usize>,
+    set_minimums: Vec<usize>,
 ) -> Option<Zeroizing<String>> {
     let mut passwords = PasswordCounter {
         groups,
@@ -30,14 +30,14 @@ pub(super) fn generate_password(
     let mut missing = Remainder {
         group: 0,
         characters: length,
-        of_sets: wanted,
+        of_sets: set_minimums,
     };
     for group in groups {
-        let taken = passwords.sample_group_count(&missing)?;
-        for _ in 0..taken {
+        let group_count = passwords.sample_group_count(&missing)?;
+        for _ in 0..group_count {
             characters.push(group.characters[random_below(group.characters.len())]);
         }
-        missing = missing.after(group, taken);
+        missing = missing.after(group, group_count);
     }
     for last in (1..characters.len()).rev() {
         characters.swap(last, random_below(last + 1));
@@ -59,16 +59,16 @@ struct Remainder {
 }
 
 impl Remainder {
-    /// What remains after `taken` characters come from the next group.
-    fn after(&self, group: &CharacterGroup, taken: usize) -> Self {
-        let mut of_sets = self.of_sets.clone();
+    /// What remains after `group_count` characters come from the next group.
+    fn after(&self, group: &CharacterGroup, group_count: usize) -> Self {
+        let mut set_minimums = self.of_sets.clone();
         for set in &group.sets {
-            of_sets[*set] = of_sets[*set].saturating_sub(taken);
+            set_minimums[*set] = set_minimums[*set].saturating_sub(group_count);
         }
         Self {
             group: self.group + 1,
-            characters: self.characters - taken,
-            of_sets,
+            characters: self.characters - group_count,
+            of_sets: set_minimums,
         }
     }
 }
@@ -86,8 +86,8 @@ impl PasswordCounter<'_> {
     /// The number of ways to complete a password.
     fn count(&mut self, missing: &Remainder) -> Option<f64> {
         let later = self.groups.get(missing.group..).unwrap_or_default();
-        let is_lost = |(set, wanted): (usize, &usize)| {
-            *wanted > 0 && !later.iter().any(|group| group.sets.contains(&set))
+        let is_lost = |(set, minimum): (usize, &usize)| {
+            *minimum > 0 && !later.iter().any(|group| group.sets.contains(&set))
         };
         if missing.of_sets.iter().enumerate().any(is_lost) {
             return Some(0.0);
@@ -95,12 +95,12 @@ impl PasswordCounter<'_> {
         if later.is_empty() {
             return Some(if missing.characters == 0 { 1.0 } else { 0.0 });
         }
-        if let Some(counted) = self.counted.get(missing) {
-            return Some(*counted);
+        if let Some(cached_count) = self.counted.get(missing) {
+            return Some(*cached_count);
         }
         let mut count = 0.0;
-        for taken in 0..=missing.characters {
-            count += self.count_taking(missing, taken)?;
+        for group_count in 0..=missing.characters {
+            count += self.count_taking(missing, group_count)?;
         }
         if self.counted.len() == Self::MEMO_ENTRIES_MAX {
             return None;
@@ -109,32 +109,32 @@ impl PasswordCounter<'_> {
         Some(count)
     }
 
-    /// Like [`Self::count`], if `taken` characters come from the next group.
-    fn count_taking(&mut self, missing: &Remainder, taken: usize) -> Option<f64> {
+    /// Like [`Self::count`], if `group_count` characters come from the next group.
+    fn count_taking(&mut self, missing: &Remainder, group_count: usize) -> Option<f64> {
         let group = &self.groups[missing.group];
-        let rest = self.count(&missing.after(group, taken))?;
-        let mut ways = rest;
+        let rest = self.count(&missing.after(group, group_count))?;
+        let mut combinations = rest;
         // Choose their positions, and the character at each.
-        for number in 0..taken {
-            ways *= (missing.characters - number) as f64 / (number + 1) as f64;
-            ways *= group.characters.len() as f64;
+        for number in 0..group_count {
+            combinations *= (missing.characters - number) as f64 / (number + 1) as f64;
+            combinations *= group.characters.len() as f64;
         }
-        Some(ways)
+        Some(combinations)
     }
 
     /// Draws how many characters come from the next group.
     fn sample_group_count(&mut self, missing: &Remainder) -> Option<usize> {
-        let mut drawn = random_fraction() * self.count(missing)?;
+        let mut sample = random_fraction() * self.count(missing)?;
         let mut last_possible = 0;
-        for taken in 0..=missing.characters {
-            let ways = self.count_taking(missing, taken)?;
-            if ways > 0.0 {
-                last_possible = taken;
-                if drawn < ways {
+        for group_count in 0..=missing.characters {
+            let combinations = self.count_taking(missing, group_count)?;
+            if combinations > 0.0 {
+                last_possible = group_count;
+                if sample < combinations {
                     break;
                 }
             }
-            drawn -= ways;
+            sample -= combinations;
         }
         Some(last_possible)
     }
@@ -146,9 +146,9 @@ fn random_below(bound: usize) -> usize {
     // Reject values above the last multiple of `bound`, which would cause modulo bias.
     let fair = u64::MAX - u64::MAX % bound;
     loop {
-        let drawn = u64::from_be_bytes(random_bytes());
-        if drawn < fair {
-            return (drawn % bound) as usize;
+        let sample = u64::from_be_bytes(random_bytes());
+        if sample < fair {
+            return (sample % bound) as usize;
         }
     }
 }
@@ -156,8 +156,8 @@ fn random_below(bound: usize) -> usize {
 /// A uniformly random number in `[0, 1)`.
 fn random_fraction() -> f64 {
     const BITS: u32 = f64::MANTISSA_DIGITS;
-    let drawn = u64::from_be_bytes(random_bytes()) >> (u64::BITS - BITS);
-    drawn as f64 / (1_u64 << BITS) as f64
+    let sample = u64::from_be_bytes(random_bytes()) >> (u64::BITS - BITS);
+    sample as f64 / (1_u64 << BITS) as f64
 }
 
 #[cfg(test)]

@@ -33,10 +33,10 @@ use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || RouteSpec::new("Lists the password policies.").list(List, list);
+    let list_route = || RouteSpec::new("Lists the password policies.").list(List, list);
     vec![
-        ("/sys/policies/password", all()),
-        ("/sys/policies/password/", all()),
+        ("/sys/policies/password", list_route()),
+        ("/sys/policies/password/", list_route()),
         (
             "/sys/policies/password/{*name}",
             RouteSpec::new("A password policy. With /generate after its name, generates a password from it.")
@@ -87,8 +87,8 @@ impl Record for PasswordPolicy {
 
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let operations = &call.app.operations;
-    let what = "the names of vault password policies";
-    let records = operations.see_records(&call.caller, call.namespace_path(), what, call.deadline());
+    let description = "the names of vault password policies";
+    let records = operations.see_records(&call.caller, call.namespace_path(), description, call.deadline());
     listing::list_response(&call, records.await?.names::<PasswordPolicy>())
 }
 
@@ -99,20 +99,20 @@ async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError
         None => (path.as_str(), false),
     };
     let operations = &call.app.operations;
-    let what = format!("{} {name}", PasswordPolicy::KIND);
-    let records = operations.see_records(&call.caller, call.namespace_path(), &what, call.deadline());
-    let kept = records
+    let description = format!("{} {name}", PasswordPolicy::KIND);
+    let records = operations.see_records(&call.caller, call.namespace_path(), &description, call.deadline());
+    let policy = records
         .await?
         .get::<PasswordPolicy>(name)
         .map_err(OperationError::from)?;
-    let Some(kept) = kept else {
+    let Some(policy) = policy else {
         return Ok(errors::error_response(
             StatusCode::NOT_FOUND,
             "policy does not exist",
         ));
     };
     if !is_to_generate {
-        return Ok(envelope::ok(&call.caller, &json!({ "policy": kept.text })));
+        return Ok(envelope::ok(&call.caller, &json!({ "policy": policy.text })));
     }
     #[derive(Serialize)]
     struct GeneratedPassword<'a> {
@@ -123,10 +123,10 @@ async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError
             "a stored password policy cannot be parsed by this version of Conclave".to_owned(),
         )
     };
-    let rules = PasswordRules::parse(&kept.text).map_err(later)?;
+    let rules = PasswordRules::parse(&policy.text).map_err(later)?;
     let password = rules.generate().ok_or_else(too_many_overlaps_error)?;
-    let generated = GeneratedPassword { password: &password };
-    Ok(envelope::ok(&call.caller, &generated))
+    let view = GeneratedPassword { password: &password };
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn write(call: Call, path: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
@@ -135,9 +135,9 @@ async fn write(call: Call, path: PathParameter, body: Body) -> Result<ApiRespons
         let reason = format!("a password policy's name can have at most {NAME_BYTES_MAX} bytes");
         return Err(invalid(reason));
     }
-    let supplied = Fields::read(&body)?.string("policy")?;
-    let supplied = supplied.filter(|text| !text.is_empty());
-    let text = policies::decode_policy_text(&supplied.ok_or_else(|| invalid("missing policy"))?)?;
+    let raw_policy = Fields::read(&body)?.string("policy")?;
+    let raw_policy = raw_policy.filter(|text| !text.is_empty());
+    let text = policies::decode_policy_text(&raw_policy.ok_or_else(|| invalid("missing policy"))?)?;
     if text.len() > TEXT_BYTES_MAX {
         let reason = format!("a password policy can have at most {} KiB", TEXT_BYTES_MAX / 1024);
         return Err(invalid(reason));

@@ -38,8 +38,8 @@ impl PasswordRules {
 
     /// Generates a password. Returns `None` if the sets overlap in too many ways.
     pub(super) fn generate(&self) -> Option<Zeroizing<String>> {
-        let wanted = self.sets.iter().map(|set| set.at_least).collect();
-        generator::generate_password(self.length, &self.groups(), wanted)
+        let set_minimums = self.sets.iter().map(|set| set.at_least).collect();
+        generator::generate_password(self.length, &self.groups(), set_minimums)
     }
 
     /// A warning about unknown keys, if there are any.
@@ -58,9 +58,9 @@ impl PasswordRules {
         let mut groups = BTreeMap::<Vec<usize>, Vec<char>>::new();
         for character in self.characters() {
             let sets = self.sets.iter().enumerate();
-            let among = sets.filter(|(_, set)| set.characters.contains(&character));
-            let among = among.map(|(at, _)| at).collect();
-            groups.entry(among).or_default().push(character);
+            let containing_sets = sets.filter(|(_, set)| set.characters.contains(&character));
+            let set_indexes = containing_sets.map(|(index, _)| index).collect();
+            groups.entry(set_indexes).or_default().push(character);
         }
         let groups = groups.into_iter();
         groups
@@ -131,15 +131,15 @@ impl PasswordRules {
             ));
         }
         for fields in policy::objects(rule.node)? {
-            let (mut characters, mut at_least) = (BTreeSet::new(), 0);
+            let (mut characters, mut min_chars) = (BTreeSet::new(), 0);
             for Field { name, node, .. } in fields {
                 match name.to_ascii_lowercase().as_str() {
                     "charset" => characters = parse_charset(node)?,
-                    "min-chars" => at_least = parse_count(node)?,
+                    "min-chars" => min_chars = parse_count(node)?,
                     _ => self.unknown.push(quoted_key(&name)),
                 }
             }
-            if characters.is_empty() && at_least > 0 {
+            if characters.is_empty() && min_chars > 0 {
                 let reason = "no password satisfies this rule: it has min-chars, but its charset is empty";
                 return Err(SyntaxError::at(rule.at, reason));
             }
@@ -147,7 +147,10 @@ impl PasswordRules {
                 let reason = format!("a password policy can have at most {SETS_MAX} rules");
                 return Err(SyntaxError::at(rule.at, reason));
             }
-            self.sets.push(CharacterSet { characters, at_least });
+            self.sets.push(CharacterSet {
+                characters,
+                at_least: min_chars,
+            });
         }
         Ok(())
     }

@@ -54,32 +54,32 @@ impl RequestCounters {
             Duration::from_secs(quota.interval_s),
             Duration::from_secs(quota.block_s),
         );
-        let begun = || Counter {
+        let new_counter = || Counter {
             interval_ends: now + interval,
             left: quota.requests_per_interval(),
             blocked_until: None,
         };
         let mut counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let counted = counters.get_or_evict((quota.id, source_of(from)), begun);
-        if let Some(until) = counted.blocked_until.filter(|until| now < *until) {
+        let counter = counters.get_or_evict((quota.id, source_of(from)), new_counter);
+        if let Some(until) = counter.blocked_until.filter(|until| now < *until) {
             return QuotaDecision {
                 refused_for: Some(until - now),
                 of: None,
                 interval_left: until - now,
             };
         }
-        if now >= counted.interval_ends || counted.blocked_until.is_some() {
-            *counted = begun();
+        if now >= counter.interval_ends || counter.blocked_until.is_some() {
+            *counter = new_counter();
         }
-        let interval_left = counted.interval_ends - now;
-        let is_refused = counted.left == 0;
+        let interval_left = counter.interval_ends - now;
+        let is_refused = counter.left == 0;
         if is_refused && !block.is_zero() {
-            counted.blocked_until = Some(now + block);
+            counter.blocked_until = Some(now + block);
         }
-        counted.left = counted.left.saturating_sub(1);
+        counter.left = counter.left.saturating_sub(1);
         QuotaDecision {
             refused_for: is_refused.then_some(if block.is_zero() { interval_left } else { block }),
-            of: Some((quota.requests_per_interval(), counted.left)),
+            of: Some((quota.requests_per_interval(), counter.left)),
             interval_left,
         }
     }
@@ -145,9 +145,9 @@ mod tests {
         counts
             .count_request(&quota(5.0, 60, 0), CLIENT)
             .add_headers(&mut headers);
-        let told = ["limit", "remaining", "reset"]
+        let values = ["limit", "remaining", "reset"]
             .map(|name| headers[format!("x-ratelimit-{name}")].to_str().unwrap());
-        assert_eq!(told, ["5", "4", "60"]);
+        assert_eq!(values, ["5", "4", "60"]);
     }
 
     #[test]

@@ -62,12 +62,12 @@ fn request_fields() -> Vec<Field> {
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || {
+    let list_route = || {
         RouteSpec::new("Lists the rate limit quotas.")
             .list(List, list)
             .only_in_root()
     };
-    let one =
+    let quota_route =
         RouteSpec::new("A rate limit quota: how many requests one client address may make per interval.")
             .read(Info, read)
             .write(Put, write)
@@ -76,9 +76,9 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .only_in_root();
     vec![
         settings::route(),
-        ("/sys/quotas/rate-limit", all()),
-        ("/sys/quotas/rate-limit/", all()),
-        ("/sys/quotas/rate-limit/{*name}", one),
+        ("/sys/quotas/rate-limit", list_route()),
+        ("/sys/quotas/rate-limit/", list_route()),
+        ("/sys/quotas/rate-limit/{*name}", quota_route),
     ]
 }
 
@@ -106,14 +106,14 @@ async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError
     let path = scope_path(&call, &quota.scope)
         .await?
         .ok_or(VaultError::Nothing)?;
-    let mut shown = SETTINGS.render(&quota);
-    shown.extend([
+    let mut view = SETTINGS.render(&quota);
+    view.extend([
         ("type", json!("rate-limit")),
         ("name", json!(name)),
         (PATH, json!(path)),
         (ROLE, json!(quota.scope.role)),
     ]);
-    Ok(envelope::ok(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
@@ -121,13 +121,13 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     let fields = Fields::read(&body)?;
     let scope = resolve_scope(&call, &fields).await?;
     let quota = Quota::parse(scope, &fields)?;
-    let (root, what) = (NamespacePath::root(), audit_description(name));
-    let putting = call.change(&what, |draft| {
+    let (root, description) = (NamespacePath::root(), audit_description(name));
+    let write_future = call.change(&description, |draft| {
         let records = draft.records(&root)?;
         for other in records.names::<Quota>().iter().filter(|other| *other != name) {
             if records
                 .get::<Quota>(other)?
-                .is_some_and(|present| present.scope == quota.scope)
+                .is_some_and(|existing_quota| existing_quota.scope == quota.scope)
             {
                 let reason = format!("quota rule with similar properties exists under the name {other:?}");
                 return Err(OperationError::Invalid(reason));
@@ -135,7 +135,7 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
         }
         Ok(draft.put(&root, name, &quota)?)
     });
-    putting.await?;
+    write_future.await?;
     Ok(envelope::no_content(
         &call.caller,
         &fields.warnings(&request_fields()),
@@ -144,9 +144,9 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
 
 async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let (name, root) = (quota_name(&name)?, NamespacePath::root());
-    let what = audit_description(name);
-    let deleting = call.change(&what, |draft| Ok(draft.delete::<Quota>(&root, name)?));
-    deleting.await?;
+    let description = audit_description(name);
+    let deletion = call.change(&description, |draft| Ok(draft.delete::<Quota>(&root, name)?));
+    deletion.await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
@@ -168,12 +168,15 @@ async fn find_quota(call: &Call, name: &str) -> Result<Option<Arc<Quota>>, Opera
 
 /// Resolves the request's `path` and `role` to a scope.
 async fn resolve_scope(call: &Call, fields: &Fields) -> Result<Scope, VaultError> {
-    let supplied = fields.string(PATH)?.unwrap_or_default();
-    let supplied = supplied.strip_prefix('/').unwrap_or(&supplied);
+    let raw_path = fields.string(PATH)?.unwrap_or_default();
+    let raw_path = raw_path.strip_prefix('/').unwrap_or(&raw_path);
     let role = fields.string(ROLE)?.unwrap_or_default().to_string();
-    let found = call.app.mounts.find("", supplied, call.deadline()).await?;
-    let found = found.ok_or(VaultError::NoSuchNamespace)?;
-    let (namespace, path) = (found.namespace.id().to_owned(), found.path.trim_end_matches('/'));
+    let resolution = call.app.mounts.find("", raw_path, call.deadline()).await?;
+    let resolution = resolution.ok_or(VaultError::NoSuchNamespace)?;
+    let (namespace, path) = (
+        resolution.namespace.id().to_owned(),
+        resolution.path.trim_end_matches('/'),
+    );
     if path.is_empty() {
         if !role.is_empty() {
             return Err(invalid(
@@ -187,30 +190,33 @@ async fn resolve_scope(call: &Call, fields: &Fields) -> Result<Scope, VaultError
             role,
         });
     }
-    let mounted = found.mounted;
-    let mounted = mounted.ok_or_else(|| invalid(format!("invalid mount path {supplied:?}")))?;
-    let path = path.get(mounted.path.len()..).unwrap_or_default().to_owned();
+    let located_mount = resolution.mounted;
+    let located_mount = located_mount.ok_or_else(|| invalid(format!("invalid mount path {raw_path:?}")))?;
+    let path = path
+        .get(located_mount.path.len()..)
+        .unwrap_or_default()
+        .to_owned();
     if !role.is_empty() {
-        let refuse = |reason: &str| Err(invalid(format!("Mount path {:?} {reason}", mounted.path)));
+        let refuse = |reason: &str| Err(invalid(format!("Mount path {:?} {reason}", located_mount.path)));
         if !path.is_empty() {
             return Err(invalid(
                 "Quotas cannot contain both a path suffix and a role. If a role is provided, path must be a valid auth \
                  mount with a concept of roles",
             ));
         }
-        if !mounted.mount.engine.is_login() {
+        if !located_mount.mount.engine.is_login() {
             return refuse(
                 "is not a valid auth method and therefore unsuitable for use with role-based quotas",
             );
         }
-        let auth = call.address.backends.for_engine(mounted.mount.engine).auth;
+        let auth = call.address.backends.for_engine(located_mount.mount.engine).auth;
         if auth.is_none_or(|auth| auth.login_role.is_none()) {
             return refuse("does not support use with role-based quotas");
         }
     }
     Ok(Scope {
         namespace,
-        mount: Some(mounted.mount.accessor.clone()),
+        mount: Some(located_mount.mount.accessor.clone()),
         path,
         role,
     })
@@ -225,7 +231,12 @@ async fn scope_path(call: &Call, scope: &Scope) -> Result<Option<String>, Operat
     let Some(accessor) = &scope.mount else {
         return Ok(Some(namespace.path_of("")));
     };
-    let all = mounts.all(&namespace, deadline).await?;
-    let mounted = all.iter().find(|mounted| mounted.mount.accessor == *accessor);
-    Ok(mounted.map(|mounted| namespace.path_of(&format!("{}{}", mounted.path, scope.path))))
+    let located_mounts = mounts.all(&namespace, deadline).await?;
+    let located_mount = located_mounts
+        .iter()
+        .find(|located_mount| located_mount.mount.accessor == *accessor);
+    Ok(
+        located_mount
+            .map(|located_mount| namespace.path_of(&format!("{}{}", located_mount.path, scope.path))),
+    )
 }

@@ -110,8 +110,8 @@ impl Codec for Seconds {
         }
     }
 
-    fn render(stored: &u64) -> Value {
-        (*stored).into()
+    fn render(stored_value: &u64) -> Value {
+        (*stored_value).into()
     }
 }
 
@@ -146,9 +146,9 @@ impl Quota {
 
     /// The rate in JSON. Whole numbers have no fraction, as in Go.
     fn rate(&self) -> Value {
-        let whole = self.rate as u64;
-        if whole as f64 == self.rate {
-            whole.into()
+        let integer_rate = self.rate as u64;
+        if integer_rate as f64 == self.rate {
+            integer_rate.into()
         } else {
             self.rate.into()
         }
@@ -177,15 +177,15 @@ pub(super) mod tests {
 
     #[test]
     fn rates_are_numbers_above_zero() {
-        for (rate, requests, shown) in [(7.7, 8, "7.7"), (100.0, 100, "100"), (0.2, 1, "0.2")] {
+        for (rate, requests, text) in [(7.7, 8, "7.7"), (100.0, 100, "100"), (0.2, 1, "0.2")] {
             let quota = quota(rate, 1, 0);
             assert_eq!(
                 (quota.requests_per_interval(), &*quota.rate().to_string()),
-                (requests, shown)
+                (requests, text)
             );
         }
         let read = |body: &str| {
-            let fields = Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let fields = Fields::read(body.as_bytes()).unwrap_or_else(|error| panic!("{error:?}"));
             Quota::parse(quota(1.0, 1, 0).scope, &fields).ok()
         };
         let supplied = read(r#"{"rate": "2.5", "interval": "1m"}"#).unwrap();

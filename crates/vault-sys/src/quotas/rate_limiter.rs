@@ -72,26 +72,28 @@ async fn enforce_quotas(limits: Arc<RateLimiter>, mut request: Request) -> Respo
         Err(error) => return VaultError::from(error).into_response(),
     };
     let target = RequestTarget::from_extensions(request.extensions()).clone();
-    let taken = Arc::new(OnceLock::new());
+    let decision_cell = Arc::new(OnceLock::new());
     let is_write = matches!(*request.method(), Method::POST | Method::PUT);
     if is_write && table.needs_role(&target) {
         let check: Arc<dyn LoginCheck> = Arc::new(LoginQuotaCheck {
             limits: limits.clone(),
             table: table.clone(),
-            taken: taken.clone(),
+            taken: decision_cell.clone(),
         });
         request.extensions_mut().insert(check);
-    } else if let Err(refusal) = limits.check_quota(&table, &target, None, request.extensions(), &taken) {
+    } else if let Err(rejection) =
+        limits.check_quota(&table, &target, None, request.extensions(), &decision_cell)
+    {
         let (parts, _) = request.into_parts();
-        let refusal = if table.settings.records_refusals {
+        let rejection = if table.settings.records_refusals {
             // Boxed to keep the future of other requests small.
-            Box::pin(limits.audit_rejection(&parts, refusal)).await
+            Box::pin(limits.audit_rejection(&parts, rejection)).await
         } else {
-            refusal
+            rejection
         };
-        return with_limit_headers(refusal.into_response(), &table, &taken);
+        return with_limit_headers(rejection.into_response(), &table, &decision_cell);
     }
-    with_limit_headers(limits.route(request).await, &table, &taken)
+    with_limit_headers(limits.route(request).await, &table, &decision_cell)
 }
 
 impl LoginCheck for LoginQuotaCheck {
@@ -103,10 +105,10 @@ impl LoginCheck for LoginQuotaCheck {
             let body = Body::read_early(&limits.app, &mut parts.extensions).await?;
             let role = requested_role(&limits.app, &target, &body).await?;
             match limits.check_quota(table, &target, role.as_deref(), &parts.extensions, taken) {
-                Err(refusal) if table.settings.records_refusals => {
-                    Err(limits.audit_rejection(parts, refusal).await)
+                Err(rejection) if table.settings.records_refusals => {
+                    Err(limits.audit_rejection(parts, rejection).await)
                 }
-                taken => taken,
+                outcome => outcome,
             }
         })
     }
@@ -131,18 +133,18 @@ async fn requested_role(
 fn with_limit_headers(
     mut response: Response,
     table: &QuotaTable,
-    taken: &OnceLock<QuotaDecision>,
+    decision_cell: &OnceLock<QuotaDecision>,
 ) -> Response {
-    if let Some(taken) = taken.get().filter(|_| table.settings.tells_limits) {
-        taken.add_headers(response.headers_mut());
+    if let Some(decision) = decision_cell.get().filter(|_| table.settings.tells_limits) {
+        decision.add_headers(response.headers_mut());
     }
     response
 }
 
 impl RateLimiter {
     async fn route(&self, request: Request) -> Response {
-        let routed = self.router.clone().call(request);
-        routed.await.unwrap_or_else(|never| match never {})
+        let response_future = self.router.clone().call(request);
+        response_future.await.unwrap_or_else(|never| match never {})
     }
 
     fn check_quota(
@@ -151,14 +153,14 @@ impl RateLimiter {
         target: &RequestTarget,
         role: Option<&str>,
         extensions: &Extensions,
-        into: &OnceLock<QuotaDecision>,
+        decision_cell: &OnceLock<QuotaDecision>,
     ) -> Result<(), VaultError> {
         let Some(quota) = table.quota(target, role) else {
             return Ok(());
         };
         let from = RequestContext::of(extensions).connection.remote.ip();
-        let taken = into.get_or_init(|| self.counts.count_request(quota, from));
-        match taken.refused_for {
+        let decision = decision_cell.get_or_init(|| self.counts.count_request(quota, from));
+        match decision.refused_for {
             None => Ok(()),
             Some(retry_after) => Err(VaultError::OverQuota {
                 path: target.path.to_string(),
@@ -167,9 +169,9 @@ impl RateLimiter {
         }
     }
 
-    /// Audits a rejected request, possibly aggregated with others from the same address. Returns `refusal`,
+    /// Audits a rejected request, possibly aggregated with others from the same address. Returns `rejection`,
     /// or the error that prevented the audit entry.
-    async fn audit_rejection(&self, parts: &Parts, refusal: VaultError) -> VaultError {
+    async fn audit_rejection(&self, parts: &Parts, rejection: VaultError) -> VaultError {
         let mut caller = match admission::admit_anonymous(&self.app, parts, ApiKind::Vault, Action::Info) {
             Ok(caller) => caller,
             Err(not_admitted) => return not_admitted.into(),
@@ -182,9 +184,9 @@ impl RateLimiter {
             &self.app.operations,
             Subject::Other("a request over a vault quota"),
         );
-        let denied = operations.deny(&caller, Action::Info, subject, self.app.deadline());
-        match denied.await {
-            OperationError::Denied => refusal,
+        let denial = operations.deny(&caller, Action::Info, subject, self.app.deadline());
+        match denial.await {
+            OperationError::Denied => rejection,
             error => error.into(),
         }
     }

@@ -114,12 +114,12 @@ const PATHS_MAX: usize = 1_024;
 const PATH_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("The settings for all quotas.")
+    let spec = RouteSpec::new("The settings for all quotas.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .fields(&SETTINGS.fields())
         .only_in_root();
-    ("/sys/quotas/config", at)
+    ("/sys/quotas/config", spec)
 }
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
@@ -156,10 +156,10 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         }
     }
     let root = NamespacePath::root();
-    let putting = call.change(Settings::KIND, |draft| {
+    let write_future = call.change(Settings::KIND, |draft| {
         Ok(draft.put(&root, Settings::NAME, &settings)?)
     });
-    putting.await?;
+    write_future.await?;
     Ok(envelope::no_content(
         &call.caller,
         &fields.warnings(&SETTINGS.fields()),

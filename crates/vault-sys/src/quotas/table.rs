@@ -35,8 +35,8 @@ impl Exemptions {
     }
 
     fn contains(&self, path: &str) -> bool {
-        let matching = self.0.iter().filter(|(prefix, _)| path.starts_with(*prefix));
-        let longest = matching.max_by_key(|(prefix, _)| prefix.len());
+        let candidates = self.0.iter().filter(|(prefix, _)| path.starts_with(*prefix));
+        let longest = candidates.max_by_key(|(prefix, _)| prefix.len());
         longest.is_some_and(|(_, is_exempt)| *is_exempt)
     }
 }
@@ -81,15 +81,15 @@ impl QuotaTable {
             self.of_namespaces.insert(scope.namespace.clone(), quota);
             return;
         };
-        let of_mount = self.of_mounts.entry(mount.clone()).or_default();
+        let mount_quotas = self.of_mounts.entry(mount.clone()).or_default();
         if !scope.role.is_empty() {
-            of_mount.roles.insert(scope.role.to_lowercase(), quota);
-        } else if let Some(beginning) = scope.path.strip_suffix('*') {
-            of_mount.beginnings.insert(beginning.to_owned(), quota);
+            mount_quotas.roles.insert(scope.role.to_lowercase(), quota);
+        } else if let Some(prefix) = scope.path.strip_suffix('*') {
+            mount_quotas.beginnings.insert(prefix.to_owned(), quota);
         } else if !scope.path.is_empty() {
-            of_mount.paths.insert(scope.path.clone(), quota);
+            mount_quotas.paths.insert(scope.path.clone(), quota);
         } else {
-            of_mount.whole = Some(quota);
+            mount_quotas.whole = Some(quota);
         }
     }
 
@@ -115,22 +115,23 @@ impl QuotaTable {
 
     /// The most specific quota for a path and, for a login, a role.
     pub(super) fn quota(&self, target: &RequestTarget, role: Option<&str>) -> Option<&Arc<Quota>> {
-        let of_mount = self.for_mount(target).and_then(|quotas| {
+        let mount_quota = self.for_mount(target).and_then(|quotas| {
             let path = target.rest().unwrap_or_default().trim_end_matches('/');
-            let begins = |end| quotas.beginnings.get(path.get(..end)?);
+            let prefix_quota = |end| quotas.beginnings.get(path.get(..end)?);
             role.and_then(|role| quotas.roles.get(&role.to_lowercase()))
                 .or_else(|| quotas.paths.get(path))
-                .or_else(|| (0..=path.len()).rev().find_map(begins))
+                .or_else(|| (0..=path.len()).rev().find_map(prefix_quota))
                 .or(quotas.whole.as_ref())
         });
-        let above = || {
-            let of_each = target.above.iter().rev();
-            let mut of_each = of_each.filter_map(|namespace| self.of_namespaces.get(namespace.id()));
-            of_each.find(|quota| quota.is_inheritable)
+        let inherited_quota = || {
+            let ancestors = target.above.iter().rev();
+            let mut ancestor_quotas =
+                ancestors.filter_map(|namespace| self.of_namespaces.get(namespace.id()));
+            ancestor_quotas.find(|quota| quota.is_inheritable)
         };
-        of_mount
+        mount_quota
             .or_else(|| self.of_namespaces.get(target.namespace.id()))
-            .or_else(above)
+            .or_else(inherited_quota)
     }
 
     fn for_mount(&self, target: &RequestTarget) -> Option<&MountQuotas> {

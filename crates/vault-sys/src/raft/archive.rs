@@ -54,7 +54,7 @@ impl<I> Archive<I> {
 
     fn finish(&mut self) -> Bytes {
         let LogPosition { term, index } = self.position.take().unwrap_or_default();
-        let about = json!({
+        let metadata = json!({
             "Version": 1,
             "ID": format!("{term}-{index}-{}", self.now.as_millis()),
             "Index": index,
@@ -63,10 +63,10 @@ impl<I> Archive<I> {
         })
         .to_string();
         let state = self.state.finalize_reset();
-        let sums = [(META_FILE, Sha256::digest(&about)), (STATE_FILE, state)]
+        let sums = [(META_FILE, Sha256::digest(&metadata)), (STATE_FILE, state)]
             .map(|(name, sum)| format!("{sum:x}  {name}\n"))
             .concat();
-        let mut end = self.file(META_FILE, about.as_bytes());
+        let mut end = self.file(META_FILE, metadata.as_bytes());
         for name in ["SHA256SUMS", "SHA256SUMS.sealed"] {
             end.extend(self.file(name, sums.as_bytes()));
         }
@@ -127,7 +127,8 @@ const BLOCK_BYTES: usize = 512;
 /// Encodes a file in the ustar format: its header, its content and padding to a whole block.
 fn tar_entry(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
     let mut header = [0; BLOCK_BYTES];
-    let mut set = |at: usize, field: &str| header[at..at + field.len()].copy_from_slice(field.as_bytes());
+    let mut set =
+        |offset: usize, field: &str| header[offset..offset + field.len()].copy_from_slice(field.as_bytes());
     set(0, name);
     // The mode, then the user and group IDs.
     set(100, "0000600\0");
@@ -149,20 +150,20 @@ fn tar_entry(name: &str, content: &[u8], modified_s: u64) -> Vec<u8> {
 /// Encodes bytes as an uncompressed gzip member. gzip concatenates consecutive members.
 fn gzip_member(bytes: &[u8]) -> Vec<u8> {
     const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
-    let mut zipped = Vec::with_capacity(bytes.len() + bytes.len() / 4_096 + 64);
-    zipped.extend(HEADER);
-    let mut stored = bytes.chunks(usize::from(u16::MAX)).peekable();
-    while let Some(block) = stored.next() {
+    let mut output = Vec::with_capacity(bytes.len() + bytes.len() / 4_096 + 64);
+    output.extend(HEADER);
+    let mut blocks = bytes.chunks(usize::from(u16::MAX)).peekable();
+    while let Some(block) = blocks.next() {
         let length = u16::try_from(block.len()).expect("chunks have at most u16::MAX bytes");
-        zipped.push(u8::from(stored.peek().is_none()));
-        zipped.extend(length.to_le_bytes());
-        zipped.extend((!length).to_le_bytes());
-        zipped.extend(block);
+        output.push(u8::from(blocks.peek().is_none()));
+        output.extend(length.to_le_bytes());
+        output.extend((!length).to_le_bytes());
+        output.extend(block);
     }
-    zipped.extend(crc32fast::hash(bytes).to_le_bytes());
+    output.extend(crc32fast::hash(bytes).to_le_bytes());
     // The format stores the length modulo 2^32.
-    zipped.extend((bytes.len() as u32).to_le_bytes());
-    zipped
+    output.extend((bytes.len() as u32).to_le_bytes());
+    output
 }
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub(super) async fn configuration(call: Call) -> Result<ApiResponse, VaultError>
     call.audit_lookup("by what members are told to be healthy")
         .await?;
     let never = times::format_duration(Duration::ZERO);
-    let shown = json!({
+    let view = json!({
         "cleanup_dead_servers": false,
         "last_contact_threshold": times::format_duration(LAST_CONTACT_THRESHOLD),
         "dead_server_last_contact_threshold": never,
@@ -37,7 +37,7 @@ pub(super) async fn configuration(call: Call) -> Result<ApiResponse, VaultError>
         "min_quorum": 0,
         "server_stabilization_time": never,
     });
-    Ok(envelope::ok(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 pub async fn reject_configuration_write() -> VaultError {
@@ -48,25 +48,25 @@ pub async fn reject_configuration_write() -> VaultError {
 }
 
 fn render_state(MemberHealth { raft, standing }: &MemberHealth) -> Value {
-    let furthest = standing.values().filter_map(|one| one.matched_index).max();
+    let furthest = standing.values().filter_map(|status| status.matched_index).max();
     let furthest = furthest.unwrap_or(0);
     let health = |id: &RaftId| Health::evaluate(standing.get(id), furthest);
     let healthy = |id: &&RaftId| health(id).is_healthy();
     // During a membership change, both voter sets need a quorum.
-    let tolerated = raft.voter_sets.iter().map(|voters: &BTreeSet<RaftId>| {
-        let needed = voters.len() / 2 + 1;
-        voters.iter().filter(healthy).count().saturating_sub(needed)
+    let tolerances = raft.voter_sets.iter().map(|voters: &BTreeSet<RaftId>| {
+        let quorum = voters.len() / 2 + 1;
+        voters.iter().filter(healthy).count().saturating_sub(quorum)
     });
     let names = |votes: bool| -> Vec<String> {
         let members = raft.members.iter().filter(|(_, member)| member.voter == votes);
         members.map(|(id, _)| name(&raft.members, *id)).collect()
     };
     let server = |(id, member): (&RaftId, &Member)| {
-        let (health, called) = (health(id), name(&raft.members, *id));
+        let (health, server_name) = (health(id), name(&raft.members, *id));
         let part = if member.voter { "voter" } else { "non-voter" };
-        let leads = raft.leader == Some(*id);
-        let about = json!({
-            "id": called,
+        let is_leader = raft.leader == Some(*id);
+        let view = json!({
+            "id": server_name,
             "name": member.record.name,
             "address": member.record.host_and_port(),
             "node_status": if health.is_heard { "alive" } else { "failed" },
@@ -74,16 +74,16 @@ fn render_state(MemberHealth { raft, standing }: &MemberHealth) -> Value {
             "last_term": if health.is_heard { raft.term } else { 0 },
             "last_index": health.last_index,
             "healthy": health.is_healthy(),
-            "status": if leads { "leader" } else { part },
+            "status": if is_leader { "leader" } else { part },
             "version": VERSION,
             "node_type": part,
         });
-        (called, about)
+        (server_name, view)
     };
     let servers: Map<String, Value> = raft.members.iter().map(server).collect();
     json!({
         "healthy": raft.members.keys().all(|id| healthy(&id)),
-        "failure_tolerance": tolerated.min().unwrap_or(0),
+        "failure_tolerance": tolerances.min().unwrap_or(0),
         "leader": raft.leader.map(|leader| name(&raft.members, leader)),
         "voters": names(true),
         "non_voters": names(false),
@@ -102,16 +102,16 @@ struct Health {
 
 impl Health {
     /// Evaluates the leader's view of a member. `furthest` is the leader's last log index.
-    fn evaluate(standing: Option<&MemberStatus>, furthest: u64) -> Self {
-        let last_contact = standing.and_then(|one| one.last_acknowledged_ms);
+    fn evaluate(status: Option<&MemberStatus>, furthest: u64) -> Self {
+        let last_contact = status.and_then(|status| status.last_acknowledged_ms);
         let last_contact = last_contact.map(Duration::from_millis);
-        let last_index = standing.and_then(|one| one.matched_index).unwrap_or(0);
+        let last_index = status.and_then(|status| status.matched_index).unwrap_or(0);
         Self {
             last_contact,
             last_index,
-            is_heard: last_contact.is_some_and(|ago| ago <= LAST_CONTACT_THRESHOLD),
+            is_heard: last_contact.is_some_and(|elapsed| elapsed <= LAST_CONTACT_THRESHOLD),
             keeps_up: furthest.saturating_sub(last_index) <= TRAILING_ENTRIES_MAX,
-            has_space: standing.and_then(|one| one.below_reserve) != Some(true),
+            has_space: status.and_then(|status| status.below_reserve) != Some(true),
         }
     }
 
@@ -141,14 +141,14 @@ mod tests {
             };
             (RaftId(id), member)
         };
-        let standing = |id: u64, matched: u64, heard_ms: u64| {
-            let standing = MemberStatus {
+        let member_status = |id: u64, matched: u64, heard_ms: u64| {
+            let status = MemberStatus {
                 raft_id: RaftId(id),
                 matched_index: Some(matched),
                 last_acknowledged_ms: Some(heard_ms),
                 below_reserve: None,
             };
-            (RaftId(id), standing)
+            (RaftId(id), status)
         };
         let raft = RaftStatus {
             leader: Some(RaftId(1)),
@@ -167,20 +167,20 @@ mod tests {
             let known = [(5_000, 0), (4_000, 1_500), third, fourth];
             let known = (1..)
                 .zip(known)
-                .map(|(id, (index, heard_ms))| standing(id, index, heard_ms));
-            let shown = render_state(&MemberHealth {
+                .map(|(id, (index, heard_ms))| member_status(id, index, heard_ms));
+            let view = render_state(&MemberHealth {
                 raft: raft.clone(),
                 standing: known.collect(),
             });
             assert_eq!(
-                (&shown["healthy"], &shown["failure_tolerance"]),
+                (&view["healthy"], &view["failure_tolerance"]),
                 (&json!(healthy), &json!(tolerance)),
-                "{shown}"
+                "{view}"
             );
-            assert_eq!(shown["voters"], json!(["n1", "n2", "n3"]));
-            assert_eq!(shown["servers"]["n1"]["status"], "leader");
-            assert_eq!(shown["servers"]["n2"]["last_contact"], "1.5s");
-            assert_eq!(shown["servers"]["n4"]["status"], "non-voter");
+            assert_eq!(view["voters"], json!(["n1", "n2", "n3"]));
+            assert_eq!(view["servers"]["n1"]["status"], "leader");
+            assert_eq!(view["servers"]["n2"]["last_contact"], "1.5s");
+            assert_eq!(view["servers"]["n4"]["status"], "non-voter");
         }
     }
 }

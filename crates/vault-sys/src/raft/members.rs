@@ -23,8 +23,8 @@ const CHANGE_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// A member's name, or its Raft ID if the name is ambiguous.
 pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
-    let of = |member: &Member| member.record.name.clone();
-    let name = members.get(&id).map(of).unwrap_or_default();
+    let member_name = |member: &Member| member.record.name.clone();
+    let name = members.get(&id).map(member_name).unwrap_or_default();
     let is_shared = members
         .iter()
         .any(|(other, member)| *other != id && member.record.name == name);
@@ -34,7 +34,7 @@ pub(super) fn name(members: &BTreeMap<RaftId, Member>, id: RaftId) -> String {
 pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let members = call.app.operator.members(&call.caller).await?;
     let raft = &members.raft;
-    let shown = |(id, member): (&RaftId, &Member)| -> Value {
+    let render_server = |(id, member): (&RaftId, &Member)| -> Value {
         json!({
             "node_id": name(&raft.members, *id),
             "address": member.record.host_and_port(),
@@ -43,12 +43,12 @@ pub(super) async fn list(call: Call) -> Result<ApiResponse, VaultError> {
             "voter": member.voter,
         })
     };
-    let servers: Vec<Value> = raft.members.iter().map(shown).collect();
-    let shown = json!({ "config": { "index": 0, "servers": servers } });
+    let servers: Vec<Value> = raft.members.iter().map(render_server).collect();
+    let view = json!({ "config": { "index": 0, "servers": servers } });
     let unsure = (!members.are_confirmed)
         .then(|| "this node may not have the latest membership change yet".to_owned());
     let warnings: Vec<String> = unsure.into_iter().collect();
-    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
 pub(super) async fn remove(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -72,9 +72,9 @@ pub(super) async fn reject_demote() -> VaultError {
 }
 
 fn requested_server_id(body: &Body) -> Result<Zeroizing<String>, VaultError> {
-    let supplied = Fields::read(body)?.string("server_id")?;
-    let supplied = supplied.filter(|supplied| !supplied.is_empty());
-    supplied.ok_or_else(|| invalid("no server id provided"))
+    let server_id = Fields::read(body)?.string("server_id")?;
+    let server_id = server_id.filter(|server_id| !server_id.is_empty());
+    server_id.ok_or_else(|| invalid("no server id provided"))
 }
 
 /// Explains how to add a node. It needs no token, because a joining node has none.

@@ -16,14 +16,14 @@ use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::Operate;
-    let rotated = |about| {
-        RouteSpec::new(about)
+    let rotate_route = |description| {
+        RouteSpec::new(description)
             .write(Operate, rotate)
             .with_options(RouteOptions::REQUIRES_SUDO)
             .only_in_root()
     };
     let next = "Rotates the data key, and re-encrypts all secrets with it in the background.";
-    let configured = || {
+    let config_route = || {
         RouteSpec::new("The settings for automatic key rotation, which is not supported.")
             .read(Operate, config)
             .write(Operate, configure)
@@ -38,17 +38,17 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .read(Operate, status)
                 .only_in_root(),
         ),
-        ("/sys/rotate", rotated(next)),
-        ("/sys/rotate/keyring", rotated(next)),
+        ("/sys/rotate", rotate_route(next)),
+        ("/sys/rotate/keyring", rotate_route(next)),
         (
             "/sys/rotate/root",
-            rotated(
+            rotate_route(
                 "Like `sys/rotate`, which also rotates the key that protects the keyring. The unseal \
                  keys do not change.",
             ),
         ),
-        ("/sys/rotate/config", configured()),
-        ("/sys/rotate/keyring/config", configured()),
+        ("/sys/rotate/config", config_route()),
+        ("/sys/rotate/keyring/config", config_route()),
     ]
 }
 
@@ -76,9 +76,9 @@ const CONFIG: [Field; 3] = [
 /// `encryptions` is always 0. Vault counts them to rotate a key before its nonces may repeat; the 192-bit nonces used here
 /// need no such count.
 async fn status(call: Call) -> Result<ApiResponse, VaultError> {
-    let standing = call.app.operator.seal_status(&call.caller).await?;
+    let report = call.app.operator.seal_status(&call.caller).await?;
     let payload = json!({
-        "term": standing.seal.key_term,
+        "term": report.seal.key_term,
         "encryptions": 0,
         "install_time": times::format_time_or_empty(call.app.sealer.data_key_made_ms()),
     });
@@ -98,7 +98,7 @@ async fn config(call: Call) -> ApiResponse {
 /// Accepts only the default settings, because automatic rotation is not supported.
 async fn configure(body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let asked = [
+    let settings = [
         ("enabled", fields.flag("enabled")?.unwrap_or(false)),
         ("interval", !fields.lifetime("interval")?.is_zero()),
         (
@@ -106,7 +106,7 @@ async fn configure(body: Body) -> Result<ApiResponse, VaultError> {
             fields.integer("max_operations")?.unwrap_or(0) != 0,
         ),
     ];
-    match asked.iter().find(|(_, is_asked)| *is_asked) {
+    match settings.iter().find(|(_, is_set)| *is_set) {
         None => Ok(ApiResponse::empty(StatusCode::NO_CONTENT)),
         Some((name, _)) => Err(VaultError::field(
             name,

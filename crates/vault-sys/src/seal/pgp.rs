@@ -23,50 +23,50 @@ pub(super) const PGP_KEYS: Field = field(
 pub(super) async fn split_options(
     fields: &Fields,
     name: &'static str,
-    sharing: ShamirParameters,
+    parameters: ShamirParameters,
 ) -> Result<SplitRequest, VaultError> {
-    let supplied = fields.strings(name)?.unwrap_or_default();
-    if supplied.is_empty() {
-        return Ok(SplitRequest::in_clear(sharing));
+    let encoded_keys = fields.strings(name)?.unwrap_or_default();
+    if encoded_keys.is_empty() {
+        return Ok(SplitRequest::in_clear(parameters));
     }
     // Check the count first, because parsing a key is slow.
-    if supplied.len() != usize::from(sharing.shares()) {
+    if encoded_keys.len() != usize::from(parameters.shares()) {
         let reason = format!(
             "there must be one for each share: {} shares were requested, but {} keys were given",
-            sharing.shares(),
-            supplied.len()
+            parameters.shares(),
+            encoded_keys.len()
         );
         return Err(VaultError::field(name, reason));
     }
-    let holders = parse_keys(name, supplied).await?;
-    SplitRequest::encrypted(sharing, holders).map_err(|error| VaultError::field(name, error))
+    let pgp_keys = parse_keys(name, encoded_keys).await?;
+    SplitRequest::encrypted(parameters, pgp_keys).map_err(|error| VaultError::field(name, error))
 }
 
 /// Parses the single PGP key in a field, if it is set.
 pub(super) async fn key(fields: &Fields, name: &'static str) -> Result<Option<PgpKey>, VaultError> {
-    match fields.string(name)?.filter(|supplied| !supplied.is_empty()) {
-        Some(supplied) => Ok(parse_keys(name, vec![supplied.to_string()]).await?.pop()),
+    match fields.string(name)?.filter(|encoded_key| !encoded_key.is_empty()) {
+        Some(encoded_key) => Ok(parse_keys(name, vec![encoded_key.to_string()]).await?.pop()),
         None => Ok(None),
     }
 }
 
 /// Parses keys on a blocking thread, because verifying their signatures takes CPU time.
-async fn parse_keys(name: &'static str, supplied: Vec<String>) -> Result<Vec<PgpKey>, VaultError> {
-    let reading = spawn_blocking(in_current_span(move || {
-        let keys = supplied.iter().enumerate().map(|(at, supplied)| {
-            let refused = |reason: String| VaultError::field(name, format!("key {}: {reason}", at + 1));
+async fn parse_keys(name: &'static str, encoded_keys: Vec<String>) -> Result<Vec<PgpKey>, VaultError> {
+    let parse_task = spawn_blocking(in_current_span(move || {
+        let keys = encoded_keys.iter().enumerate().map(|(index, encoded_key)| {
+            let key_error = |reason: String| VaultError::field(name, format!("key {}: {reason}", index + 1));
             let bytes =
-                decode_base64(supplied).ok_or_else(|| refused("it is not valid base64".to_owned()))?;
-            PgpKey::read(&bytes).map_err(|error| refused(error.to_string()))
+                decode_base64(encoded_key).ok_or_else(|| key_error("it is not valid base64".to_owned()))?;
+            PgpKey::read(&bytes).map_err(|error| key_error(error.to_string()))
         });
         keys.collect()
     }));
-    let read = reading.await;
+    let read = parse_task.await;
     read.unwrap_or_else(|_| Err(invalid(format!("{name}: a key cannot be parsed"))))
 }
 
 /// Ignores white space, because the `base64` command wraps lines.
-fn decode_base64(supplied: &str) -> Option<Vec<u8>> {
-    let whole: String = supplied.split_ascii_whitespace().collect();
-    STANDARD.decode(whole).ok()
+fn decode_base64(text: &str) -> Option<Vec<u8>> {
+    let compact_text: String = text.split_ascii_whitespace().collect();
+    STANDARD.decode(compact_text).ok()
 }

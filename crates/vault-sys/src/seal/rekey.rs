@@ -27,7 +27,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         Kind::Text,
         "The nonce that was returned when the attempt was started.",
     );
-    let begun = || {
+    let init_route = || {
         RouteSpec::new("The progress of a rekey. A write starts one, and a delete cancels it.")
             .read(Operate, status)
             .write(Operate, begin)
@@ -64,14 +64,14 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .with_options(ATTEMPT_OPTIONS)
             .only_in_root()
     };
-    let updated = || {
+    let update_route = || {
         RouteSpec::new("Submits a current unseal key. The response to the last one has the new unseal keys.")
             .write(Operate, update)
             .fields(&[KEY, NONCE])
             .with_options(UPDATE_OPTIONS)
             .only_in_root()
     };
-    let verified = || {
+    let verify_route = || {
         RouteSpec::new(
             "Submits a new unseal key for verification. The last one puts them into effect, and a \
              delete restarts the verification.",
@@ -91,21 +91,21 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .only_in_root()
     };
     vec![
-        ("/sys/rekey/init", begun()),
-        ("/sys/rotate/root/init", begun()),
-        ("/sys/rekey/update", updated()),
-        ("/sys/rotate/root/update", updated()),
-        ("/sys/rekey/verify", verified()),
-        ("/sys/rotate/root/verify", verified()),
+        ("/sys/rekey/init", init_route()),
+        ("/sys/rotate/root/init", init_route()),
+        ("/sys/rekey/update", update_route()),
+        ("/sys/rotate/root/update", update_route()),
+        ("/sys/rekey/verify", verify_route()),
+        ("/sys/rotate/root/verify", verify_route()),
         ("/sys/rekey/backup", backed_up()),
         ("/sys/rotate/root/backup", backed_up()),
         // Recovery keys are the unseal keys of a cluster that also has an automatic seal.
-        ("/sys/rekey-recovery-key/init", begun()),
-        ("/sys/rotate/recovery/init", begun()),
-        ("/sys/rekey-recovery-key/update", updated()),
-        ("/sys/rotate/recovery/update", updated()),
-        ("/sys/rekey-recovery-key/verify", verified()),
-        ("/sys/rotate/recovery/verify", verified()),
+        ("/sys/rekey-recovery-key/init", init_route()),
+        ("/sys/rotate/recovery/init", init_route()),
+        ("/sys/rekey-recovery-key/update", update_route()),
+        ("/sys/rotate/recovery/update", update_route()),
+        ("/sys/rekey-recovery-key/verify", verify_route()),
+        ("/sys/rotate/recovery/verify", verify_route()),
         ("/sys/rekey/recovery-key-backup", backed_up()),
         ("/sys/rekey-recovery-key/backup", backed_up()),
         ("/sys/rotate/recovery/backup", backed_up()),
@@ -114,41 +114,41 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 const AFTER_LEAK: &str = "after_leak";
 
-async fn status(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let rekeying = holder.app.operator.rekeying();
-    progress_response(&holder, rekeying.as_ref())
+async fn status(share_holder: ShareHolder) -> Result<ApiResponse, VaultError> {
+    let rekey_status = share_holder.app.operator.rekeying();
+    progress_response(&share_holder, rekey_status.as_ref())
 }
 
 /// Responds with the progress of the rekey at this node.
 fn progress_response(
-    holder: &ShareHolder,
-    rekeying: Option<&RekeyStatus>,
+    share_holder: &ShareHolder,
+    rekey_status: Option<&RekeyStatus>,
 ) -> Result<ApiResponse, VaultError> {
-    let required = match holder.app.operator.shared_seal() {
+    let threshold = match share_holder.app.operator.shared_seal() {
         None => return Err(no_shares_error()),
-        Some(ShamirSealState::Open(sharing)) => sharing.threshold(),
+        Some(ShamirSealState::Open(parameters)) => parameters.threshold(),
         Some(_) => 0,
     };
-    let wanted = rekeying.map(|rekeying| rekeying.wanted);
-    let fingerprints = rekeying.map(|rekeying| &rekeying.fingerprints);
-    let verifying = rekeying.and_then(|rekeying| rekeying.verifying.as_ref());
+    let new_parameters = rekey_status.map(|rekey_status| rekey_status.wanted);
+    let fingerprints = rekey_status.map(|rekey_status| &rekey_status.fingerprints);
+    let verification = rekey_status.and_then(|rekey_status| rekey_status.verifying.as_ref());
     let payload = json!({
-        "nonce": rekeying.map_or("", |rekeying| &rekeying.nonce),
-        "started": rekeying.is_some(),
-        "t": wanted.map_or(0, |wanted| wanted.threshold()),
-        "n": wanted.map_or(0, |wanted| wanted.shares()),
-        "progress": rekeying.map_or(0, |rekeying| rekeying.progress),
-        "required": rekeying.map_or(required, |rekeying| rekeying.required),
+        "nonce": rekey_status.map_or("", |rekey_status| &rekey_status.nonce),
+        "started": rekey_status.is_some(),
+        "t": new_parameters.map_or(0, |new_parameters| new_parameters.threshold()),
+        "n": new_parameters.map_or(0, |new_parameters| new_parameters.shares()),
+        "progress": rekey_status.map_or(0, |rekey_status| rekey_status.progress),
+        "required": rekey_status.map_or(threshold, |rekey_status| rekey_status.required),
         "pgp_fingerprints": fingerprints.filter(|fingerprints| !fingerprints.is_empty()),
         "backup": false,
-        "verification_required": rekeying.is_some_and(|rekeying| rekeying.is_verified),
-        "verification_nonce": verifying.map_or("", |verifying| &verifying.nonce),
+        "verification_required": rekey_status.is_some_and(|rekey_status| rekey_status.is_verified),
+        "verification_nonce": verification.map_or("", |verification| &verification.nonce),
     });
-    Ok(envelope::ok_flattened(&holder.caller, &payload))
+    Ok(envelope::ok_flattened(&share_holder.caller, &payload))
 }
 
-async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let operator = &holder.app.operator;
+async fn begin(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+    let operator = &share_holder.app.operator;
     if operator.shared_seal().is_none() {
         return Err(no_shares_error());
     }
@@ -161,7 +161,7 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErro
         ));
     }
     let is_verified = fields.flag("require_verification")?.unwrap_or(false);
-    let replacing = match (is_verified, fields.flag(AFTER_LEAK)?.unwrap_or(false)) {
+    let mode = match (is_verified, fields.flag(AFTER_LEAK)?.unwrap_or(false)) {
         (false, false) => RekeyMode::AtOnce,
         (true, false) => RekeyMode::OnceVerified,
         (true, true) => RekeyMode::AfterLeak,
@@ -173,31 +173,36 @@ async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErro
             ));
         }
     };
-    let dealing = pgp::split_options(&fields, PGP_KEYS.name, share::parse_share_counts(&fields)?).await?;
-    let new = RekeyRequest { dealing, replacing };
-    let begun = operator.begin_rekey(&holder.caller, new).await;
-    let begun = begun.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
-    progress_response(&holder, Some(&begun))
+    let split_request =
+        pgp::split_options(&fields, PGP_KEYS.name, share::parse_share_counts(&fields)?).await?;
+    let new = RekeyRequest {
+        dealing: split_request,
+        replacing: mode,
+    };
+    let rekey_status = operator.begin_rekey(&share_holder.caller, new).await;
+    let rekey_status =
+        rekey_status.map_err(|error| share::share_error(&share_holder.app, &share_holder.caller, error))?;
+    progress_response(&share_holder, Some(&rekey_status))
 }
 
-async fn cancel(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+async fn cancel(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     let nonce = Fields::read(&body)?
         .string("nonce")?
         .filter(|nonce| !nonce.is_empty());
-    if let (Some(nonce), Some(rekeying)) = (nonce, holder.app.operator.rekeying())
-        && rekeying.nonce != *nonce
+    if let (Some(nonce), Some(rekey_status)) = (nonce, share_holder.app.operator.rekeying())
+        && rekey_status.nonce != *nonce
     {
         return Err(VaultError::field(
             "nonce",
             "the rekey in progress has a different nonce",
         ));
     }
-    let cancelled = holder.app.operator.cancel_rekey(&holder.caller).await;
-    cancelled.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
+    let outcome = share_holder.app.operator.cancel_rekey(&share_holder.caller).await;
+    outcome.map_err(|error| share::share_error(&share_holder.app, &share_holder.caller, error))?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+async fn update(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct RekeyResponse<'a> {
         nonce: &'a str,
@@ -209,15 +214,15 @@ async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
         verification_required: bool,
         verification_nonce: &'a str,
     }
-    let ShareHolder { app, caller } = &holder;
+    let ShareHolder { app, caller } = &share_holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
-    let rekeyed = app
+    let outcome = app
         .operator
         .rekey_with(caller, &nonce, share::from_request(&fields)?)
         .await;
-    match rekeyed.map_err(|error| share::share_error(app, caller, error))? {
-        RekeyResult::Progress(rekeying) => progress_response(&holder, Some(&rekeying)),
+    match outcome.map_err(|error| share::share_error(app, caller, error))? {
+        RekeyResult::Progress(rekey_status) => progress_response(&share_holder, Some(&rekey_status)),
         RekeyResult::Dealt {
             shares,
             verification_nonce,
@@ -237,30 +242,30 @@ async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
 }
 
 /// Responds with the number of new shares that were submitted for verification.
-async fn verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let rekeying = holder.app.operator.rekeying();
-    let rekeying = rekeying.ok_or_else(|| invalid("no rekey configuration found"))?;
-    let verifying = rekeying.verifying.as_ref();
+async fn verification(share_holder: ShareHolder) -> Result<ApiResponse, VaultError> {
+    let rekey_status = share_holder.app.operator.rekeying();
+    let rekey_status = rekey_status.ok_or_else(|| invalid("no rekey configuration found"))?;
+    let verification = rekey_status.verifying.as_ref();
     let payload = json!({
-        "nonce": verifying.map_or("", |verifying| &verifying.nonce),
-        "started": verifying.is_some(),
-        "t": rekeying.wanted.threshold(),
-        "n": rekeying.wanted.shares(),
-        "progress": verifying.map_or(0, |verifying| verifying.progress),
+        "nonce": verification.map_or("", |verification| &verification.nonce),
+        "started": verification.is_some(),
+        "t": rekey_status.wanted.threshold(),
+        "n": rekey_status.wanted.shares(),
+        "progress": verification.map_or(0, |verification| verification.progress),
     });
-    Ok(envelope::ok_flattened(&holder.caller, &payload))
+    Ok(envelope::ok_flattened(&share_holder.caller, &payload))
 }
 
-async fn verify(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let ShareHolder { app, caller } = &holder;
+async fn verify(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+    let ShareHolder { app, caller } = &share_holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
-    let verified = app
+    let outcome = app
         .operator
         .verify_rekey(caller, &nonce, share::from_request(&fields)?)
         .await;
-    match verified.map_err(|error| share::share_error(app, caller, error))? {
-        VerificationResult::Progress(_) => verification(holder).await,
+    match outcome.map_err(|error| share::share_error(app, caller, error))? {
+        VerificationResult::Progress(_) => verification(share_holder).await,
         VerificationResult::InForce => {
             let payload = json!({ "nonce": nonce.as_str(), "complete": true });
             Ok(envelope::ok_flattened(caller, &payload))
@@ -268,10 +273,14 @@ async fn verify(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultErr
     }
 }
 
-async fn restart_verification(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let restarted = holder.app.operator.restart_verification(&holder.caller).await;
-    restarted.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
-    verification(holder).await
+async fn restart_verification(share_holder: ShareHolder) -> Result<ApiResponse, VaultError> {
+    let outcome = share_holder
+        .app
+        .operator
+        .restart_verification(&share_holder.caller)
+        .await;
+    outcome.map_err(|error| share::share_error(&share_holder.app, &share_holder.caller, error))?;
+    verification(share_holder).await
 }
 
 async fn backup() -> VaultError {

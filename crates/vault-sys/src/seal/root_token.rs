@@ -47,7 +47,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         Kind::Text,
         "The nonce that was returned when the attempt was started.",
     );
-    let begun = || {
+    let attempt_route = || {
         RouteSpec::new(
             "The progress of a root token generation. A write starts one, and a delete cancels it.",
         )
@@ -58,7 +58,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         .with_options(ATTEMPT_OPTIONS)
         .only_in_root()
     };
-    let updated = || {
+    let update_route = || {
         RouteSpec::new(
             "Submits an unseal key. The response to the last one has the token, encoded with the \
              one-time password or encrypted.",
@@ -69,10 +69,10 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         .only_in_root()
     };
     vec![
-        ("/sys/generate-root/attempt", begun()),
-        ("/sys/generate-root-token/attempt", begun()),
-        ("/sys/generate-root/update", updated()),
-        ("/sys/generate-root-token/update", updated()),
+        ("/sys/generate-root/attempt", attempt_route()),
+        ("/sys/generate-root-token/attempt", attempt_route()),
+        ("/sys/generate-root/update", update_route()),
+        ("/sys/generate-root-token/update", update_route()),
         (
             "/sys/decode-token",
             RouteSpec::new("Decodes a root token with its one-time password.")
@@ -107,33 +107,33 @@ struct Attempt {
     otp_length: usize,
 }
 
-async fn status(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    progress_response(&holder, None)
+async fn status(share_holder: ShareHolder) -> Result<ApiResponse, VaultError> {
+    progress_response(&share_holder, None)
 }
 
 /// Responds with the progress. `otp` is a one-time password that was just generated for the caller.
 fn progress_response(
-    holder: &ShareHolder,
+    share_holder: &ShareHolder,
     otp: Option<Zeroizing<String>>,
 ) -> Result<ApiResponse, VaultError> {
-    let operator = &holder.app.operator;
-    let required = match operator.shared_seal() {
+    let operator = &share_holder.app.operator;
+    let threshold = match operator.shared_seal() {
         None => return Err(no_shares_error()),
-        Some(ShamirSealState::Open(sharing)) => sharing.threshold(),
+        Some(ShamirSealState::Open(parameters)) => parameters.threshold(),
         Some(_) => 0,
     };
     let mut payload = Attempt {
-        required,
+        required: threshold,
         otp: SecretText(otp.unwrap_or_default()),
         otp_length: OTP_CHARACTERS,
         ..Attempt::default()
     };
-    if let Some((gathering, new)) = operator.making_root_token() {
+    if let Some((share_progress, new)) = operator.making_root_token() {
         payload = Attempt {
             started: true,
-            progress: gathering.progress,
-            required: gathering.sharing.threshold(),
-            nonce: gathering.nonce,
+            progress: share_progress.progress,
+            required: share_progress.sharing.threshold(),
+            nonce: share_progress.nonce,
             ..payload
         };
         match new {
@@ -141,19 +141,19 @@ fn progress_response(
             RootTokenRequest::EncryptedFor(key) => payload.pgp_fingerprint = key.fingerprint().to_owned(),
         }
     }
-    Ok(envelope::ok_flattened(&holder.caller, &payload))
+    Ok(envelope::ok_flattened(&share_holder.caller, &payload))
 }
 
-async fn begin(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let ShareHolder { app, caller } = &holder;
+async fn begin(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+    let ShareHolder { app, caller } = &share_holder;
     if app.operator.shared_seal().is_none() {
         return Err(no_shares_error());
     }
     let fields = Fields::read(&body)?;
-    let (new, made) = parse_token_protection(&fields).await?;
-    let begun = app.operator.begin_root_token(caller, new).await;
-    begun.map_err(|error| share::share_error(app, caller, error))?;
-    progress_response(&holder, made)
+    let (new, otp) = parse_token_protection(&fields).await?;
+    let outcome = app.operator.begin_root_token(caller, new).await;
+    outcome.map_err(|error| share::share_error(app, caller, error))?;
+    progress_response(&share_holder, otp)
 }
 
 /// Parses how the token is to be protected. Also returns the one-time password if it was generated here.
@@ -184,42 +184,46 @@ async fn parse_token_protection(
     }
 }
 
-async fn cancel(holder: ShareHolder) -> Result<ApiResponse, VaultError> {
-    let cancelled = holder.app.operator.cancel_root_token(&holder.caller).await;
-    cancelled.map_err(|error| share::share_error(&holder.app, &holder.caller, error))?;
+async fn cancel(share_holder: ShareHolder) -> Result<ApiResponse, VaultError> {
+    let outcome = share_holder
+        .app
+        .operator
+        .cancel_root_token(&share_holder.caller)
+        .await;
+    outcome.map_err(|error| share::share_error(&share_holder.app, &share_holder.caller, error))?;
     Ok(ApiResponse::empty(StatusCode::NO_CONTENT))
 }
 
-async fn update(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
-    let ShareHolder { app, caller } = &holder;
+async fn update(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+    let ShareHolder { app, caller } = &share_holder;
     let fields = Fields::read(&body)?;
     let nonce = fields.string("nonce")?.unwrap_or_default();
     let share = share::from_request(&fields)?;
-    let required = app.operator.making_root_token();
-    let required = required.map_or(0, |(gathering, _)| gathering.sharing.threshold());
-    let entered = app.operator.root_token_with(caller, &nonce, share).await;
-    let mut made = Attempt {
+    let generation = app.operator.making_root_token();
+    let threshold = generation.map_or(0, |(share_progress, _)| share_progress.sharing.threshold());
+    let outcome = app.operator.root_token_with(caller, &nonce, share).await;
+    let mut attempt = Attempt {
         nonce: nonce.to_string(),
         started: true,
-        progress: required,
-        required,
+        progress: threshold,
+        required: threshold,
         complete: true,
         otp_length: OTP_CHARACTERS,
         ..Attempt::default()
     };
-    made.encoded_token = match entered.map_err(|error| share::share_error(app, caller, error))? {
-        RootTokenProgress::Progress(_) => return progress_response(&holder, None),
+    attempt.encoded_token = match outcome.map_err(|error| share::share_error(app, caller, error))? {
+        RootTokenProgress::Progress(_) => return progress_response(&share_holder, None),
         RootTokenProgress::HiddenBy { token, password } => {
-            made.otp_length = password.len();
+            attempt.otp_length = password.len();
             STANDARD_NO_PAD.encode(xor_with_otp(token.as_bytes(), password.as_bytes()))
         }
-        RootTokenProgress::Encrypted(encrypted) => {
-            made.pgp_fingerprint = encrypted.fingerprint;
-            STANDARD.encode(encrypted.message)
+        RootTokenProgress::Encrypted(encrypted_token) => {
+            attempt.pgp_fingerprint = encrypted_token.fingerprint;
+            STANDARD.encode(encrypted_token.message)
         }
     };
-    made.encoded_root_token.clone_from(&made.encoded_token);
-    Ok(envelope::ok_flattened(caller, &made))
+    attempt.encoded_root_token.clone_from(&attempt.encoded_token);
+    Ok(envelope::ok_flattened(caller, &attempt))
 }
 
 /// XORs a text with a one-time password of the same length, which both encodes and decodes it.
@@ -227,33 +231,33 @@ fn xor_with_otp(text: &[u8], otp: &[u8]) -> Zeroizing<Vec<u8>> {
     Zeroizing::new(text.iter().zip(otp).map(|(byte, other)| byte ^ other).collect())
 }
 
-async fn decode(holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
+async fn decode(share_holder: ShareHolder, body: Body) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
     struct DecodedToken<'a> {
         token: &'a str,
     }
     let fields = Fields::read(&body)?;
-    let supplied = |name| fields.string(name).map(Option::unwrap_or_default);
-    let (encoded, otp) = (supplied("encoded_token")?, supplied("otp")?);
-    if encoded.is_empty() || otp.is_empty() {
+    let string_field = |name| fields.string(name).map(Option::unwrap_or_default);
+    let (encoded_token, otp) = (string_field("encoded_token")?, string_field("otp")?);
+    if encoded_token.is_empty() || otp.is_empty() {
         return Err(invalid("provided 'encoded_token' or 'otp' is empty"));
     }
-    let encoded = STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok();
-    let encoded = encoded
-        .filter(|encoded| encoded.len() == otp.len())
+    let masked_token = STANDARD_NO_PAD.decode(encoded_token.trim_end_matches('=')).ok();
+    let masked_token = masked_token
+        .filter(|masked_token| masked_token.len() == otp.len())
         .map(Zeroizing::new);
-    let encoded = encoded.ok_or_else(|| {
+    let masked_token = masked_token.ok_or_else(|| {
         VaultError::field(
             "encoded_token",
             "it is not valid base64, or its length does not match the one-time password",
         )
     })?;
-    let token = xor_with_otp(&encoded, otp.as_bytes());
+    let token = xor_with_otp(&masked_token, otp.as_bytes());
     let token = str::from_utf8(&token).ok().filter(|token| token.is_ascii());
     let token = token.ok_or_else(|| {
         VaultError::field("otp", "the token was encoded with a different one-time password")
     })?;
-    Ok(envelope::ok(&holder.caller, &DecodedToken { token }))
+    Ok(envelope::ok(&share_holder.caller, &DecodedToken { token }))
 }
 
 fn no_shares_error() -> VaultError {
@@ -274,7 +278,7 @@ mod tests {
         let otp = &otp[..token.len()];
         let encoded = STANDARD_NO_PAD.encode(xor_with_otp(token.as_bytes(), otp.as_bytes()));
         assert_eq!(encoded, "MWNaS2UAQ3RFckJwLzogKVVTMAoIGVgZVBQ");
-        let shown = xor_with_otp(&STANDARD_NO_PAD.decode(encoded).unwrap(), otp.as_bytes());
-        assert_eq!(&shown[..], token.as_bytes());
+        let decoded_token = xor_with_otp(&STANDARD_NO_PAD.decode(encoded).unwrap(), otp.as_bytes());
+        assert_eq!(&decoded_token[..], token.as_bytes());
     }
 }

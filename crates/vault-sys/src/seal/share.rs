@@ -58,12 +58,12 @@ pub(super) fn parse_counts(
         Ok::<_, VaultError>(u64::try_from(count).unwrap_or(0))
     };
     let (shares, threshold) = (count(shares_name)?, count(threshold_name)?);
-    let wrong = if (1..=255).contains(&shares) {
+    let field_name = if (1..=255).contains(&shares) {
         threshold_name
     } else {
         shares_name
     };
-    ShamirParameters::new(shares, threshold).map_err(|error| VaultError::field(wrong, error))
+    ShamirParameters::new(shares, threshold).map_err(|error| VaultError::field(field_name, error))
 }
 
 /// New unseal keys in a response. They are returned once and never stored.
@@ -76,16 +76,16 @@ pub(super) struct UnsealKeys {
 
 impl UnsealKeys {
     pub(super) fn from_shares(shares: &[Delivery<Share>]) -> Self {
-        let each = |write: fn(&Delivery<Share>) -> Zeroizing<String>| {
-            let shown = shares.iter().map(|share| SecretText(write(share)));
-            shown.collect()
+        let encode_shares = |write: fn(&Delivery<Share>) -> Zeroizing<String>| {
+            let texts = shares.iter().map(|share| SecretText(write(share)));
+            texts.collect()
         };
         Self {
-            keys: each(|share| match share {
+            keys: encode_shares(|share| match share {
                 Delivery::InClear(share) => share.to_digits(),
-                Delivery::Encrypted(encrypted) => to_hex(&encrypted.message),
+                Delivery::Encrypted(encrypted_share) => to_hex(&encrypted_share.message),
             }),
-            keys_base64: each(Delivery::<Share>::to_base64),
+            keys_base64: encode_shares(Delivery::<Share>::to_base64),
         }
     }
 }
@@ -134,8 +134,8 @@ pub(super) fn share_error(app: &AppState, caller: &Caller, error: SharesError) -
     match error {
         ShareError::WrongShare => {
             let from = caller.remote.ip();
-            if let Err(limited) = app.guesses.allow(from) {
-                return limited.into();
+            if let Err(limit_error) = app.guesses.allow(from) {
+                return limit_error.into();
             }
             app.guesses.count(from);
             VaultError::field(KEY.name, error)
@@ -152,15 +152,15 @@ mod tests {
     use super::*;
 
     /// The field that an error is about.
-    fn invalid_field(refusal: VaultError) -> &'static str {
-        match refusal {
+    fn invalid_field(error: VaultError) -> &'static str {
+        match error {
             VaultError::Field { name, .. } => name,
             other => panic!("{other:?}"),
         }
     }
 
     fn fields(body: &str) -> Fields {
-        Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+        Fields::read(body.as_bytes()).unwrap_or_else(|error| panic!("{error:?}"))
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
         let given_out = UnsealKeys::from_shares(&[Delivery::InClear(share)]);
         let [digits, base64] = [&given_out.keys, &given_out.keys_base64].map(|keys| keys[0].0.as_str());
         for text in [digits, &digits.to_uppercase(), base64, &format!(" {base64}\n")] {
-            let read = parse(text).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let read = parse(text).unwrap_or_else(|error| panic!("{error:?}"));
             assert_eq!(&read.as_bytes()[..], &bytes[..], "{text}");
         }
         let digits = |count: usize| "ab".repeat(count);
@@ -181,10 +181,10 @@ mod tests {
             ("no share".to_owned(), "valid hex or base64"),
             (digits(33).replace('a', "+"), ""),
         ] {
-            let refusal = format!("{:?}", parse(&text).err());
+            let message = format!("{:?}", parse(&text).err());
             assert!(
-                refusal.starts_with("Some") && refusal.contains(why),
-                "{text}: {refusal}"
+                message.starts_with("Some") && message.contains(why),
+                "{text}: {message}"
             );
         }
     }
@@ -205,7 +205,7 @@ mod tests {
                 "{body}"
             );
         }
-        let wanted = parse_share_counts(&fields(r#"{"secret_shares":5,"secret_threshold":"3"}"#));
-        assert!(wanted.is_ok_and(|wanted| (wanted.shares(), wanted.threshold()) == (5, 3)));
+        let parameters = parse_share_counts(&fields(r#"{"secret_shares":5,"secret_threshold":"3"}"#));
+        assert!(parameters.is_ok_and(|parameters| (parameters.shares(), parameters.threshold()) == (5, 3)));
     }
 }

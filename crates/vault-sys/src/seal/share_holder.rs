@@ -21,9 +21,9 @@ pub(super) const ATTEMPT_OPTIONS: RouteOptions = for_share_holders(&[Operation::
 pub(super) const UPDATE_OPTIONS: RouteOptions =
     for_share_holders(&[Operation::Read, Operation::Update, Operation::Help]);
 
-const fn for_share_holders(theirs: &'static [Operation]) -> RouteOptions {
+const fn for_share_holders(operations: &'static [Operation]) -> RouteOptions {
     RouteOptions {
-        callers: AllowedCallers::ShareHolders(theirs),
+        callers: AllowedCallers::ShareHolders(operations),
         ignores_field_case: true,
         ..RouteOptions::UNAUDITED
     }

@@ -114,15 +114,15 @@ pub(crate) async fn initialize(
         }
         Some(ShamirSealState::NotInitialised | ShamirSealState::Unknown) => {}
     }
-    let dealing = parse_split_request(&fields, automatic).await?;
-    let token_for = pgp::key(&fields, TOKEN_PGP_KEY).await?;
-    let made = app
+    let split_request = parse_split_request(&fields, automatic).await?;
+    let token_pgp_key = pgp::key(&fields, TOKEN_PGP_KEY).await?;
+    let init_result = app
         .operator
-        .initialise_slots(&caller, dealing.as_ref(), token_for.as_ref())
+        .initialise_slots(&caller, split_request.as_ref(), token_pgp_key.as_ref())
         .await;
-    let made = made.map_err(|error| share::share_error(&app, &caller, error))?;
+    let init_result = init_result.map_err(|error| share::share_error(&app, &caller, error))?;
     let (keys, none) = (
-        UnsealKeys::from_shares(&made.shares),
+        UnsealKeys::from_shares(&init_result.shares),
         UnsealKeys::from_shares(&[]),
     );
     let (shares, recovery) = if automatic.is_some() {
@@ -130,16 +130,19 @@ pub(crate) async fn initialize(
     } else {
         (keys, none)
     };
-    let answer = InitResponse {
+    let response = InitResponse {
         shares,
         recovery_keys: recovery.keys,
         recovery_keys_base64: recovery.keys_base64,
-        root_token: SecretText(match made.root_token {
+        root_token: SecretText(match init_result.root_token {
             Delivery::InClear(token) => token,
-            Delivery::Encrypted(encrypted) => share::to_base64(&encrypted.message),
+            Delivery::Encrypted(encrypted_token) => share::to_base64(&encrypted_token.message),
         }),
     };
-    Ok(ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&answer)))
+    Ok(ApiResponse::json_bytes(
+        StatusCode::OK,
+        plaintext::json(&response),
+    ))
 }
 
 /// Parses how to split the key of the unseal or recovery keys. `None` if the request explicitly asks for no recovery keys.
@@ -147,39 +150,41 @@ async fn parse_split_request(
     fields: &Fields,
     automatic: Option<SlotKind>,
 ) -> Result<Option<SplitRequest>, VaultError> {
-    let (used, unused) = match automatic {
+    let (active_fields, inactive_fields) = match automatic {
         Some(_) => (RECOVERY_FIELDS, SHAMIR_FIELDS),
         None => (SHAMIR_FIELDS, RECOVERY_FIELDS),
     };
-    let misplaced = supplied_fields(fields, unused)?.join(",");
-    if !misplaced.is_empty() {
+    let misplaced_names = supplied_fields(fields, inactive_fields)?.join(",");
+    if !misplaced_names.is_empty() {
         let kind = automatic.map_or(SHAMIR, seal_type);
         return Err(invalid(format!(
-            "parameters {misplaced} not applicable to seal type {kind}"
+            "parameters {misplaced_names} not applicable to seal type {kind}"
         )));
     }
-    let [shares, threshold, pgp_keys] = used;
-    if automatic.is_some() && fields.integer(shares)? == Some(0) && supplied_fields(fields, used)?.is_empty()
+    let [shares, threshold, pgp_keys] = active_fields;
+    if automatic.is_some()
+        && fields.integer(shares)? == Some(0)
+        && supplied_fields(fields, active_fields)?.is_empty()
     {
         return Ok(None);
     }
-    let sharing = share::parse_counts(fields, shares, threshold)?;
-    Ok(Some(pgp::split_options(fields, pgp_keys, sharing).await?))
+    let parameters = share::parse_counts(fields, shares, threshold)?;
+    Ok(Some(pgp::split_options(fields, pgp_keys, parameters).await?))
 }
 
 /// The fields whose value is not zero or empty, which is how Vault's clients send unset ones.
 fn supplied_fields(fields: &Fields, names: [&'static str; 3]) -> Result<Vec<&'static str>, VaultError> {
     let [shares, threshold, pgp_keys] = names;
-    let mut supplied = Vec::new();
+    let mut supplied_names = Vec::new();
     for name in [shares, threshold] {
         if fields.integer(name)?.unwrap_or(0) != 0 {
-            supplied.push(name);
+            supplied_names.push(name);
         }
     }
     if !fields.strings(pgp_keys)?.unwrap_or_default().is_empty() {
-        supplied.push(pgp_keys);
+        supplied_names.push(pgp_keys);
     }
-    Ok(supplied)
+    Ok(supplied_names)
 }
 
 fn seal_type(kind: SlotKind) -> &'static str {
@@ -241,11 +246,11 @@ pub(crate) async fn unseal(
         app.operator.forget_shares(&caller);
         return Ok(seal_status_response(&app));
     }
-    let entered = app
+    let outcome = app
         .operator
         .enter_share(&caller, share::from_request(&fields)?)
         .await;
-    entered.map_err(|error| share::share_error(&app, &caller, error))?;
+    outcome.map_err(|error| share::share_error(&app, &caller, error))?;
     Ok(seal_status_response(&app))
 }
 
@@ -257,34 +262,34 @@ pub(crate) async fn status(State(app): State<Arc<AppState>>) -> ApiResponse {
 const SHAMIR: &str = "shamir";
 
 fn seal_status_response(app: &AppState) -> ApiResponse {
-    let standing = NodeStatus::current(app);
-    let shared = &standing.shared;
-    let (gathering, sharing) = match shared {
-        Some(ShamirSealState::Sealed(gathering)) => (Some(gathering), Some(gathering.sharing)),
-        Some(ShamirSealState::Open(sharing)) => (None, Some(*sharing)),
+    let node_status = NodeStatus::current(app);
+    let shamir_state = &node_status.shared;
+    let (share_progress, parameters) = match shamir_state {
+        Some(ShamirSealState::Sealed(share_progress)) => (Some(share_progress), Some(share_progress.sharing)),
+        Some(ShamirSealState::Open(parameters)) => (None, Some(*parameters)),
         Some(ShamirSealState::NotInitialised | ShamirSealState::Unknown) | None => (None, None),
     };
     // An automatic seal without recovery keys is reported as one share with a threshold of one.
-    let alone = u8::from(shared.is_none());
+    let default_count = u8::from(shamir_state.is_none());
     let automatic = app.sealer.automatic_seal_kind();
-    let automatic = automatic.or(shared.is_none().then_some(SlotKind::File));
+    let automatic = automatic.or(shamir_state.is_none().then_some(SlotKind::File));
     let mut body = json!({
         "type": automatic.map_or(SHAMIR, seal_type),
-        "initialized": standing.is_initialised,
-        "sealed": standing.is_sealed,
-        "t": sharing.map_or(alone, |sharing| sharing.threshold()),
-        "n": sharing.map_or(alone, |sharing| sharing.shares()),
-        "progress": gathering.map_or(0, |gathering| gathering.progress),
-        "nonce": gathering.map_or("", |gathering| &gathering.nonce),
+        "initialized": node_status.is_initialised,
+        "sealed": node_status.is_sealed,
+        "t": parameters.map_or(default_count, |parameters| parameters.threshold()),
+        "n": parameters.map_or(default_count, |parameters| parameters.shares()),
+        "progress": share_progress.map_or(0, |share_progress| share_progress.progress),
+        "nonce": share_progress.map_or("", |share_progress| &share_progress.nonce),
         "version": VERSION,
         "migration": false,
         "recovery_seal": automatic.is_some(),
         "storage_type": "raft",
     });
-    if automatic.is_some() && shared.is_some() {
+    if automatic.is_some() && shamir_state.is_some() {
         body["recovery_seal_type"] = SHAMIR.into();
     }
-    add_cluster_identity(&mut body, app, &standing);
+    add_cluster_identity(&mut body, app, &node_status);
     ApiResponse::json(StatusCode::OK, &body)
 }
 

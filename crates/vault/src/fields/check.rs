@@ -5,19 +5,23 @@ use serde_json::{Map, Value};
 
 impl Fields {
     /// Rejects a body in which a field has the wrong type, or a rejected field has a value.
-    pub fn check(&self, known: &[Field]) -> Result<(), VaultError> {
-        let in_body = || known.iter().filter(|field| field.location == Location::Body);
+    pub fn check(&self, known_fields: &[Field]) -> Result<(), VaultError> {
+        let body_fields = || {
+            known_fields
+                .iter()
+                .filter(|field| field.location == Location::Body)
+        };
         // Types come first, so that the error names a malformed field whatever else the body holds.
-        in_body().try_for_each(|field| self.check_type(field))?;
-        in_body().try_for_each(|field| self.check_class(field))
+        body_fields().try_for_each(|field| self.check_type(field))?;
+        body_fields().try_for_each(|field| self.check_class(field))
     }
 
     /// Rejects a query string in which a rejected parameter has a value. Handlers parse the other parameters.
-    pub(crate) fn check_query(query: Option<&str>, known: &[Field]) -> Result<(), VaultError> {
+    pub(crate) fn check_query(query: Option<&str>, known_fields: &[Field]) -> Result<(), VaultError> {
         let is_rejected = |field: &&Field| {
             field.location == Location::Query && matches!(field.class, Class::Rejected { .. })
         };
-        for field in known.iter().filter(is_rejected) {
+        for field in known_fields.iter().filter(is_rejected) {
             let pairs = form_urlencoded::parse(query.unwrap_or_default().as_bytes());
             for (name, value) in pairs.filter(|(name, _)| name == field.name) {
                 let body = Map::from_iter([(name.into_owned(), Value::from(value.into_owned()))]);
@@ -29,12 +33,16 @@ impl Fields {
     }
 
     /// The warnings for a write: those of individual fields, then one that names all unknown fields.
-    pub fn warnings(&self, known: &[Field]) -> Vec<String> {
-        let in_body = || known.iter().filter(|field| field.location == Location::Body);
-        let mut warnings: Vec<String> = in_body()
+    pub fn warnings(&self, known_fields: &[Field]) -> Vec<String> {
+        let body_fields = || {
+            known_fields
+                .iter()
+                .filter(|field| field.location == Location::Body)
+        };
+        let mut warnings: Vec<String> = body_fields()
             .filter_map(|field| field.warning.and_then(|warning| warning(self, field)))
             .collect();
-        let names: Vec<&str> = in_body().map(|field| field.name).collect();
+        let names: Vec<&str> = body_fields().map(|field| field.name).collect();
         warnings.extend(self.unknown_field_warnings(&names));
         warnings
     }
@@ -75,7 +83,7 @@ impl Fields {
             Kind::Object => self.object(name).map(drop),
             Kind::Versions => match self.versions() {
                 Ok(_) | Err(VaultError::NoVersions) => Ok(()),
-                Err(refusal) => Err(refusal),
+                Err(error) => Err(error),
             },
             Kind::Any => Ok(()),
         }

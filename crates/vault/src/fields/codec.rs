@@ -14,7 +14,7 @@ pub trait Codec {
     /// Returns `None` if the request does not set the field.
     fn parse(fields: &Fields, name: &'static str) -> Result<Option<Self::Stored>, VaultError>;
 
-    fn render(stored: &Self::Stored) -> Value;
+    fn render(stored_value: &Self::Stored) -> Value;
 }
 
 /// A `String`. It is not wiped, so it must not be a credential.
@@ -29,8 +29,8 @@ impl Codec for Text {
         Ok(fields.string(name)?.map(|text| text.to_string()))
     }
 
-    fn render(stored: &String) -> Value {
-        json!(stored)
+    fn render(stored_value: &String) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -46,8 +46,8 @@ impl Codec for Texts {
         fields.strings(name)
     }
 
-    fn render(stored: &Vec<String>) -> Value {
-        json!(stored)
+    fn render(stored_value: &Vec<String>) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -63,8 +63,8 @@ impl Codec for Flag {
         fields.flag(name)
     }
 
-    fn render(stored: &bool) -> Value {
-        json!(stored)
+    fn render(stored_value: &bool) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -85,8 +85,8 @@ impl Codec for Count {
             .transpose()
     }
 
-    fn render(stored: &u32) -> Value {
-        json!(stored)
+    fn render(stored_value: &u32) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -106,8 +106,8 @@ impl Codec for Millis {
         Ok(Some(u64::try_from(ms).unwrap_or(u64::MAX)))
     }
 
-    fn render(stored: &u64) -> Value {
-        json!(stored / 1_000)
+    fn render(stored_value: &u64) -> Value {
+        json!(stored_value / 1_000)
     }
 }
 
@@ -145,7 +145,7 @@ impl Codec for Metadata {
         }
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(stored_value: &Self::Stored) -> Value {
+        json!(stored_value)
     }
 }

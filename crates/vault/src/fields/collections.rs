@@ -18,13 +18,13 @@ const VERSIONS_MAX: usize = 4_096;
 impl Fields {
     /// Parses a list of strings, or one comma-separated string.
     pub fn strings(&self, name: &'static str) -> Result<Option<Vec<String>>, VaultError> {
-        let wrong = || VaultError::field(name, "it must be a list of strings");
+        let type_error = || VaultError::field(name, "it must be a list of strings");
         let text = match self.raw_json(name) {
             None | Some("null") => return Ok(None),
             Some(text) => text,
         };
         if !text.starts_with('[') {
-            let text = scalar_text(text).ok_or_else(wrong)?;
+            let text = scalar_text(text).ok_or_else(type_error)?;
             let texts = text.split(',').map(|text| text.trim().to_owned());
             let texts: Vec<String> = texts.take(VALUES_MAX + 1).collect();
             if texts.len() > VALUES_MAX {
@@ -35,17 +35,17 @@ impl Fields {
             }
             return Ok(Some(texts.into_iter().filter(|text| !text.is_empty()).collect()));
         }
-        let list: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| wrong())?;
+        let list: Vec<&RawValue> = serde_json::from_str(text).map_err(|_| type_error())?;
         let texts = list
             .iter()
             .map(|text| scalar_text(text.get()).map(|text| text.to_string()));
-        texts.collect::<Option<_>>().map(Some).ok_or_else(wrong)
+        texts.collect::<Option<_>>().map(Some).ok_or_else(type_error)
     }
 
     /// Parses `versions`, a list or a comma-separated string. Numbers that are out of range are dropped.
     pub fn versions(&self) -> Result<Vec<Version>, VaultError> {
         const NAME: &str = "versions";
-        let wrong = || VaultError::field(NAME, "it must be a list of whole numbers");
+        let type_error = || VaultError::field(NAME, "it must be a list of whole numbers");
         let text = self.raw_json(NAME).ok_or(VaultError::NoVersions)?;
         let numbers: Option<Vec<i64>> = match serde_json::from_str(text) {
             Err(_) => None,
@@ -58,7 +58,7 @@ impl Fields {
             Ok(Value::String(list)) => list.split(',').map(|number| number.trim().parse().ok()).collect(),
             Ok(number) => parse_integer(&number.to_string()).map(|number| vec![number]),
         };
-        let numbers = numbers.ok_or_else(wrong)?;
+        let numbers = numbers.ok_or_else(type_error)?;
         if numbers.is_empty() {
             return Err(VaultError::NoVersions);
         }
@@ -79,8 +79,8 @@ impl Fields {
         expected: &str,
     ) -> Result<Option<T>, VaultError> {
         // serde's message is dropped because it can quote the value.
-        let wrong = |_| VaultError::field(name, format!("it must be {expected}"));
-        serde_json::from_str(self.raw_json(name).unwrap_or("null")).map_err(wrong)
+        let type_error = |_| VaultError::field(name, format!("it must be {expected}"));
+        serde_json::from_str(self.raw_json(name).unwrap_or("null")).map_err(type_error)
     }
 
     /// A map of strings: an object, one `key=value` string, or a list of them.
@@ -101,9 +101,10 @@ impl Fields {
             let (key, value) = text.split_once('=')?;
             Some((key.trim().to_owned(), value.trim().to_owned()))
         };
-        let wrong = || VaultError::field(name, "it must be an object of strings, or strings like key=value");
+        let type_error =
+            || VaultError::field(name, "it must be an object of strings, or strings like key=value");
         let pairs: Option<BTreeMap<String, String>> = texts.iter().map(pair).collect();
-        pairs.map(Some).ok_or_else(wrong)
+        pairs.map(Some).ok_or_else(type_error)
     }
 
     /// Parses a map of strings. `null` removes the whole map, or the key that has it as its value.

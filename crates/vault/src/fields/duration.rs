@@ -12,9 +12,11 @@ impl Fields {
             None | Some("null") => return Ok(None),
             Some(text) => text,
         };
-        let supplied = object::decode_json_string(text);
-        let supplied = supplied.as_ref().map_or(text, |supplied| supplied.as_str());
-        times::parse_duration(supplied).map(Some).ok_or_else(|| {
+        let duration_text = object::decode_json_string(text);
+        let duration_text = duration_text
+            .as_ref()
+            .map_or(text, |duration_text| duration_text.as_str());
+        times::parse_duration(duration_text).map(Some).ok_or_else(|| {
             VaultError::field(
                 name,
                 "it must be a duration like 90s, 12h or 30d, or a number of seconds",

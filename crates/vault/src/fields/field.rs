@@ -46,11 +46,11 @@ pub enum Location {
 }
 
 /// An enforced body field. The methods of [`Field`] give it another class or location.
-pub const fn field(name: &'static str, kind: Kind, about: &'static str) -> Field {
+pub const fn field(name: &'static str, kind: Kind, description: &'static str) -> Field {
     Field {
         name,
         kind,
-        about,
+        about: description,
         class: Class::Enforced,
         location: Location::Body,
         warning: None,
@@ -89,8 +89,10 @@ impl Field {
     }
 
     /// Like [`Self::rejected`], for a field whose default is not empty.
-    pub const fn rejected_unless(mut self, accepted: &'static [&'static str]) -> Self {
-        self.class = Class::Rejected { accepted };
+    pub const fn rejected_unless(mut self, accepted_values: &'static [&'static str]) -> Self {
+        self.class = Class::Rejected {
+            accepted: accepted_values,
+        };
         self
     }
 

@@ -92,13 +92,13 @@ impl Fields {
 
     /// Selects the named fields. Returns `None` if the body has none of them.
     pub fn select(&self, names: &[&str]) -> Option<Self> {
-        let mut selected: Option<Object> = None;
+        let mut selection: Option<Object> = None;
         for name in names {
             if let Some(value) = self.raw_json(name) {
-                selected = Some(selected.unwrap_or_else(empty_object).with(name, value));
+                selection = Some(selection.unwrap_or_else(empty_object).with(name, value));
             }
         }
-        selected.map(Self::from)
+        selection.map(Self::from)
     }
 
     /// The raw JSON of a field.
@@ -167,19 +167,20 @@ impl Fields {
 
     /// Whether a field is present and not `null`, `false` or an empty string.
     pub fn is_truthy(&self, name: &str) -> bool {
-        let supplied = self.raw_json(name).unwrap_or("null");
-        !matches!(supplied.trim_matches('"'), "null" | "false" | "")
+        let json = self.raw_json(name).unwrap_or("null");
+        !matches!(json.trim_matches('"'), "null" | "false" | "")
     }
 
-    /// Returns a warning that names the fields that are not in `known`, if there are any.
-    pub fn unknown_field_warnings(&self, known: &[&str]) -> Vec<String> {
+    /// Returns a warning that names the fields that are not in `known_names`, if there are any.
+    pub fn unknown_field_warnings(&self, known_names: &[&str]) -> Vec<String> {
         let names = self
             .0
             .iter()
             .flat_map(|object| object.fields())
             .map(|(name, _)| name);
-        let mut unknown: Vec<Zeroizing<String>> =
-            names.filter(|name| !known.contains(&name.as_str())).collect();
+        let mut unknown: Vec<Zeroizing<String>> = names
+            .filter(|name| !known_names.contains(&name.as_str()))
+            .collect();
         unknown.sort_unstable_by(|a, b| a.as_str().cmp(b.as_str()));
         if unknown.is_empty() {
             return Vec::new();
@@ -202,11 +203,11 @@ pub(super) mod tests {
     use super::*;
 
     pub(super) fn fields(body: &str) -> Fields {
-        Fields::read(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+        Fields::read(body.as_bytes()).unwrap_or_else(|error| panic!("{error:?}"))
     }
 
-    pub(crate) fn invalid_field(refusal: VaultError) -> &'static str {
-        match refusal {
+    pub(crate) fn invalid_field(error: VaultError) -> &'static str {
+        match error {
             VaultError::Field { name, .. } => name,
             other => panic!("{other:?}"),
         }

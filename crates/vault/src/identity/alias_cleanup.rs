@@ -31,9 +31,9 @@ async fn remove_aliases(
 ) -> Result<(), OperationError> {
     let mut after: Option<String> = None;
     loop {
-        let (deadline, by) = (Instant::now() + PAGE_TIMEOUT, accessor.clone());
+        let (deadline, mount_accessor) = (Instant::now() + PAGE_TIMEOUT, accessor.clone());
         let called_by_it = move |path: &str, entity: Arc<Entity>| {
-            let is_called = entity.alias(&by).is_some();
+            let is_called = entity.alias(&mount_accessor).is_some();
             is_called.then(|| (path.to_owned(), entity.id.clone()))
         };
         let page = operations
@@ -56,13 +56,17 @@ async fn remove_aliases(
                 let Some(entity) = find_in_draft(draft, &home, EntityKey::Id(id))? else {
                     continue;
                 };
-                let mut left = Entity::clone(&entity);
-                left.aliases.retain(|alias| alias.mount_accessor != accessor);
-                replace(draft, &home, Some(&entity), Some(&left))?;
+                let mut updated_entity = Entity::clone(&entity);
+                updated_entity
+                    .aliases
+                    .retain(|alias| alias.mount_accessor != accessor);
+                replace(draft, &home, Some(&entity), Some(&updated_entity))?;
             }
             Ok(())
         };
-        let what = "what a removed way to log in called people";
-        operations.change_records(&caller, what, forget, deadline).await?;
+        let description = "what a removed way to log in called people";
+        operations
+            .change_records(&caller, description, forget, deadline)
+            .await?;
     }
 }

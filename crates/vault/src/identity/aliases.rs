@@ -81,26 +81,26 @@ async fn read(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> 
         .await?
         .ok_or(VaultError::Nothing)?;
     let alias = entity.aliases.iter().find(|alias| alias.id == id.as_str());
-    let mut shown = MountPaths::find(&call)
+    let mut view = MountPaths::find(&call)
         .await?
         .alias(&entity, alias.ok_or(VaultError::Nothing)?);
-    shown["namespace_id"] = super::views::namespace_id(&call.address.namespace).into();
-    Ok(envelope::ok(&call.caller, &shown))
+    view["namespace_id"] = super::views::namespace_id(&call.address.namespace).into();
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
-    let places = MountPaths::find(&call).await?;
+    let mount_paths = MountPaths::find(&call).await?;
     let pick = move |entity: Arc<Entity>| {
-        let listed = |alias: &Alias| -> ListItem {
-            let mut about = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
-            about["canonical_id"] = entity.id.as_str().into();
-            about["metadata"] = json!(alias.metadata);
-            about["custom_metadata"] = json!(alias.custom_metadata);
-            about["local"] = false.into();
-            (alias.id.clone(), alias.id.clone(), about)
+        let to_list_item = |alias: &Alias| -> ListItem {
+            let mut key_info = mount_paths.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
+            key_info["canonical_id"] = entity.id.as_str().into();
+            key_info["metadata"] = json!(alias.metadata);
+            key_info["custom_metadata"] = json!(alias.custom_metadata);
+            key_info["local"] = false.into();
+            (alias.id.clone(), alias.id.clone(), key_info)
         };
-        let listed: Vec<ListItem> = entity.aliases.iter().map(listed).collect();
-        (!listed.is_empty()).then_some(listed)
+        let items: Vec<ListItem> = entity.aliases.iter().map(to_list_item).collect();
+        (!items.is_empty()).then_some(items)
     };
     let after = async |id: String| call.entity(EntityKey::AliasId(&id)).await;
     call.list_entities("all aliases of vault entities", after, pick)
@@ -128,27 +128,27 @@ struct AliasRequest {
 
 async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiResponse, VaultError> {
     let entity = validation::parse_name(fields, "canonical_id")?;
-    let wanted = AliasRequest {
+    let request = AliasRequest {
         id,
         entity: entity.or(validation::parse_name(fields, "entity_id")?),
         mount_accessor: validation::parse_name(fields, "mount_accessor")?,
         name: validation::parse_name(fields, "name")?,
         custom_metadata: Metadata::parse(fields, "custom_metadata")?,
     };
-    if wanted.id.is_none() && (wanted.mount_accessor.is_none() || wanted.name.is_none()) {
+    if request.id.is_none() && (request.mount_accessor.is_none() || request.name.is_none()) {
         return Err(invalid("'id' or 'mount_accessor' and 'name' must be provided"));
     }
-    if let Some(accessor) = &wanted.mount_accessor {
+    if let Some(accessor) = &request.mount_accessor {
         call.check_accessor(accessor).await?;
     }
     let now_ms = expiry_clock_ms(&call.app);
-    let change = |draft: &mut Draft<'_>| wanted.apply(draft, call, now_ms);
+    let change = |draft: &mut Draft<'_>| request.apply(draft, call, now_ms);
     let warnings = fields.warnings(&FIELDS);
     let Some((alias, entity)) = call.change("an alias of a vault entity", change).await? else {
         return Ok(envelope::no_content(&call.caller, &warnings));
     };
-    let shown = json!({ "id": alias, "canonical_id": entity });
-    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
+    let view = json!({ "id": alias, "canonical_id": entity });
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
 impl AliasRequest {
@@ -160,8 +160,8 @@ impl AliasRequest {
         now_ms: u64,
     ) -> Result<Option<(String, String)>, OperationError> {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-        let (holder, mut alias) = match self.find_existing(draft, call)? {
-            Some((holder, alias)) => (Some(holder), alias),
+        let (owner, mut alias) = match self.find_existing(draft, call)? {
+            Some((owner, alias)) => (Some(owner), alias),
             None if self.id.is_some() => return Err(invalid("invalid alias ID provided")),
             None => {
                 let accessor = self.mount_accessor.as_deref().unwrap_or_default();
@@ -171,37 +171,39 @@ impl AliasRequest {
                 )
             }
         };
-        let former = alias.clone();
+        let old_alias = alias.clone();
         alias.mount_accessor = self.mount_accessor.clone().unwrap_or(alias.mount_accessor);
         alias.name = self.name.clone().unwrap_or(alias.name);
         alias.custom_metadata = self.custom_metadata.clone().unwrap_or(alias.custom_metadata);
-        let moves_to = self
+        let new_owner_id = self
             .entity
             .as_ref()
-            .filter(|id| holder.as_ref().is_none_or(|holder| holder.id != **id));
-        if holder.is_some() && moves_to.is_none() && alias == former {
+            .filter(|id| owner.as_ref().is_none_or(|owner| owner.id != **id));
+        if owner.is_some() && new_owner_id.is_none() && alias == old_alias {
             return Ok(None);
         }
         alias.changed_ms = now_ms;
-        let mut before = holder.clone();
-        let mut entity = match moves_to {
-            None => holder.map_or_else(|| Entity::new(now_ms), |holder| Entity::clone(&holder)),
+        let mut before = owner.clone();
+        let mut entity = match new_owner_id {
+            None => owner.map_or_else(|| Entity::new(now_ms), |owner| Entity::clone(&owner)),
             Some(id) => {
                 let next = find_in_draft(draft, call.namespace_path(), EntityKey::Id(id))?;
                 let next = next.ok_or_else(|| invalid("invalid canonical ID"))?;
-                if let Some(holder) = holder {
+                if let Some(owner) = owner {
                     // Remove the alias from the old entity first, or the new one would collide with its index
                     // records.
-                    let mut left = Entity::clone(&holder);
-                    left.aliases.retain(|own| own.id != alias.id);
-                    left.changed_ms = now_ms;
-                    replace(draft, call.namespace_path(), Some(&holder), Some(&left))?;
+                    let mut updated_entity = Entity::clone(&owner);
+                    updated_entity
+                        .aliases
+                        .retain(|other_alias| other_alias.id != alias.id);
+                    updated_entity.changed_ms = now_ms;
+                    replace(draft, call.namespace_path(), Some(&owner), Some(&updated_entity))?;
                 }
                 before = Some(next.clone());
                 Entity::clone(&next)
             }
         };
-        entity.aliases.retain(|own| own.id != alias.id);
+        entity.aliases.retain(|other_alias| other_alias.id != alias.id);
         if entity.alias(&alias.mount_accessor).is_some() {
             return Err(invalid(
                 "Alias already exists for requested entity and mount accessor",
@@ -220,15 +222,15 @@ impl AliasRequest {
         draft: &mut Draft<'_>,
         call: &Call,
     ) -> Result<Option<(Arc<Entity>, Alias)>, OperationError> {
-        let by = match (&self.id, &self.mount_accessor, &self.name) {
+        let key = match (&self.id, &self.mount_accessor, &self.name) {
             (Some(id), ..) => EntityKey::AliasId(id),
             (None, Some(mount_accessor), Some(name)) => EntityKey::Alias { mount_accessor, name },
             _ => return Ok(None),
         };
-        let Some(entity) = find_in_draft(draft, call.namespace_path(), by)? else {
+        let Some(entity) = find_in_draft(draft, call.namespace_path(), key)? else {
             return Ok(None);
         };
-        let alias = entity.aliases.iter().find(|alias| match by {
+        let alias = entity.aliases.iter().find(|alias| match key {
             EntityKey::AliasId(id) => alias.id == id,
             _ => Some(&alias.mount_accessor) == self.mount_accessor.as_ref(),
         });
@@ -237,15 +239,15 @@ impl AliasRequest {
 }
 
 async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
-    let by = EntityKey::AliasId(id.as_str());
+    let key = EntityKey::AliasId(id.as_str());
     let change = |draft: &mut Draft<'_>| {
-        let Some(entity) = find_in_draft(draft, call.namespace_path(), by)? else {
-            return audit_absent(draft, call.namespace_path(), by);
+        let Some(entity) = find_in_draft(draft, call.namespace_path(), key)? else {
+            return audit_absent(draft, call.namespace_path(), key);
         };
-        let mut left = Entity::clone(&entity);
-        left.aliases.retain(|alias| alias.id != id.as_str());
-        left.changed_ms = expiry_clock_ms(&call.app);
-        replace(draft, call.namespace_path(), Some(&entity), Some(&left))
+        let mut updated_entity = Entity::clone(&entity);
+        updated_entity.aliases.retain(|alias| alias.id != id.as_str());
+        updated_entity.changed_ms = expiry_clock_ms(&call.app);
+        replace(draft, call.namespace_path(), Some(&entity), Some(&updated_entity))
     };
     call.change("an alias of a vault entity", change).await?;
     Ok(envelope::no_content(&call.caller, &[]))

@@ -31,7 +31,10 @@ impl Call {
             .mounts
             .all(&self.address.namespace, self.deadline())
             .await?;
-        if mounts.iter().any(|mounted| mounted.mount.accessor == accessor) {
+        if mounts
+            .iter()
+            .any(|located_mount| located_mount.mount.accessor == accessor)
+        {
             return Ok(());
         }
         Err(super::super::errors::invalid(format!(
@@ -42,20 +45,22 @@ impl Call {
     /// Lists the items that `pick` derives from each entity, honoring the `after` and `limit` parameters.
     pub(super) async fn list_entities(
         &self,
-        what: &str,
+        description: &str,
         after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
         pick: impl Fn(Arc<Entity>) -> Option<Vec<ListItem>> + Send + Sync + 'static,
     ) -> Result<ApiResponse, VaultError> {
         let query = self.query();
-        let wanted = query::number_parameter(query, "limit")?.unwrap_or(0);
-        let wanted = usize::try_from(wanted).ok().filter(|&wanted| wanted > 0);
-        let limit = wanted.unwrap_or(LISTED_MAX).min(LISTED_MAX);
-        self.audit_lookup(what).await?;
+        let requested_limit = query::number_parameter(query, "limit")?.unwrap_or(0);
+        let requested_limit = usize::try_from(requested_limit)
+            .ok()
+            .filter(|&requested_limit| requested_limit > 0);
+        let limit = requested_limit.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+        self.audit_lookup(description).await?;
         let after = match query::parameter(query, "after").filter(|after| !after.is_empty()) {
             None => None,
-            Some(supplied) => {
+            Some(cursor) => {
                 let no_match = || VaultError::field("after", "it matches no existing item");
-                Some(after(supplied).await?.ok_or_else(no_match)?)
+                Some(after(cursor).await?.ok_or_else(no_match)?)
             }
         };
         let after = after.as_ref().map(|entity| entity.id.as_str());
@@ -68,36 +73,36 @@ impl Call {
             self.deadline(),
         )
         .await?;
-        if page.has_more && wanted.is_none() {
+        if page.has_more && requested_limit.is_none() {
             let reason =
                 format!("the list has more than {LISTED_MAX} items: paginate with `limit` and `after`");
             return Err(VaultError::field("limit", reason));
         }
-        let mut listed: Vec<ListItem> = page.picked.into_iter().flatten().collect();
-        if wanted.is_none() {
-            listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+        let mut items: Vec<ListItem> = page.picked.into_iter().flatten().collect();
+        if requested_limit.is_none() {
+            items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
         }
-        self.list_response(listed)
+        self.list_response(items)
     }
 
     /// Finds an entity in the request's namespace.
-    pub(super) async fn entity(&self, by: EntityKey<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
-        super::entity::find(&self.app, self.namespace_path(), by, self.deadline()).await
+    pub(super) async fn entity(&self, key: EntityKey<'_>) -> Result<Option<Arc<Entity>>, OperationError> {
+        super::entity::find(&self.app, self.namespace_path(), key, self.deadline()).await
     }
 
     /// Builds a list response, without the keys that the caller's policies hide.
-    pub(super) fn list_response(&self, listed: Vec<ListItem>) -> Result<ApiResponse, VaultError> {
-        let mut keys: Vec<String> = listed.iter().map(|(key, ..)| key.clone()).collect();
+    pub(super) fn list_response(&self, items: Vec<ListItem>) -> Result<ApiResponse, VaultError> {
+        let mut keys: Vec<String> = items.iter().map(|(key, ..)| key.clone()).collect();
         self.bearer.retain_visible(&mut keys);
         if keys.is_empty() {
             return Err(VaultError::Nothing);
         }
-        let mut shown = keys.iter().peekable();
+        let mut visible_keys = keys.iter().peekable();
         let mut info = Map::new();
-        for (key, id, about) in listed {
-            // `keys` is a subsequence of `listed`.
-            if shown.next_if(|shown| **shown == key).is_some() {
-                info.insert(id, about);
+        for (key, id, key_info) in items {
+            // `keys` is a subsequence of `items`.
+            if visible_keys.next_if(|visible_key| **visible_key == key).is_some() {
+                info.insert(id, key_info);
             }
         }
         Ok(envelope::ok(

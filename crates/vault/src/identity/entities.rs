@@ -111,12 +111,12 @@ async fn read_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, Va
 }
 
 /// Audits the lookup and responds with the entity.
-pub(super) async fn show(call: &Call, by: EntityKey<'_>) -> Result<ApiResponse, VaultError> {
-    call.audit_lookup(&by.audit_description()).await?;
-    let entity = call.entity(by).await?.ok_or(VaultError::Nothing)?;
-    let (places, groups) = (MountPaths::find(call).await?, call.groups().await?);
-    let shown = places.entity(&call.address.namespace, &entity, &groups);
-    Ok(envelope::ok(&call.caller, &shown))
+pub(super) async fn show(call: &Call, key: EntityKey<'_>) -> Result<ApiResponse, VaultError> {
+    call.audit_lookup(&key.audit_description()).await?;
+    let entity = call.entity(key).await?.ok_or(VaultError::Nothing)?;
+    let (mount_paths, groups) = (MountPaths::find(call).await?, call.groups().await?);
+    let view = mount_paths.entity(&call.address.namespace, &entity, &groups);
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn list_ids(call: Call) -> Result<ApiResponse, VaultError> {
@@ -142,17 +142,17 @@ async fn list(
     after: impl AsyncFnOnce(String) -> Result<Option<Arc<Entity>>, OperationError>,
     key: fn(&Entity) -> String,
 ) -> Result<ApiResponse, VaultError> {
-    let places = MountPaths::find(call).await?;
+    let mount_paths = MountPaths::find(call).await?;
     let pick = move |entity: Arc<Entity>| {
         let aliases = entity.aliases.iter();
         let aliases =
-            aliases.map(|alias| places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name));
+            aliases.map(|alias| mount_paths.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name));
         let aliases: Vec<Value> = aliases.collect();
-        let mut about = json!({ "name": entity.name });
+        let mut key_info = json!({ "name": entity.name });
         if !aliases.is_empty() {
-            about["aliases"] = aliases.into();
+            key_info["aliases"] = aliases.into();
         }
-        Some(vec![(key(&entity), entity.id.clone(), about)])
+        Some(vec![(key(&entity), entity.id.clone(), key_info)])
     };
     call.list_entities("all vault entities", after, pick).await
 }
@@ -163,14 +163,14 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         validation::parse_name(&fields, "id")?,
         validation::parse_name(&fields, "name")?,
     );
-    let created = upsert(&call, id, name, Rename::Allowed, &fields).await?;
-    Ok(write_response(&call, created, &fields))
+    let new_entity = upsert(&call, id, name, Rename::Allowed, &fields).await?;
+    Ok(write_response(&call, new_entity, &fields))
 }
 
 async fn write_by_id(call: Call, id: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let name = validation::parse_name(&fields, "name")?;
-    let created = upsert(
+    let new_entity = upsert(
         &call,
         Some(id.as_str().to_owned()),
         name,
@@ -178,7 +178,7 @@ async fn write_by_id(call: Call, id: PathParameter, body: Body) -> Result<ApiRes
         &fields,
     )
     .await?;
-    Ok(write_response(&call, created, &fields))
+    Ok(write_response(&call, new_entity, &fields))
 }
 
 async fn write_by_name(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
@@ -187,7 +187,7 @@ async fn write_by_name(call: Call, name: PathParameter, body: Body) -> Result<Ap
         return Err(VaultError::field("name", "it is too long"));
     }
     let id = validation::parse_name(&fields, "id")?;
-    let created = upsert(
+    let new_entity = upsert(
         &call,
         id,
         Some(name.as_str().to_owned()),
@@ -195,16 +195,16 @@ async fn write_by_name(call: Call, name: PathParameter, body: Body) -> Result<Ap
         &fields,
     )
     .await?;
-    Ok(write_response(&call, created, &fields))
+    Ok(write_response(&call, new_entity, &fields))
 }
 
-fn write_response(call: &Call, created: Option<Entity>, fields: &Fields) -> ApiResponse {
+fn write_response(call: &Call, new_entity: Option<Entity>, fields: &Fields) -> ApiResponse {
     let warnings = fields.warnings(&request_fields());
-    let Some(created) = created else {
+    let Some(new_entity) = new_entity else {
         return envelope::no_content(&call.caller, &warnings);
     };
-    let shown = json!({ "id": created.id, "name": created.name, "aliases": null });
-    envelope::ok_with_warnings(&call.caller, &shown, &warnings)
+    let view = json!({ "id": new_entity.id, "name": new_entity.name, "aliases": null });
+    envelope::ok_with_warnings(&call.caller, &view, &warnings)
 }
 
 /// Whether an ID may select an entity that does not have the given name yet.
@@ -233,10 +233,10 @@ async fn upsert(
             }
         }
         if let Some(name) = &name {
-            let of_name = find_in_draft(draft, call.namespace_path(), EntityKey::Name(name))?;
-            match (&before, &of_name) {
-                (None, _) => before = of_name,
-                (Some(meant), Some(other)) if meant.id != other.id => {
+            let name_owner = find_in_draft(draft, call.namespace_path(), EntityKey::Name(name))?;
+            match (&before, &name_owner) {
+                (None, _) => before = name_owner,
+                (Some(target), Some(other)) if target.id != other.id => {
                     return Err(OperationError::Invalid(
                         "entity name is already in use".to_owned(),
                     ));
@@ -258,8 +258,8 @@ async fn upsert(
         entity::replace(draft, call.namespace_path(), before.as_deref(), Some(&entity))?;
         Ok(before.is_none().then_some(entity))
     };
-    let meant = id.as_ref().or(name.as_ref()).map_or("", String::as_str);
-    Ok(call.change(&format!("vault entity {meant}"), change).await?)
+    let identifier = id.as_ref().or(name.as_ref()).map_or("", String::as_str);
+    Ok(call.change(&format!("vault entity {identifier}"), change).await?)
 }
 
 async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -299,45 +299,45 @@ async fn batch_delete(call: Call, body: Body) -> Result<ApiResponse, VaultError>
 
 async fn delete_matching(call: &Call, those: &[EntityKey<'_>]) -> Result<ApiResponse, VaultError> {
     let change = |draft: &mut Draft<'_>| {
-        let mut gone = BTreeMap::new();
-        for by in those {
-            match find_in_draft(draft, call.namespace_path(), *by)? {
+        let mut replacements = BTreeMap::new();
+        for key in those {
+            match find_in_draft(draft, call.namespace_path(), *key)? {
                 Some(entity) => {
                     entity::replace(draft, call.namespace_path(), Some(&entity), None)?;
-                    gone.insert(entity.id.clone(), None);
+                    replacements.insert(entity.id.clone(), None);
                 }
-                None => entity::audit_absent(draft, call.namespace_path(), *by)?,
+                None => entity::audit_absent(draft, call.namespace_path(), *key)?,
             }
         }
-        replace_members(draft, call, &gone)
+        replace_members(draft, call, &replacements)
     };
     call.change("vault entities", change).await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
-/// Removes entities from all groups. `gone` maps each ID to the entity that replaces it, if any.
+/// Removes entities from all groups. `replacements` maps each ID to the entity that replaces it, if any.
 pub(super) fn replace_members(
     draft: &mut Draft<'_>,
     call: &Call,
-    gone: &BTreeMap<String, Option<&str>>,
+    replacements: &BTreeMap<String, Option<&str>>,
 ) -> Result<(), OperationError> {
     let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
     for group in groups.all() {
-        let held: Vec<&String> = group
+        let member_ids: Vec<&String> = group
             .entities
             .iter()
-            .filter(|id| gone.contains_key(*id))
+            .filter(|id| replacements.contains_key(*id))
             .collect();
-        if held.is_empty() {
+        if member_ids.is_empty() {
             continue;
         }
-        let mut changed = group::Group::clone(group);
-        for id in held {
-            changed.entities.remove(id);
-            changed.entities.extend(gone[id].map(str::to_owned));
+        let mut updated_group = group::Group::clone(group);
+        for id in member_ids {
+            updated_group.entities.remove(id);
+            updated_group.entities.extend(replacements[id].map(str::to_owned));
         }
-        changed.changes += 1;
-        group::replace(draft, call.namespace_path(), &group.id, Some(&changed))?;
+        updated_group.changes += 1;
+        group::replace(draft, call.namespace_path(), &group.id, Some(&updated_group))?;
     }
     Ok(())
 }

@@ -216,16 +216,18 @@ pub(super) async fn read_with_precondition(
 pub(super) async fn find(
     app: &AppState,
     home: &NamespacePath,
-    by: EntityKey<'_>,
+    key: EntityKey<'_>,
     deadline: Instant,
 ) -> Result<Option<Arc<Entity>>, OperationError> {
-    if let EntityKey::Id(id) = by {
+    if let EntityKey::Id(id) = key {
         return Ok(read_with_precondition(app, home, id, deadline).await?.record);
     }
     let registry = app.operations.registry();
-    let found = registry.lookup::<EntityIndex>(home, &by.path(), deadline).await?;
-    match found.record {
-        Some(found) => Ok(read_with_precondition(app, home, &found.entity, deadline)
+    let lookup = registry
+        .lookup::<EntityIndex>(home, &key.path(), deadline)
+        .await?;
+    match lookup.record {
+        Some(index) => Ok(read_with_precondition(app, home, &index.entity, deadline)
             .await?
             .record),
         None => Ok(None),
@@ -249,10 +251,10 @@ pub async fn audited_ids(
         ids.extend(index.record.map(|index| index.entity.clone()));
     }
     for id in &ids {
-        let found = registry
+        let lookup = registry
             .lookup::<Entity>(&home, &EntityKey::Id(id).path(), deadline)
             .await?;
-        if let Some(entity) = found.record {
+        if let Some(entity) = lookup.record {
             return Ok([&entity.id].into_iter().chain(&entity.merged).cloned().collect());
         }
     }
@@ -263,13 +265,13 @@ pub async fn audited_ids(
 pub(super) fn find_in_draft(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
-    by: EntityKey<'_>,
+    key: EntityKey<'_>,
 ) -> Result<Option<Arc<Entity>>, OperationError> {
-    if let EntityKey::Id(_) = by {
-        return Ok(draft.get(home, &by.path())?);
+    if let EntityKey::Id(_) = key {
+        return Ok(draft.get(home, &key.path())?);
     }
-    match draft.get::<EntityIndex>(home, &by.path())? {
-        Some(found) => Ok(draft.get(home, &EntityKey::Id(&found.entity).path())?),
+    match draft.get::<EntityIndex>(home, &key.path())? {
+        Some(index) => Ok(draft.get(home, &EntityKey::Id(&index.entity).path())?),
         None => Ok(None),
     }
 }
@@ -305,11 +307,11 @@ pub(super) fn replace(
 pub(super) fn audit_absent(
     draft: &mut Draft<'_>,
     home: &NamespacePath,
-    by: EntityKey<'_>,
+    key: EntityKey<'_>,
 ) -> Result<(), OperationError> {
-    match by {
-        EntityKey::Id(_) => draft.delete::<Entity>(home, &by.path())?,
-        _ => draft.delete::<EntityIndex>(home, &by.path())?,
+    match key {
+        EntityKey::Id(_) => draft.delete::<Entity>(home, &key.path())?,
+        _ => draft.delete::<EntityIndex>(home, &key.path())?,
     }
     Ok(())
 }
@@ -319,7 +321,7 @@ fn index_keys(entity: Option<&Entity>) -> BTreeSet<String> {
     let Some(entity) = entity else {
         return BTreeSet::new();
     };
-    let merged = entity.merged.iter().map(|id| EntityKey::FormerId(id));
+    let former_ids = entity.merged.iter().map(|id| EntityKey::FormerId(id));
     let aliases = entity.aliases.iter().flat_map(|alias| {
         let by_name = EntityKey::Alias {
             mount_accessor: &alias.mount_accessor,
@@ -327,14 +329,14 @@ fn index_keys(entity: Option<&Entity>) -> BTreeSet<String> {
         };
         [EntityKey::AliasId(&alias.id), by_name]
     });
-    let ways = merged.chain(aliases).chain([EntityKey::Name(&entity.name)]);
-    ways.map(EntityKey::path).collect()
+    let keys = former_ids.chain(aliases).chain([EntityKey::Name(&entity.name)]);
+    keys.map(EntityKey::path).collect()
 }
 
 /// Counts a namespace's entities in this node's applied state.
 pub async fn count(app: &AppState, home: &NamespacePath, deadline: Instant) -> Result<usize, OperationError> {
-    let all = page(app, home, None, usize::MAX, |_| Some(()), deadline);
-    Ok(all.await?.picked.len())
+    let page_future = page(app, home, None, usize::MAX, |_| Some(()), deadline);
+    Ok(page_future.await?.picked.len())
 }
 
 /// Maps a page of a namespace's entities with `pick`. It reads this node's applied state, in an arbitrary but

@@ -130,27 +130,29 @@ impl Groups {
 
     /// The groups that have a group as a member.
     pub(super) fn parents_of(&self, id: &str) -> impl Iterator<Item = &Arc<Group>> {
-        let above = self.holding.get(id).into_iter().flatten();
-        above.filter_map(|id| self.by_id.get(id))
+        let parent_ids = self.holding.get(id).into_iter().flatten();
+        parent_ids.filter_map(|id| self.by_id.get(id))
     }
 
     /// Returns an entity's direct groups (internal and external), then the groups that it inherits through
     /// any number of parents.
     pub(super) fn memberships(&self, entity: &Entity) -> [Vec<&Arc<Group>>; 2] {
-        let named = self.parents_of(&entity.id);
-        let reported = entity.aliases.iter().flat_map(|alias| {
+        let explicit_groups = self.parents_of(&entity.id);
+        let external_groups = entity.aliases.iter().flat_map(|alias| {
             let groups = alias.groups.iter();
             groups.filter_map(|name| self.by_alias(&alias.mount_accessor, name))
         });
-        let direct: BTreeMap<&str, &Arc<Group>> = named
-            .chain(reported)
+        let direct: BTreeMap<&str, &Arc<Group>> = explicit_groups
+            .chain(external_groups)
             .map(|group| (group.id.as_str(), group))
             .collect();
-        let inherited = self.ancestors_of(direct.keys().copied());
-        let inherited = inherited.into_iter().filter(|(id, _)| !direct.contains_key(id));
+        let inherited_groups = self.ancestors_of(direct.keys().copied());
+        let inherited_groups = inherited_groups
+            .into_iter()
+            .filter(|(id, _)| !direct.contains_key(id));
         [
             direct.values().copied().collect(),
-            inherited.map(|(_, group)| group).collect(),
+            inherited_groups.map(|(_, group)| group).collect(),
         ]
     }
 
@@ -160,42 +162,42 @@ impl Groups {
             || self
                 .ancestors_of([id])
                 .keys()
-                .any(|above| members.contains(*above))
+                .any(|ancestor_id| members.contains(*ancestor_id))
     }
 
     fn ancestors_of<'a>(
         &'a self,
         ids: impl IntoIterator<Item = &'a str>,
     ) -> BTreeMap<&'a str, &'a Arc<Group>> {
-        let (mut found, mut open) = (BTreeMap::new(), Vec::from_iter(ids));
+        let (mut ancestors, mut open) = (BTreeMap::new(), Vec::from_iter(ids));
         while let Some(id) = open.pop() {
             for group in self.parents_of(id) {
-                if found.insert(group.id.as_str(), group).is_none() {
+                if ancestors.insert(group.id.as_str(), group).is_none() {
                     open.push(&group.id);
                 }
             }
         }
-        found
+        ancestors
     }
 }
 
 impl FromIterator<Arc<Group>> for Groups {
     fn from_iter<T: IntoIterator<Item = Arc<Group>>>(groups: T) -> Self {
-        let mut all = Self::default();
+        let mut index = Self::default();
         for group in groups {
             let id = || group.id.clone();
-            all.by_name.insert(fold_case(&group.name), id());
+            index.by_name.insert(fold_case(&group.name), id());
             if let Some(alias) = &group.alias {
                 let name = (alias.mount_accessor.clone(), fold_case(&alias.name));
-                all.by_alias.insert(name, id());
-                all.by_alias_id.insert(alias.id.clone(), id());
+                index.by_alias.insert(name, id());
+                index.by_alias_id.insert(alias.id.clone(), id());
             }
             for member in group.entities.iter().chain(&group.groups) {
-                all.holding.entry(member.clone()).or_default().push(id());
+                index.holding.entry(member.clone()).or_default().push(id());
             }
-            all.by_id.insert(id(), group);
+            index.by_id.insert(id(), group);
         }
-        all
+        index
     }
 }
 

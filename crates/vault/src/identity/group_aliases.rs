@@ -60,25 +60,25 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 async fn read(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError> {
     call.audit_lookup(&format!("vault group with the alias {}", id.as_str()))
         .await?;
-    let (places, groups) = (MountPaths::find(&call).await?, call.groups().await?);
+    let (mount_paths, groups) = (MountPaths::find(&call).await?, call.groups().await?);
     let group = groups.by_alias_id(id.as_str()).ok_or(VaultError::Nothing)?;
-    let mut shown = places.group_alias(group, group.alias.as_ref().ok_or(VaultError::Nothing)?);
-    shown["namespace_id"] = namespace_id(&call.address.namespace).into();
-    Ok(envelope::ok(&call.caller, &shown))
+    let mut view = mount_paths.group_alias(group, group.alias.as_ref().ok_or(VaultError::Nothing)?);
+    view["namespace_id"] = namespace_id(&call.address.namespace).into();
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("all aliases of vault groups").await?;
-    let (places, groups) = (MountPaths::find(&call).await?, call.groups().await?);
-    let listed = groups.all().filter_map(|group| -> Option<ListItem> {
+    let (mount_paths, groups) = (MountPaths::find(&call).await?, call.groups().await?);
+    let items = groups.all().filter_map(|group| -> Option<ListItem> {
         let alias = group.alias.as_ref()?;
-        let mut about = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
-        about["canonical_id"] = group.id.as_str().into();
-        Some((alias.id.clone(), alias.id.clone(), about))
+        let mut key_info = mount_paths.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
+        key_info["canonical_id"] = group.id.as_str().into();
+        Some((alias.id.clone(), alias.id.clone(), key_info))
     });
-    let mut listed: Vec<ListItem> = listed.collect();
-    listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-    call.list_response(listed)
+    let mut items: Vec<ListItem> = items.collect();
+    items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
+    call.list_response(items)
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -104,7 +104,7 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
     let change = |draft: &mut Draft<'_>| {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
         let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
-        let holder = match &id {
+        let owner = match &id {
             None => None,
             Some(id) => Some(
                 groups
@@ -113,7 +113,7 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
             ),
         };
         let next = match &canonical {
-            None => holder,
+            None => owner,
             Some(id) => {
                 let unknown = || invalid("invalid group ID given in 'canonical_id'");
                 Some(groups.by_id(id).ok_or_else(unknown)?)
@@ -122,7 +122,7 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
         if next.is_some_and(|group| !group.is_external) {
             return Err(invalid("alias can't be set on an internal group"));
         }
-        let mut alias = match holder.and_then(|holder| holder.alias.clone()) {
+        let mut alias = match owner.and_then(|owner| owner.alias.clone()) {
             Some(alias) => alias,
             None => GroupAlias {
                 id: random_uuid(),
@@ -139,19 +139,24 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
                 "combination of mount and group alias name is already in use",
             ));
         }
-        let stays = holder.is_some_and(|holder| next.is_some_and(|next| next.id == holder.id));
-        if stays && alias.name == name && alias.mount_accessor == accessor {
+        let is_same_group = owner.is_some_and(|owner| next.is_some_and(|next| next.id == owner.id));
+        if is_same_group && alias.name == name && alias.mount_accessor == accessor {
             return Ok(None);
         }
         alias.name.clone_from(&name);
         alias.mount_accessor.clone_from(&accessor);
         alias.changed_ms = now_ms;
-        if let Some(holder) = holder.filter(|_| !stays) {
-            let left = Group {
+        if let Some(owner) = owner.filter(|_| !is_same_group) {
+            let updated_group = Group {
                 alias: None,
-                ..holder.touched(now_ms)
+                ..owner.touched(now_ms)
             };
-            replace(draft, call.namespace_path(), &left.id, Some(&left))?;
+            replace(
+                draft,
+                call.namespace_path(),
+                &updated_group.id,
+                Some(&updated_group),
+            )?;
         }
         let next = next.map_or_else(
             || Group {
@@ -172,8 +177,8 @@ async fn upsert(call: &Call, id: Option<String>, fields: &Fields) -> Result<ApiR
     let Some((alias, group)) = call.change("an alias of a vault group", change).await? else {
         return Ok(envelope::no_content(&call.caller, &warnings));
     };
-    let shown = json!({ "id": alias, "canonical_id": group });
-    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
+    let view = json!({ "id": alias, "canonical_id": group });
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
 impl Group {
@@ -193,11 +198,16 @@ async fn delete(call: Call, id: PathParameter) -> Result<ApiResponse, VaultError
         let Some(group) = groups.by_alias_id(id.as_str()) else {
             return Ok(draft.delete::<Group>(call.namespace_path(), id.as_str())?);
         };
-        let left = Group {
+        let updated_group = Group {
             alias: None,
             ..group.touched(expiry_clock_ms(&call.app))
         };
-        replace(draft, call.namespace_path(), &left.id, Some(&left))
+        replace(
+            draft,
+            call.namespace_path(),
+            &updated_group.id,
+            Some(&updated_group),
+        )
     };
     call.change("an alias of a vault group", change).await?;
     Ok(envelope::no_content(&call.caller, &[]))

@@ -138,13 +138,13 @@ async fn read_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, Va
 /// The maximum number of members shown for an external group.
 const SHOWN_MEMBERS_MAX: usize = 10_000;
 
-/// Audits the lookup and responds with the group. `meant` is the ID or name in the request.
+/// Audits the lookup and responds with the group. `identifier` is the ID or name in the request.
 pub(super) async fn show(
     call: &Call,
-    meant: &str,
+    identifier: &str,
     find: impl FnOnce(&Groups) -> Option<&Arc<Group>>,
 ) -> Result<ApiResponse, VaultError> {
-    call.audit_lookup(&format!("vault group {meant}")).await?;
+    call.audit_lookup(&format!("vault group {identifier}")).await?;
     let groups = call.groups().await?;
     let group = find(&groups).ok_or(VaultError::Nothing)?;
     let members = match &group.alias {
@@ -155,9 +155,9 @@ pub(super) async fn show(
         }
         _ => Vec::new(),
     };
-    let places = MountPaths::find(call).await?;
-    let shown = places.group(&call.address.namespace, group, &groups, &members);
-    Ok(envelope::ok(&call.caller, &shown))
+    let mount_paths = MountPaths::find(call).await?;
+    let view = mount_paths.group(&call.address.namespace, group, &groups, &members);
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn list_ids(call: Call) -> Result<ApiResponse, VaultError> {
@@ -170,21 +170,21 @@ async fn list_names(call: Call) -> Result<ApiResponse, VaultError> {
 
 async fn list(call: &Call, key: fn(&Group) -> String) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("all vault groups").await?;
-    let (places, groups) = (MountPaths::find(call).await?, call.groups().await?);
-    let listed = groups.all().map(|group| -> ListItem {
-        let mut about = json!({
+    let (mount_paths, groups) = (MountPaths::find(call).await?, call.groups().await?);
+    let items = groups.all().map(|group| -> ListItem {
+        let mut key_info = json!({
             "name": group.name,
             "num_member_entities": group.entities.len(),
             "num_parent_groups": groups.parents_of(&group.id).count(),
         });
         if let Some(alias) = &group.alias {
-            about["alias"] = places.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
+            key_info["alias"] = mount_paths.alias_in_list(&alias.id, &alias.mount_accessor, &alias.name);
         }
-        (key(group), group.id.clone(), about)
+        (key(group), group.id.clone(), key_info)
     });
-    let mut listed: Vec<ListItem> = listed.collect();
-    listed.sort_unstable_by(|one, other| one.0.cmp(&other.0));
-    call.list_response(listed)
+    let mut items: Vec<ListItem> = items.collect();
+    items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
+    call.list_response(items)
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -195,7 +195,9 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     );
     match (&id, &name) {
         (Some(id), _) => upsert(&call, Some(GroupKey::Id(id)), name.clone(), &fields).await,
-        (None, Some(meant)) => upsert(&call, Some(GroupKey::Name(meant)), name.clone(), &fields).await,
+        (None, Some(group_name)) => {
+            upsert(&call, Some(GroupKey::Name(group_name)), name.clone(), &fields).await
+        }
         (None, None) => upsert(&call, None, None, &fields).await,
     }
 }
@@ -210,10 +212,10 @@ async fn write_by_name(call: Call, name: PathParameter, body: Body) -> Result<Ap
     if !validation::is_valid_name(name.as_str()) {
         return Err(VaultError::field("name", "it is too long"));
     }
-    let meant = GroupKey::Name(name.as_str());
+    let key = GroupKey::Name(name.as_str());
     upsert(
         &call,
-        Some(meant),
+        Some(key),
         Some(name.as_str().to_owned()),
         &Fields::read(&body)?,
     )
@@ -233,7 +235,7 @@ pub(super) const MEMBERS_MAX: usize = 16_384;
 
 async fn upsert(
     call: &Call,
-    meant: Option<GroupKey<'_>>,
+    key: Option<GroupKey<'_>>,
     name: Option<String>,
     fields: &Fields,
 ) -> Result<ApiResponse, VaultError> {
@@ -250,39 +252,39 @@ async fn upsert(
         }
         Ok(members)
     };
-    let wanted = GroupRequest {
+    let request = GroupRequest {
         name,
         kind: validation::parse_name(fields, "type")?,
         entities: members("member_entity_ids")?,
         groups: members("member_group_ids")?,
     };
     SETTINGS.update(&mut Group::default(), fields)?;
-    wanted.check_entities(call, meant).await?;
+    request.check_entities(call, key).await?;
     let now_ms = expiry_clock_ms(&call.app);
     let change = |draft: &mut Draft<'_>| {
         let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
-        let present = meant.and_then(|meant| meant.find(&groups));
-        if let (None, Some(GroupKey::Id(_))) = (present, meant) {
+        let existing_group = key.and_then(|key| key.find(&groups));
+        if let (None, Some(GroupKey::Id(_))) = (existing_group, key) {
             return Err(OperationError::Invalid("invalid group ID".to_owned()));
         }
-        let mut group = wanted.build_group(present, &groups, now_ms)?;
+        let mut group = request.build_group(existing_group, &groups, now_ms)?;
         SETTINGS
             .update(&mut group, fields)
             .map_err(into_operation_error)?;
         replace(draft, call.namespace_path(), &group.id, Some(&group))?;
-        Ok(present.is_none().then_some(group))
+        Ok(existing_group.is_none().then_some(group))
     };
     let warnings = fields.warnings(&request_fields());
-    let Some(created) = call.change("a vault group", change).await? else {
+    let Some(new_group) = call.change("a vault group", change).await? else {
         return Ok(envelope::no_content(&call.caller, &warnings));
     };
-    let shown = json!({ "id": created.id, "name": created.name });
-    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
+    let view = json!({ "id": new_group.id, "name": new_group.name });
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
 impl GroupRequest {
     /// Checks that all newly added entities exist.
-    async fn check_entities(&self, call: &Call, meant: Option<GroupKey<'_>>) -> Result<(), VaultError> {
+    async fn check_entities(&self, call: &Call, key: Option<GroupKey<'_>>) -> Result<(), VaultError> {
         let Some(entities) = &self.entities else {
             return Ok(());
         };
@@ -293,8 +295,8 @@ impl GroupRequest {
             .await
             .map_err(OperationError::from)?;
         let groups = call.groups().await?;
-        let present = meant.and_then(|meant| meant.find(&groups));
-        let is_new = |id: &&String| present.is_none_or(|group| !group.entities.contains(*id));
+        let existing_group = key.and_then(|key| key.find(&groups));
+        let is_new = |id: &&String| existing_group.is_none_or(|group| !group.entities.contains(*id));
         for id in entities.iter().filter(is_new) {
             if call.entity(EntityKey::Id(id)).await?.is_none() {
                 return Err(invalid(format!("invalid entity ID {id:?}")));
@@ -306,16 +308,18 @@ impl GroupRequest {
     /// Returns the new or updated group.
     fn build_group(
         &self,
-        present: Option<&Arc<Group>>,
+        existing_group: Option<&Arc<Group>>,
         groups: &Groups,
         now_ms: u64,
     ) -> Result<Group, OperationError> {
         let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
-        let mut group = present.map_or_else(|| Group::new(now_ms), |group| Group::clone(group));
+        let mut group = existing_group.map_or_else(|| Group::new(now_ms), |group| Group::clone(group));
         match self.kind.as_deref() {
             None => {}
-            Some(supplied @ ("internal" | "external")) if present.is_none() || supplied == kind(&group) => {
-                group.is_external = supplied == "external";
+            Some(requested_kind @ ("internal" | "external"))
+                if existing_group.is_none() || requested_kind == kind(&group) =>
+            {
+                group.is_external = requested_kind == "external";
             }
             Some("internal" | "external") => return invalid("group type cannot be changed"),
             Some(_) => return invalid("invalid group type: it must be internal or external"),
@@ -371,18 +375,18 @@ async fn delete_by_name(call: Call, name: PathParameter) -> Result<ApiResponse, 
     delete_matching(&call, GroupKey::Name(name.as_str())).await
 }
 
-async fn delete_matching(call: &Call, meant: GroupKey<'_>) -> Result<ApiResponse, VaultError> {
+async fn delete_matching(call: &Call, key: GroupKey<'_>) -> Result<ApiResponse, VaultError> {
     let change = |draft: &mut Draft<'_>| {
         let groups = Groups::load(&*draft.records(call.namespace_path())?)?;
-        let Some(group) = meant.find(&groups) else {
-            let (GroupKey::Id(supplied) | GroupKey::Name(supplied)) = meant;
-            return Ok(draft.delete::<Group>(call.namespace_path(), supplied)?);
+        let Some(group) = key.find(&groups) else {
+            let (GroupKey::Id(identifier) | GroupKey::Name(identifier)) = key;
+            return Ok(draft.delete::<Group>(call.namespace_path(), identifier)?);
         };
-        for above in groups.parents_of(&group.id) {
-            let mut left = Group::clone(above);
-            left.groups.remove(&group.id);
-            left.changes += 1;
-            replace(draft, call.namespace_path(), &above.id, Some(&left))?;
+        for parent in groups.parents_of(&group.id) {
+            let mut updated_group = Group::clone(parent);
+            updated_group.groups.remove(&group.id);
+            updated_group.changes += 1;
+            replace(draft, call.namespace_path(), &parent.id, Some(&updated_group))?;
         }
         replace(draft, call.namespace_path(), &group.id, None)
     };

@@ -52,15 +52,15 @@ pub(crate) async fn entity_of_alias(
     mount_accessor: &str,
     name: &str,
 ) -> Result<Option<String>, OperationError> {
-    let by = EntityKey::Alias { mount_accessor, name };
-    let found = entity::find(app, home, by, app.deadline()).await?;
-    Ok(found.map(|entity| entity.id.clone()))
+    let key = EntityKey::Alias { mount_accessor, name };
+    let entity = entity::find(app, home, key, app.deadline()).await?;
+    Ok(entity.map(|entity| entity.id.clone()))
 }
 
 /// The name of each group, and the policies that it gives its members, including those of its ancestors.
 pub(crate) fn group_policies(records: &Records) -> Result<Vec<(String, Vec<String>)>, OperationError> {
     let groups = Groups::load(records)?;
-    let mut all = Vec::new();
+    let mut entries = Vec::new();
     for group in groups.all() {
         // Memberships are found by ID, so a stand-in with the group's ID has the group's ancestors.
         let member = Entity {
@@ -73,7 +73,7 @@ pub(crate) fn group_policies(records: &Records) -> Result<Vec<(String, Vec<Strin
         }
         policies.sort_unstable();
         policies.dedup();
-        all.push((group.name.clone(), policies));
+        entries.push((group.name.clone(), policies));
     }
-    Ok(all)
+    Ok(entries)
 }

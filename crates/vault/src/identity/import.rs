@@ -108,44 +108,54 @@ struct ImportedGroup {
 async fn write_entity(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     const FIELD: &str = "entity";
     let fields = Fields::read(&body)?;
-    let wanted = fields.deserialized::<ImportedEntity>(FIELD, "an object with the fields of an entity")?;
-    let wanted = wanted.unwrap_or_default();
+    let imported_entity =
+        fields.deserialized::<ImportedEntity>(FIELD, "an object with the fields of an entity")?;
+    let imported_entity = imported_entity.unwrap_or_default();
     let invalid = |reason| VaultError::field(FIELD, reason);
-    check_common(&wanted.id, &wanted.name, &wanted.metadata).map_err(invalid)?;
-    let mounts: BTreeSet<&String> = wanted.aliases.iter().map(|alias| &alias.mount_accessor).collect();
-    if mounts.len() < wanted.aliases.len() || mounts.len() > ALIASES_MAX {
+    check_common(
+        &imported_entity.id,
+        &imported_entity.name,
+        &imported_entity.metadata,
+    )
+    .map_err(invalid)?;
+    let mounts: BTreeSet<&String> = imported_entity
+        .aliases
+        .iter()
+        .map(|alias| &alias.mount_accessor)
+        .collect();
+    if mounts.len() < imported_entity.aliases.len() || mounts.len() > ALIASES_MAX {
         return Err(invalid("it may have one alias per mount, and 64 in total"));
     }
-    for alias in &wanted.aliases {
+    for alias in &imported_entity.aliases {
         alias.check().map_err(invalid)?;
         call.check_accessor(&alias.mount_accessor).await?;
     }
-    let policies = validation::clean_policies(wanted.policies.clone(), FIELD)?;
+    let policies = validation::clean_policies(imported_entity.policies.clone(), FIELD)?;
     let takes_over = fields.flag(TAKE_OVER.name)? == Some(true);
     let (home, now_ms) = (call.namespace_path(), expiry_clock_ms(&call.app));
     let change = |draft: &mut Draft<'_>| {
         if takes_over {
-            wanted.take_name_and_aliases(draft, home, now_ms)?;
+            imported_entity.take_name_and_aliases(draft, home, now_ms)?;
         }
-        let before = find_in_draft(draft, home, EntityKey::Id(&wanted.id))?;
-        let present = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
+        let before = find_in_draft(draft, home, EntityKey::Id(&imported_entity.id))?;
+        let existing_entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         let entity = Entity {
-            id: wanted.id.clone(),
-            name: wanted.name.clone(),
-            metadata: wanted.metadata.clone(),
+            id: imported_entity.id.clone(),
+            name: imported_entity.name.clone(),
+            metadata: imported_entity.metadata.clone(),
             policies: policies.clone(),
-            is_disabled: wanted.disabled,
-            aliases: wanted
+            is_disabled: imported_entity.disabled,
+            aliases: imported_entity
                 .aliases
                 .iter()
-                .map(|alias| alias.to_stored(&present, now_ms))
+                .map(|alias| alias.to_stored(&existing_entity, now_ms))
                 .collect(),
             changed_ms: now_ms,
-            ..present
+            ..existing_entity
         };
         entity::replace(draft, home, before.as_deref(), Some(&entity))
     };
-    call.change(&format!("vault entity {}", wanted.id), change)
+    call.change(&format!("vault entity {}", imported_entity.id), change)
         .await?;
     Ok(envelope::no_content(
         &call.caller,
@@ -162,16 +172,16 @@ impl ImportedEntity {
         now_ms: u64,
     ) -> Result<(), OperationError> {
         let mut take = |key: EntityKey<'_>, remove: &dyn Fn(&mut Entity)| {
-            let Some(holder) = find_in_draft(draft, home, key)?.filter(|holder| holder.id != self.id) else {
+            let Some(owner) = find_in_draft(draft, home, key)?.filter(|owner| owner.id != self.id) else {
                 return Ok(());
             };
-            let mut left = Entity::clone(&holder);
-            remove(&mut left);
-            left.changed_ms = now_ms;
-            entity::replace(draft, home, Some(&holder), Some(&left))
+            let mut updated_entity = Entity::clone(&owner);
+            remove(&mut updated_entity);
+            updated_entity.changed_ms = now_ms;
+            entity::replace(draft, home, Some(&owner), Some(&updated_entity))
         };
-        take(EntityKey::Name(&self.name), &|left| {
-            left.name = Entity::new(now_ms).name
+        take(EntityKey::Name(&self.name), &|updated_entity| {
+            updated_entity.name = Entity::new(now_ms).name
         })?;
         for ImportedAlias {
             id,
@@ -180,11 +190,12 @@ impl ImportedEntity {
             ..
         } in &self.aliases
         {
-            take(EntityKey::AliasId(id), &|left| {
-                left.aliases.retain(|alias| alias.id != *id)
+            take(EntityKey::AliasId(id), &|updated_entity| {
+                updated_entity.aliases.retain(|alias| alias.id != *id)
             })?;
-            take(EntityKey::Alias { mount_accessor, name }, &|left| {
-                left.aliases
+            take(EntityKey::Alias { mount_accessor, name }, &|updated_entity| {
+                updated_entity
+                    .aliases
                     .retain(|alias| alias.mount_accessor != *mount_accessor);
             })?;
         }
@@ -206,17 +217,18 @@ impl ImportedAlias {
     }
 
     fn to_stored(&self, entity: &Entity, now_ms: u64) -> Alias {
-        let present = entity.aliases.iter().find(|alias| alias.id == self.id).cloned();
-        let present = present.unwrap_or_else(|| Alias::new(&self.mount_accessor, &self.name, now_ms));
+        let existing_alias = entity.aliases.iter().find(|alias| alias.id == self.id).cloned();
+        let existing_alias =
+            existing_alias.unwrap_or_else(|| Alias::new(&self.mount_accessor, &self.name, now_ms));
         Alias {
             id: self.id.clone(),
             mount_accessor: self.mount_accessor.clone(),
             name: self.name.clone(),
             custom_metadata: self.custom_metadata.clone(),
-            metadata: self.metadata.clone().unwrap_or(present.metadata),
-            groups: self.groups.clone().unwrap_or(present.groups),
+            metadata: self.metadata.clone().unwrap_or(existing_alias.metadata),
+            groups: self.groups.clone().unwrap_or(existing_alias.groups),
             changed_ms: now_ms,
-            ..present
+            ..existing_alias
         }
     }
 }
@@ -224,49 +236,56 @@ impl ImportedAlias {
 async fn write_group(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     const FIELD: &str = "group";
     let fields = Fields::read(&body)?;
-    let wanted = fields.deserialized::<ImportedGroup>(FIELD, "an object with the fields of a group")?;
-    let wanted = wanted.unwrap_or_default();
-    wanted
+    let imported_group =
+        fields.deserialized::<ImportedGroup>(FIELD, "an object with the fields of a group")?;
+    let imported_group = imported_group.unwrap_or_default();
+    imported_group
         .check()
         .map_err(|reason| VaultError::field(FIELD, reason))?;
-    if let Some(alias) = &wanted.alias {
+    if let Some(alias) = &imported_group.alias {
         call.check_accessor(&alias.mount_accessor).await?;
     }
-    let policies = validation::clean_policies(wanted.policies.clone(), FIELD)?;
+    let policies = validation::clean_policies(imported_group.policies.clone(), FIELD)?;
     let takes_over = fields.flag(TAKE_OVER.name)? == Some(true);
     let (home, now_ms) = (call.namespace_path(), expiry_clock_ms(&call.app));
     let change = |draft: &mut Draft<'_>| {
         let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
         let groups = Groups::load(&*draft.records(home)?)?;
-        if groups.would_form_cycle(&wanted.id, &wanted.member_group_ids) {
+        if groups.would_form_cycle(&imported_group.id, &imported_group.member_group_ids) {
             return invalid("the group would be its own member");
         }
-        let holders = wanted.holders_without_name_and_alias(&groups, now_ms);
-        if !holders.is_empty() && !takes_over {
+        let owners = imported_group.holders_without_name_and_alias(&groups, now_ms);
+        if !owners.is_empty() && !takes_over {
             return invalid("another group has the same name or alias");
         }
-        for (id, holder) in &holders {
-            group::replace(draft, home, id, Some(holder))?;
+        for (id, owner) in &owners {
+            group::replace(draft, home, id, Some(owner))?;
         }
-        let present = groups.by_id(&wanted.id);
-        let present = present.map_or_else(|| Group::new(now_ms), |present| present.touched(now_ms));
-        let alias = wanted.alias.as_ref().map(|alias| GroupAlias {
+        let existing_group = groups.by_id(&imported_group.id);
+        let existing_group = existing_group.map_or_else(
+            || Group::new(now_ms),
+            |existing_group| existing_group.touched(now_ms),
+        );
+        let alias = imported_group.alias.as_ref().map(|alias| GroupAlias {
             id: alias.id.clone(),
             mount_accessor: alias.mount_accessor.clone(),
             name: alias.name.clone(),
-            made_ms: present.alias.as_ref().map_or(now_ms, |alias| alias.made_ms),
+            made_ms: existing_group
+                .alias
+                .as_ref()
+                .map_or(now_ms, |alias| alias.made_ms),
             changed_ms: now_ms,
         });
         let group = Group {
-            id: wanted.id.clone(),
-            name: wanted.name.clone(),
-            is_external: wanted.kind == "external",
-            metadata: wanted.metadata.clone(),
+            id: imported_group.id.clone(),
+            name: imported_group.name.clone(),
+            is_external: imported_group.kind == "external",
+            metadata: imported_group.metadata.clone(),
             policies: policies.clone(),
-            entities: wanted.member_entity_ids.clone(),
-            groups: wanted.member_group_ids.clone(),
+            entities: imported_group.member_entity_ids.clone(),
+            groups: imported_group.member_group_ids.clone(),
             alias,
-            ..present
+            ..existing_group
         };
         group::replace(draft, home, &group.id, Some(&group))
     };
@@ -300,31 +319,31 @@ impl ImportedGroup {
 
     /// The other groups that have its name or alias, as they are after losing it.
     fn holders_without_name_and_alias(&self, groups: &Groups, now_ms: u64) -> BTreeMap<String, Group> {
-        let mut holders = BTreeMap::new();
-        if let Some(holder) = groups.by_name(&self.name) {
+        let mut owners = BTreeMap::new();
+        if let Some(owner) = groups.by_name(&self.name) {
             let name = Group::new(now_ms).name;
-            holders.insert(
-                holder.id.clone(),
+            owners.insert(
+                owner.id.clone(),
                 Group {
                     name,
-                    ..holder.touched(now_ms)
+                    ..owner.touched(now_ms)
                 },
             );
         }
-        let by_alias = self.alias.iter().flat_map(|alias| {
+        let alias_owners = self.alias.iter().flat_map(|alias| {
             [
                 groups.by_alias(&alias.mount_accessor, &alias.name),
                 groups.by_alias_id(&alias.id),
             ]
         });
-        for holder in by_alias.flatten() {
-            holders
-                .entry(holder.id.clone())
-                .or_insert_with(|| holder.touched(now_ms))
+        for owner in alias_owners.flatten() {
+            owners
+                .entry(owner.id.clone())
+                .or_insert_with(|| owner.touched(now_ms))
                 .alias = None;
         }
-        holders.remove(&self.id);
-        holders
+        owners.remove(&self.id);
+        owners
     }
 }
 

@@ -35,24 +35,24 @@ pub(crate) async fn find_or_create_entity(
     app: &AppState,
     caller: &Caller,
     home: &NamespacePath,
-    met: LoginAlias<'_>,
+    login_alias: LoginAlias<'_>,
     deadline: Instant,
 ) -> Result<(String, String), OperationError> {
-    met.check()?;
-    let by = EntityKey::Alias {
-        mount_accessor: met.mount_accessor,
-        name: met.name,
+    login_alias.check()?;
+    let key = EntityKey::Alias {
+        mount_accessor: login_alias.mount_accessor,
+        name: login_alias.name,
     };
     // A stale read is safe: the entity is checked again whenever the token is used.
-    if let Some(entity) = find(app, home, by, deadline).await?
+    if let Some(entity) = find(app, home, key, deadline).await?
         && entity
-            .alias(met.mount_accessor)
-            .is_some_and(|alias| met.is_up_to_date(alias))
+            .alias(login_alias.mount_accessor)
+            .is_some_and(|alias| login_alias.is_up_to_date(alias))
     {
         return entity.id_and_name_if_enabled();
     }
     let change = |draft: &mut conclave_catalog::registry::Draft<'_>| {
-        let (before, now_ms) = (find_in_draft(draft, home, by)?, expiry_clock_ms(app));
+        let (before, now_ms) = (find_in_draft(draft, home, key)?, expiry_clock_ms(app));
         let mut entity = before.as_deref().cloned().unwrap_or_else(|| Entity::new(now_ms));
         if entity.is_disabled {
             return Err(OperationError::Denied);
@@ -60,13 +60,13 @@ pub(crate) async fn find_or_create_entity(
         match entity
             .aliases
             .iter_mut()
-            .find(|alias| alias.mount_accessor == met.mount_accessor)
+            .find(|alias| alias.mount_accessor == login_alias.mount_accessor)
         {
-            Some(alias) if met.is_up_to_date(alias) => return Ok((entity.id, entity.name)),
-            Some(alias) => met.apply_to(alias, now_ms),
+            Some(alias) if login_alias.is_up_to_date(alias) => return Ok((entity.id, entity.name)),
+            Some(alias) => login_alias.apply_to(alias, now_ms),
             None => {
-                let mut alias = Alias::new(met.mount_accessor, met.name, now_ms);
-                met.apply_to(&mut alias, now_ms);
+                let mut alias = Alias::new(login_alias.mount_accessor, login_alias.name, now_ms);
+                login_alias.apply_to(&mut alias, now_ms);
                 entity.aliases.push(alias);
             }
         }
@@ -79,10 +79,10 @@ pub(crate) async fn find_or_create_entity(
         basis: AuthzPreconditions::default(),
         ..caller.clone()
     };
-    let name = audit_alias(met.mount_accessor, met.name);
-    let what = format!("who is {name} at {}", met.mount_accessor);
+    let name = audit_alias(login_alias.mount_accessor, login_alias.name);
+    let description = format!("who is {name} at {}", login_alias.mount_accessor);
     app.operations
-        .change_records(caller, &what, change, deadline)
+        .change_records(caller, &description, change, deadline)
         .await
 }
 
@@ -117,8 +117,10 @@ impl LoginAlias<'_> {
     fn apply_to(&self, alias: &mut Alias, now_ms: u64) {
         alias.metadata = self.metadata.clone();
         // A pair that the role no longer sets must stop granting access. Administrators' own pairs stay.
-        let outdated = &alias.role_metadata_keys;
-        alias.custom_metadata.retain(|key, _| !outdated.contains(key));
+        let outdated_keys = &alias.role_metadata_keys;
+        alias
+            .custom_metadata
+            .retain(|key, _| !outdated_keys.contains(key));
         alias.custom_metadata.extend(self.role_metadata.clone());
         alias.role_metadata_keys = self.role_metadata.keys().cloned().collect();
         alias.groups = self.groups.iter().cloned().collect();

@@ -45,17 +45,19 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 }
 
 async fn entity(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
-    let known = LookupKey::parse(&Fields::read(&body)?)?;
-    no_content_if_missing(&call, entities::show(&call, known.entity_key()).await)
+    let lookup_key = LookupKey::parse(&Fields::read(&body)?)?;
+    no_content_if_missing(&call, entities::show(&call, lookup_key.entity_key()).await)
 }
 
 async fn group(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
-    let known = LookupKey::parse(&Fields::read(&body)?)?;
-    let show = groups::show(&call, known.audit_name(), |groups| match known.entity_key() {
-        EntityKey::Id(id) | EntityKey::FormerId(id) => groups.by_id(id),
-        EntityKey::Name(name) => groups.by_name(name),
-        EntityKey::AliasId(id) => groups.by_alias_id(id),
-        EntityKey::Alias { mount_accessor, name } => groups.by_alias(mount_accessor, name),
+    let lookup_key = LookupKey::parse(&Fields::read(&body)?)?;
+    let show = groups::show(&call, lookup_key.audit_name(), |groups| {
+        match lookup_key.entity_key() {
+            EntityKey::Id(id) | EntityKey::FormerId(id) => groups.by_id(id),
+            EntityKey::Name(name) => groups.by_name(name),
+            EntityKey::AliasId(id) => groups.by_alias_id(id),
+            EntityKey::Alias { mount_accessor, name } => groups.by_alias(mount_accessor, name),
+        }
     });
     no_content_if_missing(&call, show.await)
 }
@@ -63,11 +65,11 @@ async fn group(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 /// A lookup without a result is a 204, not an error.
 fn no_content_if_missing(
     call: &Call,
-    answer: Result<ApiResponse, VaultError>,
+    response: Result<ApiResponse, VaultError>,
 ) -> Result<ApiResponse, VaultError> {
-    match answer {
+    match response {
         Err(VaultError::Nothing) => Ok(envelope::no_content(&call.caller, &[])),
-        answer => answer,
+        response => response,
     }
 }
 
@@ -102,7 +104,7 @@ impl LookupKey {
     /// What was asked for, as the audit log shows it.
     fn audit_name(&self) -> &str {
         match self {
-            Self::Id(supplied) | Self::Name(supplied) | Self::AliasId(supplied) => supplied,
+            Self::Id(identifier) | Self::Name(identifier) | Self::AliasId(identifier) => identifier,
             Self::Alias { mount_accessor, name } => audit_alias(mount_accessor, name),
         }
     }

@@ -21,7 +21,7 @@ use conclave_service::operations::OperationError;
 use std::collections::BTreeSet;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let at = RouteSpec::new("Merges several entities into one.")
+    let spec = RouteSpec::new("Merges several entities into one.")
         .write(Action::Put, merge)
         .fields(&[
             field(
@@ -42,7 +42,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             )
             .informational(),
         ]);
-    vec![("/identity/entity/merge", at)]
+    vec![("/identity/entity/merge", spec)]
 }
 
 const KEEP: &str = "conflicting_alias_ids_to_keep";
@@ -79,14 +79,14 @@ async fn merge(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             entity.ok_or_else(|| OperationError::Invalid(reason.to_owned()))
         };
         let before = find(draft, &to, "entity id to merge to is invalid")?;
-        let mut merged = Entity::clone(&before);
-        merged.changed_ms = expiry_clock_ms(&call.app);
+        let mut merged_entity = Entity::clone(&before);
+        merged_entity.changed_ms = expiry_clock_ms(&call.app);
         for id in &from {
-            let ended = find(draft, id, "entity id to merge from is invalid")?;
-            merged.absorb(&ended, &keep)?;
-            replace(draft, call.namespace_path(), Some(&ended), None)?;
+            let source_entity = find(draft, id, "entity id to merge from is invalid")?;
+            merged_entity.absorb(&source_entity, &keep)?;
+            replace(draft, call.namespace_path(), Some(&source_entity), None)?;
         }
-        replace(draft, call.namespace_path(), Some(&before), Some(&merged))?;
+        replace(draft, call.namespace_path(), Some(&before), Some(&merged_entity))?;
         let now = from.iter().map(|id| (id.clone(), Some(to.as_str())));
         replace_members(draft, &call, &now.collect())
     };
@@ -99,26 +99,26 @@ impl Entity {
     /// have one at the same mount.
     fn absorb(&mut self, other: &Self, keep: &[String]) -> Result<(), OperationError> {
         for alias in &other.aliases {
-            if let Some(at) = self
+            if let Some(index) = self
                 .aliases
                 .iter()
-                .position(|own| own.mount_accessor == alias.mount_accessor)
+                .position(|existing_alias| existing_alias.mount_accessor == alias.mount_accessor)
             {
-                if keep.contains(&self.aliases[at].id) {
+                if keep.contains(&self.aliases[index].id) {
                     continue;
                 }
                 if !keep.contains(&alias.id) {
                     return Err(OperationError::Invalid(format!(
                         "both entities have an alias of the mount {}: merge one entity at a time, and name the alias to \
                          keep in {KEEP}: {} or {}",
-                        alias.mount_accessor, self.aliases[at].id, alias.id
+                        alias.mount_accessor, self.aliases[index].id, alias.id
                     )));
                 }
-                self.aliases.remove(at);
+                self.aliases.remove(index);
             }
-            let mut moved = Alias::clone(alias);
-            moved.merged_from.push(other.id.clone());
-            self.aliases.push(moved);
+            let mut moved_alias = Alias::clone(alias);
+            moved_alias.merged_from.push(other.id.clone());
+            self.aliases.push(moved_alias);
         }
         self.merged.extend(other.merged.iter().cloned());
         self.merged.push(other.id.clone());

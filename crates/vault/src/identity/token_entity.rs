@@ -31,16 +31,16 @@ impl TokenEntity {
         id: &str,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let mut seen = entity::read_with_precondition(app, home, id, deadline).await?;
-        if seen.record.is_none()
+        let mut lookup = entity::read_with_precondition(app, home, id, deadline).await?;
+        if lookup.record.is_none()
             && let Some(now) = entity::find(app, home, EntityKey::FormerId(id), deadline).await?
         {
-            seen = entity::read_with_precondition(app, home, &now.id, deadline).await?;
+            lookup = entity::read_with_precondition(app, home, &now.id, deadline).await?;
         }
         Ok(Self {
             id: id.to_owned(),
-            entity: seen.record.filter(|entity| !entity.is_disabled),
-            unchanged: seen.unchanged,
+            entity: lookup.record.filter(|entity| !entity.is_disabled),
+            unchanged: lookup.unchanged,
         })
     }
 
@@ -111,9 +111,9 @@ pub(crate) async fn policies_of(
     entity: &str,
     deadline: Instant,
 ) -> Result<Vec<String>, OperationError> {
-    let known = TokenEntity::find(app, home, entity, deadline).await?;
+    let token_entity = TokenEntity::find(app, home, entity, deadline).await?;
     let records = app.operations.registry().records(home, deadline).await?;
-    Ok(known.policies(&records)?)
+    Ok(token_entity.policies(&records)?)
 }
 
 impl Entity {

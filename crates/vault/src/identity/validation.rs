@@ -29,10 +29,10 @@ pub(super) const SCIM_CLIENT_ID: Field = field(
 
 /// The same fields for a route whose path selects the record, so that the `overridden` ones are not read.
 pub(super) fn with_path_parameters(overridden: &[&str], mut fields: Vec<Field>) -> Vec<Field> {
-    for in_body in fields.iter_mut().filter(|field| overridden.contains(&field.name)) {
-        *in_body = field(
-            in_body.name,
-            in_body.kind,
+    for body_field in fields.iter_mut().filter(|field| overridden.contains(&field.name)) {
+        *body_field = field(
+            body_field.name,
+            body_field.kind,
             "Not read: the path selects the record.",
         )
         .informational();
@@ -84,7 +84,7 @@ impl Codec for Policies {
             .transpose()
     }
 
-    fn render(stored: &Vec<String>) -> Value {
-        json!(stored)
+    fn render(stored_value: &Vec<String>) -> Value {
+        json!(stored_value)
     }
 }

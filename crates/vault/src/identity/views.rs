@@ -22,14 +22,14 @@ impl MountPaths {
             .mounts
             .all(&call.address.namespace, call.deadline())
             .await?;
-        let place = |mounted: &Arc<conclave_service::mounts::LocatedMount>| {
-            let mount = &mounted.mount;
+        let to_entry = |located_mount: &Arc<conclave_service::mounts::LocatedMount>| {
+            let mount = &located_mount.mount;
             (
                 mount.accessor.clone(),
-                (mount.engine.name(), mounted.path.clone()),
+                (mount.engine.name(), located_mount.path.clone()),
             )
         };
-        Ok(Self(mounts.iter().map(place).collect()))
+        Ok(Self(mounts.iter().map(to_entry).collect()))
     }
 
     /// Adds the mount's type and path to an alias, if the mount still exists.
@@ -43,7 +43,7 @@ impl MountPaths {
 
     /// Renders an entity alias.
     pub(super) fn alias(&self, entity: &Entity, alias: &Alias) -> Value {
-        let shown = json!({
+        let view = json!({
             "id": alias.id,
             "canonical_id": entity.id,
             "mount_accessor": alias.mount_accessor,
@@ -55,17 +55,17 @@ impl MountPaths {
             "last_update_time": times::format_time(alias.changed_ms),
             "local": false,
         });
-        self.add_mount_info(&alias.mount_accessor, shown)
+        self.add_mount_info(&alias.mount_accessor, view)
     }
 
     /// Renders the short form of an alias, for lists.
     pub(super) fn alias_in_list(&self, id: &str, accessor: &str, name: &str) -> Value {
-        let shown = json!({ "id": id, "name": name, "mount_accessor": accessor });
-        self.add_mount_info(accessor, shown)
+        let view = json!({ "id": id, "name": name, "mount_accessor": accessor });
+        self.add_mount_info(accessor, view)
     }
 
     pub(super) fn group_alias(&self, group: &Group, alias: &GroupAlias) -> Value {
-        let shown = json!({
+        let view = json!({
             "id": alias.id,
             "canonical_id": group.id,
             "mount_accessor": alias.mount_accessor,
@@ -77,17 +77,17 @@ impl MountPaths {
             "last_update_time": times::format_time(alias.changed_ms),
             "local": false,
         });
-        self.add_mount_info(&alias.mount_accessor, shown)
+        self.add_mount_info(&alias.mount_accessor, view)
     }
 
     /// Renders an entity with its groups.
     pub(super) fn entity(&self, namespace: &Namespace, entity: &Entity, groups: &Groups) -> Value {
         let ids =
             |groups: &[&Arc<Group>]| -> Vec<String> { groups.iter().map(|group| group.id.clone()).collect() };
-        let [direct, inherited] = groups.memberships(entity).map(|groups| ids(&groups));
-        let all = [&direct[..], &inherited].concat();
+        let [direct, inherited_ids] = groups.memberships(entity).map(|groups| ids(&groups));
+        let group_ids = [&direct[..], &inherited_ids].concat();
         let aliases = entity.aliases.iter().map(|alias| self.alias(entity, alias));
-        let shown = json!({
+        let view = json!({
             "id": entity.id,
             "name": entity.name,
             "merged_entity_ids": list(&entity.merged),
@@ -95,11 +95,11 @@ impl MountPaths {
             "creation_time": times::format_time(entity.made_ms),
             "last_update_time": times::format_time(entity.changed_ms),
             "aliases": aliases.collect::<Vec<_>>(),
-            "group_ids": all,
+            "group_ids": group_ids,
             "direct_group_ids": direct,
-            "inherited_group_ids": inherited,
+            "inherited_group_ids": inherited_ids,
         });
-        with_settings(shown, entities::SETTINGS.render(entity))
+        with_settings(view, entities::SETTINGS.render(entity))
     }
 
     /// Renders a group with its parents. `members` are the entities that logins reported as members.
@@ -111,30 +111,30 @@ impl MountPaths {
         members: &[String],
     ) -> Value {
         let alias = group.alias.as_ref().map(|alias| self.group_alias(group, alias));
-        let above = groups.parents_of(&group.id).map(|group| group.id.as_str());
-        let named: Vec<_> = group.entities.iter().chain(members).collect();
-        let shown = json!({
+        let parent_ids = groups.parents_of(&group.id).map(|group| group.id.as_str());
+        let member_ids: Vec<_> = group.entities.iter().chain(members).collect();
+        let view = json!({
             "id": group.id,
             "name": group.name,
             "type": kind(group),
-            "member_entity_ids": (!named.is_empty()).then_some(named),
+            "member_entity_ids": (!member_ids.is_empty()).then_some(member_ids),
             "member_group_ids": (!group.groups.is_empty()).then_some(&group.groups),
-            "parent_group_ids": above.collect::<Vec<_>>(),
+            "parent_group_ids": parent_ids.collect::<Vec<_>>(),
             "alias": alias.unwrap_or_else(|| Map::new().into()),
             "namespace_id": namespace_id(namespace),
             "modify_index": group.changes,
             "creation_time": times::format_time(group.made_ms),
             "last_update_time": times::format_time(group.changed_ms),
         });
-        with_settings(shown, groups::SETTINGS.render(group))
+        with_settings(view, groups::SETTINGS.render(group))
     }
 }
 
-fn with_settings(mut shown: Value, settings: BTreeMap<&'static str, Value>) -> Value {
+fn with_settings(mut view: Value, settings: BTreeMap<&'static str, Value>) -> Value {
     for (name, value) in settings {
-        shown[name] = value;
+        view[name] = value;
     }
-    shown
+    view
 }
 
 /// The group's `type`.

@@ -31,13 +31,13 @@ pub fn issue<'a>(
     app: &'a AppState,
     caller: &'a Caller,
     address: &'a MountAddress,
-    who: AuthResult,
+    auth_result: AuthResult,
 ) -> BoxFuture<'a, Result<ApiResponse, VaultError>> {
     Box::pin(async move {
         let mount = &address.mounted.mount;
-        let policies = policies(&who.parameters)?;
-        let supplied = who.metadata.iter().chain(&who.alias_metadata);
-        if supplied
+        let policies = policies(&auth_result.parameters)?;
+        let metadata_entries = auth_result.metadata.iter().chain(&auth_result.alias_metadata);
+        if metadata_entries
             .map(|(key, value)| key.len() + value.len())
             .sum::<usize>()
             > METADATA_BYTES_MAX
@@ -47,58 +47,66 @@ pub fn issue<'a>(
         }
         let deadline = app.deadline();
         let (current, _) = current_mount(app, &address.namespace, Some(&mount.accessor)).await?;
-        let allowed = ttl_settings(&who.parameters, MountTtls::from_config(&current.mount.config));
-        let mut lifetime = allowed.for_new_token(false);
-        let is_batch = who.parameters.issues_batch_tokens(&current.mount.config);
+        let settings = ttl_settings(
+            &auth_result.parameters,
+            MountTtls::from_config(&current.mount.config),
+        );
+        let mut lifetime = settings.for_new_token(false);
+        let is_batch = auth_result.parameters.issues_batch_tokens(&current.mount.config);
         if is_batch {
             lifetime.warnings.push(TokenParameters::BATCH_WARNING.to_owned());
         }
         let ttl_ms = to_ms(lifetime.ttl.unwrap_or_default());
-        let display_name = display_name(address.mount_path(), &who.display_name);
-        let alias = sanitize_name(&who.alias);
+        let display_name = display_name(address.mount_path(), &auth_result.display_name);
+        let alias = sanitize_name(&auth_result.alias);
         let account = format!("{}/{alias}", mount.accessor);
         let role = IssuingRole {
             method: mount.engine.name().to_owned(),
             accessor: mount.accessor.clone(),
-            name: who.role,
+            name: auth_result.role,
         };
-        let mut audit_identity = role.audit_identity(Some(&alias), Some(&who.metadata));
+        let mut audit_identity = role.audit_identity(Some(&alias), Some(&auth_result.metadata));
         audit_identity.auth_mount = Some(address.mount_path().to_owned());
         audit_identity.auth_namespace = namespace_for_audit(&address.namespace);
-        let named = |name: &str| {
+        let to_principal = |name: &str| {
             let principal = Principal::new(PrincipalKind::Token, name);
             principal.expect("sanitized names are valid principal names")
         };
         let secret_id_accessor = caller
             .identity
             .as_ref()
-            .and_then(|own| own.secret_id_accessor.clone());
+            .and_then(|identity| identity.secret_id_accessor.clone());
         let mut caller = Caller {
-            principal: named(&display_name),
+            principal: to_principal(&display_name),
             identity: Some(Arc::new(audit_identity.clone())),
-            account: Some(named(&account)),
+            account: Some(to_principal(&account)),
             ..caller.clone()
         };
-        let met = LoginAlias {
+        let login_alias = LoginAlias {
             mount_accessor: &mount.accessor,
-            name: &who.alias,
-            metadata: &who.alias_metadata,
-            role_metadata: &who.parameters.alias_metadata,
-            groups: &who.groups,
+            name: &auth_result.alias,
+            metadata: &auth_result.alias_metadata,
+            role_metadata: &auth_result.parameters.alias_metadata,
+            groups: &auth_result.groups,
         };
         // A first login creates the entity even if the token is then not issued.
         let newcomer = without_preconditions(&caller);
-        let (entity, entity_name) =
-            match identity::find_or_create_entity(app, &newcomer, address.namespace_path(), met, deadline)
-                .await
-            {
-                Err(OperationError::Denied) => {
-                    let denied = OperationError::Denied.into();
-                    let alias = identity::audit_alias(&mount.accessor, &who.alias);
-                    return Err(reject_login(app, &caller, address, alias, denied).await);
-                }
-                entity => entity?,
-            };
+        let (entity, entity_name) = match identity::find_or_create_entity(
+            app,
+            &newcomer,
+            address.namespace_path(),
+            login_alias,
+            deadline,
+        )
+        .await
+        {
+            Err(OperationError::Denied) => {
+                let error = OperationError::Denied.into();
+                let alias = identity::audit_alias(&mount.accessor, &auth_result.alias);
+                return Err(reject_login(app, &caller, address, alias, error).await);
+            }
+            entity => entity?,
+        };
         audit_identity.entity_id = Some(entity.clone());
         audit_identity.entity_name = Some(entity_name);
         caller.identity = Some(Arc::new(audit_identity));
@@ -106,21 +114,21 @@ pub fn issue<'a>(
             parent: mount.logins,
             lifetime_ms: Some(ttl_ms),
             last_ms: lifetime.last.map(to_ms),
-            uses: Some(who.parameters.num_uses).filter(|uses| *uses > 0),
+            uses: Some(auth_result.parameters.num_uses).filter(|uses| *uses > 0),
             content: Token {
                 policies,
                 display_name,
                 path: address.path.to_string(),
-                meta: Some(who.metadata),
+                meta: Some(auth_result.metadata),
                 is_orphan: true,
                 is_renewable: !is_batch,
                 is_batch,
                 ttl_ms,
-                period_ms: who.parameters.period_ms,
-                explicit_max_ms: who.parameters.explicit_max_ttl_ms,
-                max_ms: to_ms(allowed.max()),
+                period_ms: auth_result.parameters.period_ms,
+                explicit_max_ms: auth_result.parameters.explicit_max_ttl_ms,
+                max_ms: to_ms(settings.max()),
                 renewal_ttl_ms: None,
-                bound_to: token_bound_cidrs(&who.parameters, &caller),
+                bound_to: token_bound_cidrs(&auth_result.parameters, &caller),
                 role: Some(role),
                 entity: Some(entity),
                 account: Some(account),
@@ -131,40 +139,40 @@ pub fn issue<'a>(
         Arc::make_mut(caller.identity.get_or_insert_default()).secret_id_accessor = secret_id_accessor;
         let (names, home) = (token_names(&address.namespace), address.namespace_path());
         let subgroup = Subgroup::by_segment(&new.content);
-        let granting =
+        let grant_future =
             app.leases
                 .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
-        let granted = match granting.await {
+        let grant = match grant_future.await {
             // All of the mount's tokens were just revoked. A retry is ordered after that.
             Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
-            granted => granted?,
+            grant => grant?,
         };
-        let of_identity = identity_policies(app, home, &granted.lease.content).await;
-        let of_identity = of_identity.unwrap_or_default();
-        let auth = Auth::new(&granted.lease, &granted.bearer, &of_identity);
+        let entity_policies = identity_policies(app, home, &grant.lease.content).await;
+        let entity_policies = entity_policies.unwrap_or_default();
+        let auth = Auth::new(&grant.lease, &grant.bearer, &entity_policies);
         Ok(envelope::ok_with_auth(&caller, &auth, &lifetime.warnings))
     })
 }
 
-/// Audits a failed login, possibly aggregated with others from the same address. `who` is the name that the
-/// caller tried. Returns `refusal`, or the error that prevented the audit entry.
+/// Audits a failed login, possibly aggregated with others from the same address. `login_name` is the name that the
+/// caller tried. Returns `rejection`, or the error that prevented the audit entry.
 pub fn reject_login<'a>(
     app: &'a AppState,
     caller: &'a Caller,
     address: &'a MountAddress,
-    who: &'a str,
-    refusal: VaultError,
+    login_name: &'a str,
+    rejection: VaultError,
 ) -> BoxFuture<'a, VaultError> {
     Box::pin(async move {
-        let what = format!("{}login as {}", address.mount_path(), sanitize_name(who));
+        let description = format!("{}login as {}", address.mount_path(), sanitize_name(login_name));
         let caller = without_preconditions(caller);
-        let (subject, deadline) = (Subject::Other(&what), app.deadline());
+        let (subject, deadline) = (Subject::Other(&description), app.deadline());
         match app
             .operations
             .deny(&caller, Action::Login, subject, deadline)
             .await
         {
-            OperationError::Denied => refusal,
+            OperationError::Denied => rejection,
             error => error.into(),
         }
     })
@@ -226,10 +234,10 @@ fn display_name(mount: &str, name: &str) -> String {
 
 /// Makes a name fit for the audit log: truncated, and without control characters.
 fn sanitize_name(name: &str) -> String {
-    let plain = |character: char| if character.is_control() { '-' } else { character };
-    let mut name: String = name.chars().map(plain).collect();
-    let mut ends = (0..=name.len().min(NAME_BYTES_MAX)).rev();
-    let end = ends.find(|end| name.is_char_boundary(*end));
+    let sanitize_char = |character: char| if character.is_control() { '-' } else { character };
+    let mut name: String = name.chars().map(sanitize_char).collect();
+    let mut offsets = (0..=name.len().min(NAME_BYTES_MAX)).rev();
+    let end = offsets.find(|end| name.is_char_boundary(*end));
     name.truncate(end.unwrap_or_default());
     name
 }
@@ -257,7 +265,7 @@ mod tests {
 
     #[test]
     fn a_login_never_gives_the_root_policy() {
-        let given = |policies: &[&str], no_default_policy| {
+        let policies_for = |policies: &[&str], no_default_policy| {
             let parameters = TokenParameters {
                 policies: policies.iter().map(|&policy| policy.to_owned()).collect(),
                 no_default_policy,
@@ -273,11 +281,14 @@ mod tests {
                     .collect::<Vec<_>>(),
             )
         };
-        assert_eq!(given(&[], false), some(&["default"]));
-        assert_eq!(given(&["B", "a", "b"], false), some(&["a", "b", "default"]));
-        assert_eq!(given(&["a"], true), some(&["a"]));
+        assert_eq!(policies_for(&[], false), some(&["default"]));
+        assert_eq!(
+            policies_for(&["B", "a", "b"], false),
+            some(&["a", "b", "default"])
+        );
+        assert_eq!(policies_for(&["a"], true), some(&["a"]));
         for rejected in ["root", "Root", "response-wrapping"] {
-            assert_eq!(given(&["a", rejected], false), None, "{rejected}");
+            assert_eq!(policies_for(&["a", rejected], false), None, "{rejected}");
         }
     }
 }

@@ -30,7 +30,7 @@ pub async fn find<R: Record>(
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
     match read_local(app, home, &name, deadline).await? {
-        Some(found) => Ok(Some(found)),
+        Some(login_record) => Ok(Some(login_record)),
         None => find_after_barrier(app, home, name, deadline).await,
     }
 }
@@ -52,8 +52,8 @@ async fn read_local<R: Record>(
     name: &str,
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
-    let looking = app.operations.registry().lookup(home, name, deadline);
-    let RecordLookup { record, unchanged } = looking.await?;
+    let lookup = app.operations.registry().lookup(home, name, deadline);
+    let RecordLookup { record, unchanged } = lookup.await?;
     let name = name.to_owned();
     Ok(record.map(|record| LoginRecord {
         name,
@@ -76,19 +76,20 @@ impl<R: Record + PartialEq> LoginRecord<R> {
         self,
         app: &Arc<AppState>,
         home: &NamespacePath,
-        presented: Option<PresentedLease>,
+        presented_lease: Option<PresentedLease>,
     ) -> AuthzPreconditions {
-        let living = presented.map(|PresentedLease { lease, .. }| Precondition::Living { lease });
-        let by = living.into_iter().chain([self.unchanged]).collect();
-        let judge = LoginAuthorizer {
+        let lease_precondition =
+            presented_lease.map(|PresentedLease { lease, .. }| Precondition::Living { lease });
+        let preconditions = lease_precondition.into_iter().chain([self.unchanged]).collect();
+        let authorizer = LoginAuthorizer {
             app: app.clone(),
             home: home.clone(),
             found: self,
-            presented,
+            presented: presented_lease,
             is_use_spent: AtomicBool::new(false),
         };
-        let basis = AuthzPreconditions::new(Arc::new(judge), by);
-        match presented {
+        let basis = AuthzPreconditions::new(Arc::new(authorizer), preconditions);
+        match presented_lease {
             Some(PresentedLease {
                 lease,
                 is_counted: true,
@@ -110,7 +111,7 @@ impl<R: Record + PartialEq> LoginRecord<R> {
         let current = read_local::<R>(app, home, &self.name, app.deadline()).await?;
         let current = current.filter(|current| current.record == self.record);
         let current = current.ok_or(OperationError::JudgedAnew)?;
-        let unchanged = current.unchanged;
+        let precondition = current.unchanged;
         let authorizer = LoginAuthorizer {
             app: app.clone(),
             home: home.clone(),
@@ -118,7 +119,7 @@ impl<R: Record + PartialEq> LoginRecord<R> {
             presented: None,
             is_use_spent: AtomicBool::new(false),
         };
-        Ok(basis.and(Arc::new(authorizer), vec![unchanged]))
+        Ok(basis.and(Arc::new(authorizer), vec![precondition]))
     }
 }
 
@@ -139,29 +140,32 @@ impl<R: Record + PartialEq> Authorizer for LoginAuthorizer<R> {
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let now_ms = self.app.cluster.read_barrier(deadline).await?.now_ms();
-            let seen = self
+            let lookup = self
                 .app
                 .operations
                 .registry()
                 .lookup::<R>(&self.home, &self.found.name, deadline);
-            let seen = seen.await.map_err(|error| to_authz_error(error.into()))?;
-            let is_there = seen.record.is_some();
-            let is_same = seen.record.is_some_and(|record| *record == *self.found.record);
-            let mut by = vec![seen.unchanged];
-            let mut lives = true;
+            let lookup = lookup.await.map_err(|error| to_authz_error(error.into()))?;
+            let exists = lookup.record.is_some();
+            let is_same = lookup.record.is_some_and(|record| *record == *self.found.record);
+            let mut preconditions = vec![lookup.unchanged];
+            let mut is_lease_valid = true;
             if let Some(PresentedLease { lease, .. }) = self.presented
                 && !self.is_use_spent.load(Ordering::Acquire)
             {
                 let view = self.app.cluster.view().lease(lease, now_ms)?;
-                lives = view.is_some_and(|view| view.is_living);
-                by.insert(0, Precondition::Living { lease });
+                is_lease_valid = view.is_some_and(|view| view.is_living);
+                preconditions.insert(0, Precondition::Living { lease });
             }
-            if is_there && !is_same && lives {
+            if exists && !is_same && is_lease_valid {
                 // This is not a denial: a retry may succeed with the changed record.
                 return Err(AuthzError::Changed);
             }
-            let is_allowed = is_same && lives;
-            Ok(AuthzDecision { is_allowed, by })
+            let is_allowed = is_same && is_lease_valid;
+            Ok(AuthzDecision {
+                is_allowed,
+                by: preconditions,
+            })
         })
     }
 
@@ -174,7 +178,7 @@ impl<R: Record + PartialEq> Authorizer for LoginAuthorizer<R> {
 pub fn to_authz_error(error: OperationError) -> AuthzError {
     match error {
         OperationError::Sealed { reason } => reason.into(),
-        OperationError::Damaged(what) => AuthzError::Damaged(what),
+        OperationError::Damaged(message) => AuthzError::Damaged(message),
         _ => ProposeError::NoLeader.into(),
     }
 }

@@ -36,16 +36,22 @@ pub trait MethodRole: Record + Clone + Default {
 }
 
 /// Takes the list path without and with a trailing slash, then the path of one role.
-pub fn routes<R: MethodRole>([all, all_too, one]: [&'static str; 3]) -> Vec<(&'static str, RouteSpec)> {
+pub fn routes<R: MethodRole>(
+    [list_path, all_too, role_path]: [&'static str; 3],
+) -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let of_all = || RouteSpec::new("Lists the roles.").list(List, records::list::<R>);
-    let of_one = RouteSpec::new("A role that users or applications log in with.")
+    let list_route = || RouteSpec::new("Lists the roles.").list(List, records::list::<R>);
+    let role_route = RouteSpec::new("A role that users or applications log in with.")
         .read(Info, read::<R>)
         .write(Put, write::<R>)
         .delete(Delete, delete::<R>)
         .fields(&R::fields())
         .with_options(RouteOptions::with_existence_check(records::exists::<R>));
-    vec![(all, of_all()), (all_too, of_all()), (one, of_one)]
+    vec![
+        (list_path, list_route()),
+        (all_too, list_route()),
+        (role_path, role_route),
+    ]
 }
 
 async fn read<R: MethodRole>(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -60,15 +66,17 @@ async fn write<R: MethodRole>(
 ) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
-    let collected = Mutex::new(Vec::new());
-    let made = |present: Option<&R>| {
-        let mut role = present.cloned().unwrap_or_default();
+    let collected_warnings = Mutex::new(Vec::new());
+    let update_role = |existing_role: Option<&R>| {
+        let mut role = existing_role.cloned().unwrap_or_default();
         let warnings = role.update(&fields)?;
-        *collected.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
+        *collected_warnings.lock().unwrap_or_else(PoisonError::into_inner) = warnings;
         Ok(role)
     };
-    records::change(&call, &name, made).await?;
-    let mut warnings = collected.into_inner().unwrap_or_else(PoisonError::into_inner);
+    records::change(&call, &name, update_role).await?;
+    let mut warnings = collected_warnings
+        .into_inner()
+        .unwrap_or_else(PoisonError::into_inner);
     warnings.extend(fields.warnings(&R::fields()));
     Ok(envelope::no_content(&call.caller, &warnings))
 }

@@ -64,8 +64,8 @@ pub fn login_field(fields: &Fields, name: &'static str) -> Option<String> {
 
 /// Converts an error for use inside a change of records, where only the service layer's errors can be
 /// returned.
-pub fn into_operation_error(refusal: VaultError) -> OperationError {
-    match refusal {
+pub fn into_operation_error(error: VaultError) -> OperationError {
+    match error {
         VaultError::Operation(error) => error,
         other => OperationError::Invalid(other.message()),
     }

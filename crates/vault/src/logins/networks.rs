@@ -17,13 +17,13 @@ pub fn parse(fields: &Fields, name: &'static str) -> Result<Option<Vec<IpNet>>, 
         return Err(VaultError::field(name, reason));
     }
     let networks = texts.iter().map(|text| parse_network(text));
-    let wrong = || {
+    let type_error = || {
         VaultError::field(
             name,
             "it must be a list of addresses, or networks like 10.0.0.0/8",
         )
     };
-    networks.collect::<Option<_>>().map(Some).ok_or_else(wrong)
+    networks.collect::<Option<_>>().map(Some).ok_or_else(type_error)
 }
 
 fn parse_network(text: &str) -> Option<IpNet> {
@@ -33,14 +33,14 @@ fn parse_network(text: &str) -> Option<IpNet> {
 
 /// Formats networks for a response. A single address has no prefix length.
 pub(crate) fn render(networks: &[IpNet]) -> Vec<String> {
-    let written = networks.iter().map(|network| {
+    let texts = networks.iter().map(|network| {
         if network.prefix_len() == network.max_prefix_len() {
             network.addr().to_string()
         } else {
             network.to_string()
         }
     });
-    written.collect()
+    texts.collect()
 }
 
 /// Whether an address is in one of the networks. An empty list allows every address.
@@ -49,10 +49,10 @@ pub fn allows(networks: &[IpNet], address: IpAddr) -> bool {
     networks.is_empty() || networks.iter().any(|network| network.contains(&address))
 }
 
-/// Whether each of `networks` is inside one of `whole`. An empty `whole` allows everything.
-pub fn are_within(networks: &[IpNet], whole: &[IpNet]) -> bool {
-    let is_within = |network: &IpNet| whole.iter().any(|whole| whole.contains(network));
-    whole.is_empty() || networks.iter().all(is_within)
+/// Whether each of `networks` is inside one of `supernets`. An empty `supernets` allows everything.
+pub fn are_within(networks: &[IpNet], supernets: &[IpNet]) -> bool {
+    let is_within = |network: &IpNet| supernets.iter().any(|supernet| supernet.contains(network));
+    supernets.is_empty() || networks.iter().all(is_within)
 }
 
 #[cfg(test)]
@@ -62,8 +62,7 @@ mod tests {
     fn networks(text: &str) -> Vec<IpNet> {
         let fields = Fields::read(format!("{{\"a\":{text:?}}}").as_bytes());
         let read = fields.and_then(|fields| parse(&fields, "a"));
-        read.unwrap_or_else(|refusal| panic!("{text}: {refusal:?}"))
-            .unwrap()
+        read.unwrap_or_else(|error| panic!("{text}: {error:?}")).unwrap()
     }
 
     #[test]
@@ -74,7 +73,7 @@ mod tests {
         assert_eq!(render(&networks("127.0.0.1/32")), ["127.0.0.1"]);
         for text in ["10.0.0.0/33", "localhost", "/tmp/socket", "1.2.3"] {
             let fields = Fields::read(format!("{{\"a\":[{text:?}]}}").as_bytes());
-            let read = parse(&fields.unwrap_or_else(|refusal| panic!("{refusal:?}")), "a");
+            let read = parse(&fields.unwrap_or_else(|error| panic!("{error:?}")), "a");
             assert!(matches!(read, Err(VaultError::Field { name: "a", .. })), "{text}");
         }
     }

@@ -186,14 +186,17 @@ impl TokenParameters {
         }
     }
 
-    /// The request fields. `known` lists the deprecated names that the auth method also accepts.
-    pub fn fields(known: &[DeprecatedField]) -> Vec<Field> {
+    /// The request fields. `deprecated_fields` lists the deprecated names that the auth method also accepts.
+    pub fn fields(deprecated_fields: &[DeprecatedField]) -> Vec<Field> {
         const DEPRECATED: &str = "Deprecated name of the same field with the prefix `token_`.";
         let mut fields = SETTINGS.fields();
-        for former in known {
-            let current = fields.iter().find(|field| field.name == former.current_name());
-            let deprecated = current.map(|current| field(former.name(), current.kind, DEPRECATED));
-            fields.extend(deprecated);
+        for deprecated_field in deprecated_fields {
+            let current = fields
+                .iter()
+                .find(|field| field.name == deprecated_field.current_name());
+            let legacy_field =
+                current.map(|current| field(deprecated_field.name(), current.kind, DEPRECATED));
+            fields.extend(legacy_field);
         }
         fields
     }
@@ -219,10 +222,14 @@ impl TokenParameters {
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
-    pub fn update(&mut self, fields: &Fields, known: &[DeprecatedField]) -> Result<(), VaultError> {
+    pub fn update(
+        &mut self,
+        fields: &Fields,
+        deprecated_fields: &[DeprecatedField],
+    ) -> Result<(), VaultError> {
         // The deprecated names come first, so that the current name wins if a request has both.
-        for former in known {
-            self.update_deprecated(fields, *former)?;
+        for deprecated_field in deprecated_fields {
+            self.update_deprecated(fields, *deprecated_field)?;
         }
         SETTINGS.update(self, fields)?;
         self.check()
@@ -235,13 +242,22 @@ impl TokenParameters {
     }
 
     /// Stores a value given under a deprecated name. Reads show that name until the current one is written.
-    fn update_deprecated(&mut self, fields: &Fields, former: DeprecatedField) -> Result<(), VaultError> {
-        if fields.has(former.name()) {
-            self.former.insert(former);
-        } else if fields.has(former.current_name()) {
-            self.former.remove(&former);
+    fn update_deprecated(
+        &mut self,
+        fields: &Fields,
+        deprecated_field: DeprecatedField,
+    ) -> Result<(), VaultError> {
+        if fields.has(deprecated_field.name()) {
+            self.former.insert(deprecated_field);
+        } else if fields.has(deprecated_field.current_name()) {
+            self.former.remove(&deprecated_field);
         }
-        SETTINGS.update_one(self, former.current_name(), fields, former.name())
+        SETTINGS.update_one(
+            self,
+            deprecated_field.current_name(),
+            fields,
+            deprecated_field.name(),
+        )
     }
 
     fn update_type(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
@@ -279,14 +295,14 @@ impl TokenParameters {
 
     /// The settings as a read of the role or user returns them.
     pub fn render(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = SETTINGS.render(self);
-        for former in &self.former {
-            let value = shown[former.current_name()].clone();
+        let mut view = SETTINGS.render(self);
+        for deprecated_field in &self.former {
+            let value = view[deprecated_field.current_name()].clone();
             if value != json!(0) && value != json!([]) {
-                shown.insert(former.name(), value);
+                view.insert(deprecated_field.name(), value);
             }
         }
-        shown
+        view
     }
 }
 
@@ -316,8 +332,8 @@ impl Codec for PolicyNames {
         }
     }
 
-    fn render(stored: &Vec<String>) -> Value {
-        json!(stored)
+    fn render(stored_value: &Vec<String>) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -333,8 +349,8 @@ impl Codec for AddressesOrCidrs {
         networks::parse(fields, name)
     }
 
-    fn render(stored: &Vec<IpNet>) -> Value {
-        networks::render(stored).into()
+    fn render(stored_value: &Vec<IpNet>) -> Value {
+        networks::render(stored_value).into()
     }
 }
 
@@ -362,14 +378,14 @@ mod tests {
             "token_bound_cidrs":["10.0.0.0/8"],"token_no_default_policy":true}"#;
         apply_update(&mut parameters, body).unwrap();
         apply_update(&mut parameters, r#"{"token_ttl":"30m","token_policies":null}"#).unwrap();
-        let shown = serde_json::to_value(parameters.render()).unwrap();
+        let view = serde_json::to_value(parameters.render()).unwrap();
         let expected = json!({
             "token_bound_cidrs": ["10.0.0.0/8"], "token_explicit_max_ttl": 0, "token_max_ttl": 7200,
             "token_no_default_policy": true, "token_num_uses": 3, "token_period": 0, "token_policies": ["a", "b"],
             "token_strictly_bind_ip": false, "token_ttl": 1800, "token_type": "default",
             "alias_metadata": {},
         });
-        assert_eq!(shown, expected);
+        assert_eq!(view, expected);
         let written = serde_json::to_vec(&parameters).unwrap();
         assert!(serde_json::from_slice::<TokenParameters>(&written).unwrap() == parameters);
         assert!(serde_json::from_str::<TokenParameters>("{}").unwrap() == TokenParameters::default());

@@ -28,19 +28,19 @@ pub fn exists<'a, R: Record>(
     deadline: Instant,
 ) -> BoxFuture<'a, Result<bool, OperationError>> {
     Box::pin(async move {
-        let (Some(mounted), Some(rest)) = (&target.mounted, target.rest()) else {
+        let (Some(located_mount), Some(rest)) = (&target.mounted, target.rest()) else {
             return Ok(false);
         };
         let name = rest.split('/').nth(1).unwrap_or_default();
         // Only token roles have case-sensitive names.
-        let name = match mounted.mount.engine {
+        let name = match located_mount.mount.engine {
             Engine::Token => name.to_owned(),
             _ => name.to_lowercase(),
         };
-        let record = format!("{}/{name}", mounted.mount.accessor);
-        let found =
+        let record = format!("{}/{name}", located_mount.mount.accessor);
+        let lookup =
             login_preconditions::find_after_barrier::<R>(app, &target.namespace.home, record, deadline);
-        Ok(found.await?.is_some())
+        Ok(lookup.await?.is_some())
     })
 }
 
@@ -49,10 +49,11 @@ pub async fn audited_read<R: Record>(call: &Call, name: &str) -> Result<Arc<R>, 
     let name = record_name(&call.address, name);
     call.audit_lookup(&format!("{} {name}", R::KIND)).await?;
     let registry = call.app.operations.registry();
-    let seen = registry
+    let lookup = registry
         .lookup::<R>(call.namespace_path(), &name, call.deadline())
         .await;
-    seen.map_err(OperationError::from)?
+    lookup
+        .map_err(OperationError::from)?
         .record
         .ok_or(VaultError::Nothing)
 }
@@ -63,10 +64,12 @@ pub async fn change<R: Record>(
     name: &str,
     change: impl Fn(Option<&R>) -> Result<R, VaultError> + Send + Sync,
 ) -> Result<(), VaultError> {
-    let change = |present: Result<Option<Arc<R>>, _>| {
+    let change = |existing_record: Result<Option<Arc<R>>, _>| {
         // A corrupt record can be overwritten.
-        let present = present.ok().flatten();
-        change(present.as_deref()).map(Some).map_err(into_operation_error)
+        let existing_record = existing_record.ok().flatten();
+        change(existing_record.as_deref())
+            .map(Some)
+            .map_err(into_operation_error)
     };
     write(call, name, &change).await
 }
@@ -79,14 +82,14 @@ pub async fn delete<R: Record>(call: &Call, name: &str) -> Result<ApiResponse, V
 
 async fn write<R: Record>(call: &Call, name: &str, change: &ChangeRecordFn<'_, R>) -> Result<(), VaultError> {
     let (name, operations) = (record_name(&call.address, name), &call.app.operations);
-    let changing = operations.change_record::<R>(
+    let change_future = operations.change_record::<R>(
         &call.caller,
         call.namespace_path(),
         &name,
         change,
         call.deadline(),
     );
-    Ok(changing.await?)
+    Ok(change_future.await?)
 }
 
 /// Lists the names of a mount's records of one kind.

@@ -37,10 +37,10 @@ impl<'a> Renewal<'a> {
     pub fn parameters_of<R: Record>(self, parameters: fn(&R) -> &TokenParameters) -> RenewalFuture<'a> {
         Box::pin(async move {
             let name = format!("{}/{}", self.role.accessor, self.role.name);
-            let found =
+            let login_record =
                 login_preconditions::find_after_barrier::<R>(self.app, self.home, name, self.deadline)
                     .await?;
-            Ok(found.map(|found| parameters(&found.record).clone()))
+            Ok(login_record.map(|login_record| parameters(&login_record.record).clone()))
         })
     }
 }

@@ -52,8 +52,8 @@ impl AdmittedToken for NativeToken {
         access: SecretAccess<'a>,
     ) -> BoxFuture<'a, Result<Caller, OperationError>> {
         Box::pin(async move {
-            let authorized = self.authorize_kv_requests(caller, name, access).await;
-            authorized.map_err(to_operation_error)
+            let outcome = self.authorize_kv_requests(caller, name, access).await;
+            outcome.map_err(to_operation_error)
         })
     }
 
@@ -64,8 +64,8 @@ impl AdmittedToken for NativeToken {
         is_new: bool,
     ) -> BoxFuture<'a, Result<bool, OperationError>> {
         Box::pin(async move {
-            let allowed = self.would_allow_kv_requests(name, access, is_new).await;
-            allowed.map_err(to_operation_error)
+            let outcome = self.would_allow_kv_requests(name, access, is_new).await;
+            outcome.map_err(to_operation_error)
         })
     }
 
@@ -75,13 +75,14 @@ impl AdmittedToken for NativeToken {
         store: &'a StorePath,
     ) -> BoxFuture<'a, Result<Caller, OperationError>> {
         Box::pin(async move {
-            let (mut caller, target, held) = (caller.clone(), self.target.clone(), self.held.clone());
+            let (mut caller, target, presented_token) =
+                (caller.clone(), self.target.clone(), self.held.clone());
             let scope = TokenScope::Listing;
             grants::grant(
                 &self.app,
                 &mut caller,
                 target,
-                held,
+                presented_token,
                 self.action,
                 scope,
                 store.clone(),
@@ -98,8 +99,8 @@ impl AdmittedToken for NativeToken {
         name: Option<&'a str>,
     ) -> BoxFuture<'a, Result<PolicyReader, OperationError>> {
         Box::pin(async move {
-            let authorized = self.authorize_policy_request(caller, namespace, name).await;
-            authorized.map_err(to_operation_error)
+            let outcome = self.authorize_policy_request(caller, namespace, name).await;
+            outcome.map_err(to_operation_error)
         })
     }
 
@@ -112,10 +113,13 @@ impl AdmittedToken for NativeToken {
                 return Ok(());
             };
             if !token.content.is_root() {
-                let (app, by) = (&self.app, PreconditionGranularity::Namespaces);
+                let (app, granularity) = (&self.app, PreconditionGranularity::Namespaces);
                 let (acl, _) =
-                    policies::acl_for_token(app, namespace, &token.content, by, app.deadline()).await?;
-                mounts.retain(|mounted| acl.has_capability_below(&mounted.namespace.path, &mounted.path));
+                    policies::acl_for_token(app, namespace, &token.content, granularity, app.deadline())
+                        .await?;
+                mounts.retain(|located_mount| {
+                    acl.has_capability_below(&located_mount.namespace.path, &located_mount.path)
+                });
             }
             Ok(())
         })
@@ -146,10 +150,10 @@ impl AdmittedToken for NativeToken {
     }
 
     fn leases(&self) -> Option<TokenLeases<'_>> {
-        self.held.as_ref().map(|held| TokenLeases {
-            token: &held.token,
-            namespace: &held.namespace,
-            session: held.session.as_ref(),
+        self.held.as_ref().map(|presented_token| TokenLeases {
+            token: &presented_token.token,
+            namespace: &presented_token.namespace,
+            session: presented_token.session.as_ref(),
         })
     }
 }
@@ -181,12 +185,12 @@ impl NativeToken {
             )),
             ..caller.clone()
         };
-        let asked = RouteOperation {
+        let route_operation = RouteOperation {
             operation,
             action: self.action,
             options: RouteOptions::DEFAULT,
         };
-        let question = PolicyRequest::new(Arc::new(target), asked, RequestParameters::None);
+        let question = PolicyRequest::new(Arc::new(target), route_operation, RequestParameters::None);
         let (bearer, _) =
             authorize::authorize_request(&self.app, &mut caller, question, self.held.clone()).await?;
         Ok(PolicyReader {

@@ -28,37 +28,45 @@ use futures::future::BoxFuture;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::time::Instant;
 
-/// Gives `caller` the grants of its token. `held` is `None` for the root token of a development cluster. `listed` is the
+/// Gives `caller` the grants of its token. `presented_token` is `None` for the root token of a development cluster. `listed_store` is the
 /// store of [`TokenScope::Listing`].
 pub(super) async fn grant(
     app: &Arc<AppState>,
     caller: &mut Caller,
     target: Arc<RequestTarget>,
-    held: Option<PresentedToken>,
+    presented_token: Option<PresentedToken>,
     action: Action,
     scope: TokenScope,
-    listed: StorePath,
+    listed_store: StorePath,
 ) -> Result<(), OperationError> {
     let rules = GrantRules {
         app: app.clone(),
         scope,
-        listed,
-        namespace: held
+        listed: listed_store,
+        namespace: presented_token
             .as_ref()
-            .map_or_else(Namespace::root, |held| held.namespace.clone()),
+            .map_or_else(Namespace::root, |presented_token| {
+                presented_token.namespace.clone()
+            }),
     };
-    let limited = held.as_ref().filter(|held| held.token.uses_left.is_some());
-    let to_spend = limited.map(|held| held.token.id);
-    let asked = RouteOperation {
+    let limited_use_token = presented_token
+        .as_ref()
+        .filter(|presented_token| presented_token.token.uses_left.is_some());
+    let limited_use_id = limited_use_token.map(|presented_token| presented_token.token.id);
+    let route_operation = RouteOperation {
         operation: Operation::Read,
         action,
         options: RouteOptions::ANY_TOKEN,
     };
     let path_preconditions = target.by.clone();
-    let question = Arc::new(PolicyRequest::new(target, asked, RequestParameters::None));
-    let policies = PolicyAuthorizer::new(app, question, held);
-    let (by, deadline) = (PreconditionGranularity::Namespaces, app.deadline());
-    let decision = policies.decide(path_preconditions, by, deadline).await?;
+    let question = Arc::new(PolicyRequest::new(
+        target,
+        route_operation,
+        RequestParameters::None,
+    ));
+    let policies = PolicyAuthorizer::new(app, question, presented_token);
+    let (granularity, deadline) = (PreconditionGranularity::Namespaces, app.deadline());
+    let decision = policies.decide(path_preconditions, granularity, deadline).await?;
     let initial = Arc::new(rules.apply(&decision, deadline).await?);
     caller.grants = initial.clone();
     let grants = Arc::new(TokenGrants {
@@ -68,7 +76,7 @@ pub(super) async fn grant(
         initial,
     });
     let basis = AuthzPreconditions::new(grants.clone(), decision.by).granting(move || grants.current());
-    caller.basis = match to_spend {
+    caller.basis = match limited_use_id {
         Some(lease) => basis.spending(lease),
         None => basis,
     };
@@ -96,11 +104,11 @@ impl TokenGrants {
 impl Authorizer for TokenGrants {
     fn judge(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let decision = self.policies.decide_after_barrier(by, deadline).await?;
+            let decision = self.policies.decide_after_barrier(granularity, deadline).await?;
             let grants = Arc::new(self.rules.apply(&decision, deadline).await?);
             *self.current.lock().unwrap_or_else(PoisonError::into_inner) = grants;
             Ok(AuthzDecision {
@@ -148,16 +156,16 @@ impl GrantRules {
     }
 
     fn cluster_permissions(&self, acl: &Acl) -> Grants {
-        let mut rights = Vec::new();
+        let mut permissions = Vec::new();
         for (right, path, operation) in [
             (Right::Audit, AUDIT_PATH, Operation::Read),
             (Right::Operate, OPERATE_PATH, Operation::Update),
         ] {
             if self.namespace.is_root() && acl.allows_by_exact_rule(path, operation) {
-                rights.push(right);
+                permissions.push(right);
             }
         }
-        Grants::cluster_wide(&rights)
+        Grants::cluster_wide(&permissions)
     }
 
     /// The listed names, and `info` on those whose metadata is readable. No grants at all if the token has no capability in any mount concerned.
@@ -172,7 +180,9 @@ impl GrantRules {
                 mounts.extend(kv_mounts(&self.app, namespace, deadline).await?);
             }
         }
-        mounts.retain(|mounted| acl.has_capability_below(&mounted.namespace.path, &mounted.path));
+        mounts.retain(|located_mount| {
+            acl.has_capability_below(&located_mount.namespace.path, &located_mount.path)
+        });
         if mounts.is_empty() {
             return Ok(Grants::none());
         }

@@ -52,18 +52,18 @@ impl NativeToken {
     ) -> Result<Caller, VaultError> {
         let (app, deadline) = (&self.app, self.app.deadline());
         let store = name.store_path();
-        let mut mounted = locate(app, &store, deadline).await?;
-        if mounted.is_none() {
+        let mut located_mount = locate(app, &store, deadline).await?;
+        if located_mount.is_none() {
             // Another node may just have restored the mount.
             let barrier = app.cluster.read_barrier(deadline).await;
             barrier.map_err(OperationError::from)?;
-            mounted = locate(app, &store, deadline).await?;
+            located_mount = locate(app, &store, deadline).await?;
         }
-        let Some(mounted) = mounted.filter(|_| self.can_address(name)) else {
-            let denied = app
+        let Some(located_mount) = located_mount.filter(|_| self.can_address(name)) else {
+            let denial = app
                 .operations
                 .deny(caller, self.action, Subject::Secret(name), deadline);
-            return Err(denied.await.into());
+            return Err(denial.await.into());
         };
         // The policies authorize the request, so grants must not restrict it.
         let mut caller = Caller {
@@ -71,21 +71,25 @@ impl NativeToken {
             basis: AuthzPreconditions::default(),
             ..caller.clone()
         };
-        for request in self.fields.requests(&mounted, access)? {
-            let target = self.resolve(&mounted, request.route, name).await?;
+        for request in self.fields.requests(&located_mount, access)? {
+            let target = self.resolve(&located_mount, request.route, name).await?;
             let mut options = RouteOptions::CREATES_SECRETS;
             if !matches!(request.route, "" | DATA | METADATA) {
                 options.existence_check = None;
             }
-            let asked = RouteOperation {
+            let route_operation = RouteOperation {
                 operation: request.operation,
                 action: self.action,
                 options,
             };
-            let held = self.held.as_ref();
-            caller.asked = Some(authenticate::describe_for_audit(held, &target, request.operation));
-            let question = PolicyRequest::new(Arc::new(target), asked, request.parameters);
-            authorize::authorize_request(app, &mut caller, question, held.cloned()).await?;
+            let presented_token = self.held.as_ref();
+            caller.asked = Some(authenticate::describe_for_audit(
+                presented_token,
+                &target,
+                request.operation,
+            ));
+            let question = PolicyRequest::new(Arc::new(target), route_operation, request.parameters);
+            authorize::authorize_request(app, &mut caller, question, presented_token.cloned()).await?;
         }
         Ok(caller)
     }
@@ -99,15 +103,15 @@ impl NativeToken {
     ) -> Result<bool, VaultError> {
         let (app, deadline) = (&self.app, self.app.deadline());
         let store = name.store_path();
-        let mounted = locate(app, &store, deadline).await?;
-        let Some(mounted) = mounted.filter(|_| self.can_address(name)) else {
+        let located_mount = locate(app, &store, deadline).await?;
+        let Some(located_mount) = located_mount.filter(|_| self.can_address(name)) else {
             return Ok(false);
         };
-        for request in self.fields.requests(&mounted, access)? {
-            let target = self.resolve(&mounted, request.route, name).await?;
+        for request in self.fields.requests(&located_mount, access)? {
+            let target = self.resolve(&located_mount, request.route, name).await?;
             let mut options = RouteOptions::CREATES_SECRETS;
             options.existence_check = None;
-            let asked = RouteOperation {
+            let route_operation = RouteOperation {
                 operation: if is_new {
                     Operation::Create
                 } else {
@@ -116,7 +120,7 @@ impl NativeToken {
                 action: self.action,
                 options,
             };
-            let question = PolicyRequest::new(Arc::new(target), asked, request.parameters);
+            let question = PolicyRequest::new(Arc::new(target), route_operation, request.parameters);
             let policies = PolicyAuthorizer::new(app, Arc::new(question), self.held.clone());
             let decision = policies.decide(Vec::new(), PreconditionGranularity::Namespaces, deadline);
             if !decision.await?.is_allowed() {
@@ -128,24 +132,27 @@ impl NativeToken {
 
     /// Whether the token can reach a secret of this name at all. Only root reaches those that have no path in Vault's API.
     fn can_address(&self, name: &FullName) -> bool {
-        let is_root = self.held.as_ref().is_none_or(|held| held.token.content.is_root());
+        let is_root = self
+            .held
+            .as_ref()
+            .is_none_or(|presented_token| presented_token.token.content.is_root());
         is_root || is_addressable(name.name.as_str())
     }
 
-    /// Resolves the path of a KV request, which must still lead to `mounted`.
+    /// Resolves the path of a KV request, which must still lead to `located_mount`.
     async fn resolve(
         &self,
-        mounted: &LocatedMount,
+        located_mount: &LocatedMount,
         route: &str,
         name: &FullName,
     ) -> Result<RequestTarget, VaultError> {
-        let path = format!("{}{route}{}", mounted.path, name.name.as_str());
-        let within = mounted.namespace.path.as_str();
-        let target = RequestTarget::resolve(&self.app, self.backends, within, &path).await?;
-        let is_same = target.mounted.as_ref().is_some_and(|found| {
-            found.store() == mounted.store()
-                && found.path == mounted.path
-                && found.mount.engine == mounted.mount.engine
+        let path = format!("{}{route}{}", located_mount.path, name.name.as_str());
+        let namespace_path = located_mount.namespace.path.as_str();
+        let target = RequestTarget::resolve(&self.app, self.backends, namespace_path, &path).await?;
+        let is_same = target.mounted.as_ref().is_some_and(|target_mount| {
+            target_mount.store() == located_mount.store()
+                && target_mount.path == located_mount.path
+                && target_mount.mount.engine == located_mount.mount.engine
         });
         if !is_same {
             return Err(OperationError::JudgedAnew.into());
@@ -160,25 +167,25 @@ const METADATA: &str = "metadata/";
 impl KvFields {
     pub(super) fn from_routes(backends: Backends) -> Self {
         let routes = backends.routes();
-        let declared = |wanted: &str| -> FieldTypes {
-            let route = routes.iter().filter(|(route, _)| *route == wanted);
+        let field_types_of = |route_path: &str| -> FieldTypes {
+            let route = routes.iter().filter(|(route, _)| *route == route_path);
             let fields = route.flat_map(|(_, spec)| &spec.fields);
-            let in_body = fields.filter(|field| field.location == Location::Body);
-            in_body.map(|field| (field.name, field.kind)).collect()
+            let body_fields = fields.filter(|field| field.location == Location::Body);
+            body_fields.map(|field| (field.name, field.kind)).collect()
         };
         Self {
-            v1: declared("/kv1/{*path}"),
-            data: declared("/kv2/data/{*path}"),
-            versions: declared("/kv2/destroy/{*path}"),
+            v1: field_types_of("/kv1/{*path}"),
+            data: field_types_of("/kv2/data/{*path}"),
+            versions: field_types_of("/kv2/destroy/{*path}"),
         }
     }
 
     fn requests(
         &self,
-        mounted: &LocatedMount,
+        located_mount: &LocatedMount,
         access: SecretAccess<'_>,
     ) -> Result<Vec<KvRequest>, VaultError> {
-        match mounted.mount.engine {
+        match located_mount.mount.engine {
             Engine::KvV2 => self.v2_requests(access),
             _ if matches!(access, SecretAccess::ImportAndCompare) => Ok(vec![
                 self.v1_request(SecretAccess::Read(None)),
@@ -257,8 +264,14 @@ impl KvFields {
         let (operation, parameters) = match access {
             SecretAccess::Read(_) | SecretAccess::ReadMetadata => (Operation::Read, RequestParameters::None),
             SecretAccess::Write(value) | SecretAccess::WriteChecked(value, _) => {
-                let (object, declared) = (Arc::new(Object::of_value(value)), self.v1.clone());
-                (Operation::Update, RequestParameters::Body { object, declared })
+                let (object, field_types) = (Arc::new(Object::of_value(value)), self.v1.clone());
+                (
+                    Operation::Update,
+                    RequestParameters::Body {
+                        object,
+                        declared: field_types,
+                    },
+                )
             }
             SecretAccess::Activate(_)
             | SecretAccess::Undelete(_)
@@ -286,7 +299,7 @@ fn version_query(version: Option<Version>) -> RequestParameters {
 }
 
 /// A body with these fields, each a name and its JSON, which may be a secret's value.
-fn body_of(fields: &[(&str, &str)], declared: &FieldTypes) -> Result<RequestParameters, VaultError> {
+fn body_of(fields: &[(&str, &str)], field_types: &FieldTypes) -> Result<RequestParameters, VaultError> {
     let mut parts = Vec::new();
     for &(name, json) in fields {
         let start = if parts.is_empty() { "{\"" } else { ",\"" };
@@ -297,6 +310,6 @@ fn body_of(fields: &[(&str, &str)], declared: &FieldTypes) -> Result<RequestPara
     let object = Object::parse_around(1, text.as_bytes()).map_err(VaultError::Json)?;
     Ok(RequestParameters::Body {
         object: Arc::new(object),
-        declared: declared.clone(),
+        declared: field_types.clone(),
     })
 }

@@ -71,37 +71,40 @@ impl NativeTokens {
             _ => (OPERATE_PATH, Operation::Update),
         };
         let target = Arc::new(RequestTarget::resolve(app, self.backends, "", path).await?);
-        let (mut caller, held) = authenticate::admit_token(app, parts, &target, api, action).await?;
-        let has_limited_uses = held.as_ref().is_some_and(|held| held.token.uses_left.is_some());
+        let (mut caller, presented_token) =
+            authenticate::admit_token(app, parts, &target, api, action).await?;
+        let has_limited_uses = presented_token
+            .as_ref()
+            .is_some_and(|presented_token| presented_token.token.uses_left.is_some());
         if has_limited_uses && matches!(scope, TokenScope::AuditStream | TokenScope::ChangeStream) {
             return Err(TokenError::Rejected(LIMITED_USES));
         }
         if matches!(action, Action::AuditRead | Action::Operate) {
             caller.asked = Some(authenticate::describe_for_audit(
-                held.as_ref(),
+                presented_token.as_ref(),
                 &target,
                 operation,
             ));
         }
         caller.grants = Arc::default();
         if scope != TokenScope::Secret {
-            let granting = grants::grant(
+            let grant_future = grants::grant(
                 app,
                 &mut caller,
                 target.clone(),
-                held.clone(),
+                presented_token.clone(),
                 action,
                 scope,
                 StorePath::setec(),
             );
-            granting.await.map_err(VaultError::from)?;
+            grant_future.await.map_err(VaultError::from)?;
         }
         let token = NativeToken {
             target,
             app: app.clone(),
             backends: self.backends,
             fields: self.fields.clone(),
-            held,
+            held: presented_token,
             action,
         };
         Ok((caller, Credential::from_token(Box::new(token))))
@@ -140,7 +143,7 @@ async fn kv_mounts(
     deadline: Instant,
 ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
     let mut mounts = app.mounts.all(namespace, deadline).await?;
-    mounts.retain(|mounted| matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2));
+    mounts.retain(|located_mount| matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2));
     Ok(mounts)
 }
 
@@ -150,10 +153,14 @@ async fn locate(
     store: &StorePath,
     deadline: Instant,
 ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
-    let find = |mounts: Vec<Arc<LocatedMount>>| mounts.into_iter().find(|mounted| mounted.store() == *store);
+    let find = |mounts: Vec<Arc<LocatedMount>>| {
+        mounts
+            .into_iter()
+            .find(|located_mount| located_mount.store() == *store)
+    };
     let root = Namespace::root();
-    if let Some(mounted) = find(kv_mounts(app, &root, deadline).await?) {
-        return Ok(Some(mounted));
+    if let Some(located_mount) = find(kv_mounts(app, &root, deadline).await?) {
+        return Ok(Some(located_mount));
     }
     for namespace in app.mounts.namespaces(&root, deadline).await? {
         if namespace.home == store.namespace {

@@ -30,32 +30,34 @@ enum KeyVisibility {
 
 impl VisibleNames {
     pub(super) fn new(acl: Arc<Acl>, mounts: Vec<Arc<LocatedMount>>) -> Self {
-        let by_store = mounts.into_iter().map(|mounted| (mounted.store(), mounted));
+        let entries = mounts
+            .into_iter()
+            .map(|located_mount| (located_mount.store(), located_mount));
         Self {
             named: NamedDirectories::of(&acl),
             acl,
-            mounts: by_store.collect(),
+            mounts: entries.collect(),
         }
     }
 
     /// Whether a list of the secret's own directory shows it, and the token may read its metadata.
     pub(super) fn shows_metadata(&self, secret: &FullName) -> bool {
-        let Some(mounted) = self.mounts.get(&secret.store_path()) else {
+        let Some(located_mount) = self.mounts.get(&secret.store_path()) else {
             return false;
         };
-        let path = metadata_path(mounted, secret.name.as_str());
+        let path = metadata_path(located_mount, secret.name.as_str());
         let (directory, key) = path.split_at(path.rfind('/').map_or(0, |slash| slash + 1));
         is_addressable(secret.name.as_str())
             && self
                 .acl
-                .decide(&request(mounted, &path, Operation::Read))
+                .decide(&request(located_mount, &path, Operation::Read))
                 .is_some()
-            && self.key_visibility(mounted, directory, key) == KeyVisibility::Shown
+            && self.key_visibility(located_mount, directory, key) == KeyVisibility::Shown
     }
 
-    fn key_visibility(&self, mounted: &LocatedMount, directory: &str, key: &str) -> KeyVisibility {
-        let list = request(mounted, directory, Operation::List);
-        match self.acl.decide(&list).map(|allowed| allowed.keys) {
+    fn key_visibility(&self, located_mount: &LocatedMount, directory: &str, key: &str) -> KeyVisibility {
+        let list = request(located_mount, directory, Operation::List);
+        match self.acl.decide(&list).map(|decision| decision.keys) {
             None => KeyVisibility::ListDenied,
             Some(Some(filter)) if !self.acl.passes_keys_filter(filter, &list, key) => KeyVisibility::Filtered,
             Some(_) => KeyVisibility::Shown,
@@ -65,12 +67,12 @@ impl VisibleNames {
 
 impl ListRules for VisibleNames {
     fn allows_list(&self, store: &StorePath, directory: &str) -> bool {
-        self.mounts.get(store).is_some_and(|mounted| {
-            let path = metadata_path(mounted, directory);
+        self.mounts.get(store).is_some_and(|located_mount| {
+            let path = metadata_path(located_mount, directory);
             has_path(directory)
                 && self
                     .acl
-                    .decide(&request(mounted, &path, Operation::List))
+                    .decide(&request(located_mount, &path, Operation::List))
                     .is_some()
         })
     }
@@ -78,29 +80,29 @@ impl ListRules for VisibleNames {
     fn walk(&self, secret: &FullName, start_bytes: usize) -> ListWalk {
         let (mut walk, name) = (ListWalk::default(), secret.name.as_str());
         let (start, rest) = name.split_at(start_bytes);
-        let Some(mounted) = self.mounts.get(&secret.store_path()).filter(|_| has_path(start)) else {
+        let Some(located_mount) = self.mounts.get(&secret.store_path()).filter(|_| has_path(start)) else {
             return walk;
         };
-        let path = metadata_path(mounted, name);
+        let path = metadata_path(located_mount, name);
         let name_offset = path.len() - name.len();
-        let (mut directory_end, mut is_directory_shown) = (name_offset + start_bytes, false);
+        let (mut directory_end, mut is_directory_visible) = (name_offset + start_bytes, false);
         for key in rest.split_inclusive('/') {
-            let visibility = self.key_visibility(mounted, &path[..directory_end], key);
-            if visibility == KeyVisibility::ListDenied && is_directory_shown {
+            let visibility = self.key_visibility(located_mount, &path[..directory_end], key);
+            if visibility == KeyVisibility::ListDenied && is_directory_visible {
                 walk.denied_directory_bytes.push(directory_end - name_offset);
             }
             directory_end += key.len();
-            let is_shown = visibility == KeyVisibility::Shown;
-            let is_known = is_shown
+            let is_visible = visibility == KeyVisibility::Shown;
+            let is_known = is_visible
                 || self
                     .named
-                    .contains(&mounted.namespace.path, &path[..directory_end]);
+                    .contains(&located_mount.namespace.path, &path[..directory_end]);
             if !is_known || !is_clean_segment(key.strip_suffix('/').unwrap_or(key)) {
                 break;
             }
-            walk.shows_anything |= is_shown;
-            walk.shows_secret = is_shown && !key.ends_with('/');
-            is_directory_shown = is_shown;
+            walk.shows_anything |= is_visible;
+            walk.shows_secret = is_visible && !key.ends_with('/');
+            is_directory_visible = is_visible;
         }
         walk
     }
@@ -112,17 +114,17 @@ fn has_path(directory: &str) -> bool {
 }
 
 /// The path at which KV lists a directory or describes a secret.
-pub(crate) fn metadata_path(mounted: &LocatedMount, name: &str) -> String {
-    let route = match mounted.mount.engine {
+pub(crate) fn metadata_path(located_mount: &LocatedMount, name: &str) -> String {
+    let route = match located_mount.mount.engine {
         Engine::KvV2 => "metadata/",
         _ => "",
     };
-    format!("{}{route}{name}", mounted.path)
+    format!("{}{route}{name}", located_mount.path)
 }
 
-fn request<'a>(mounted: &'a LocatedMount, path: &'a str, operation: Operation) -> Request<'a> {
+fn request<'a>(located_mount: &'a LocatedMount, path: &'a str, operation: Operation) -> Request<'a> {
     Request {
-        namespace: &mounted.namespace.path,
+        namespace: &located_mount.namespace.path,
         path,
         operation,
         parameters: Parameters::None,

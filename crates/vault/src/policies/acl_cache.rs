@@ -33,20 +33,20 @@ impl AclCache {
     /// Returns the ACL, if it was built from these inputs and no part of it has expired.
     pub(super) fn get(&self, inputs: AclInputs, now_ms: u64) -> Option<Arc<Acl>> {
         let guard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let cached = guard.as_ref().filter(|cached| {
-            cached.inputs == inputs && cached.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
+        let entry = guard.as_ref().filter(|entry| {
+            entry.inputs == inputs && entry.expires_ms.is_none_or(|expires_ms| now_ms < expires_ms)
         })?;
-        cached.acl.upgrade()
+        entry.acl.upgrade()
     }
 
     /// Replaces the ACL. `policy_expires_ms` is the earliest expiry of the policies that it was built from.
     pub(super) fn set(&self, inputs: AclInputs, acl: &Arc<Acl>, policy_expires_ms: Option<u64>) {
-        let cached = CachedAcl {
+        let entry = CachedAcl {
             acl: Arc::downgrade(acl),
             inputs,
             expires_ms: policy_expires_ms.into_iter().chain(acl.valid_until_ms()).min(),
         };
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cached);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(entry);
     }
 }
 
@@ -86,8 +86,8 @@ mod tests {
         let (cache, acl) = (AclCache::default(), compile(READ));
         assert!(cache.get(inputs(1, Some(1)), 0).is_none());
         cache.set(inputs(1, Some(1)), &acl, None);
-        let found = cache.get(inputs(1, Some(1)), u64::MAX);
-        assert!(found.is_some_and(|found| Arc::ptr_eq(&found, &acl)));
+        let cached_acl = cache.get(inputs(1, Some(1)), u64::MAX);
+        assert!(cached_acl.is_some_and(|cached_acl| Arc::ptr_eq(&cached_acl, &acl)));
         for changed in [inputs(2, Some(1)), inputs(1, Some(2)), inputs(1, None)] {
             assert!(cache.get(changed, 0).is_none());
         }

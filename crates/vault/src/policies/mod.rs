@@ -45,15 +45,15 @@ pub fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
     const LIST_DESCRIPTION: &str = "Lists the ACL policies.";
     const POLICY_DESCRIPTION: &str = "An ACL policy: what tokens that have it may do.";
-    let all = || RouteSpec::new(LIST_DESCRIPTION).list(List, list);
+    let list_route = || RouteSpec::new(LIST_DESCRIPTION).list(List, list);
     let legacy_list = || {
         RouteSpec::new(LIST_DESCRIPTION)
             .read(List, list_legacy)
             .list(List, list_legacy)
     };
     vec![
-        ("/sys/policies/acl", all()),
-        ("/sys/policies/acl/", all()),
+        ("/sys/policies/acl", list_route()),
+        ("/sys/policies/acl/", list_route()),
         (
             "/sys/policies/acl/{*name}",
             RouteSpec::new(POLICY_DESCRIPTION)
@@ -99,13 +99,13 @@ pub(super) async fn list_legacy(call: Call) -> Result<ApiResponse, VaultError> {
 
 /// Lists the policies whose names start with a directory.
 pub(super) async fn list_prefix(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
-    let folder = format!("{}/", path.as_str().trim_end_matches('/'));
-    PolicyRoute::Current.list(&call, &folder).await
+    let prefix = format!("{}/", path.as_str().trim_end_matches('/'));
+    PolicyRoute::Current.list(&call, &prefix).await
 }
 
 pub(super) async fn list_prefix_legacy(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
-    let folder = format!("{}/", path.as_str().trim_end_matches('/'));
-    PolicyRoute::Legacy.list(&call, &folder).await
+    let prefix = format!("{}/", path.as_str().trim_end_matches('/'));
+    PolicyRoute::Legacy.list(&call, &prefix).await
 }
 
 pub(super) async fn read(call: Call, path: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -133,8 +133,10 @@ pub(super) async fn patch(call: Call, path: PathParameter, body: Body) -> Result
     let mut warnings = Vec::new();
     let name = name_to_write(path.as_str(), &mut warnings)?;
     let fields = Fields::read(&body)?;
-    let wanted = PolicyWrite::parse(&fields, fields.string("policy")?)?;
-    let make = |present: Option<&PolicyFields>| wanted.patch(present.ok_or(OperationError::NotFound)?);
+    let request = PolicyWrite::parse(&fields, fields.string("policy")?)?;
+    let make = |existing_policy: Option<&PolicyFields>| {
+        request.patch(existing_policy.ok_or(OperationError::NotFound)?)
+    };
     upsert(&call, &name, &make).await?;
     warnings.extend(fields.unknown_field_warnings(&write_request::KNOWN_FIELDS));
     Ok(envelope::no_content(&call.caller, &warnings))
@@ -172,10 +174,10 @@ pub(crate) fn describe_policy(
     let mut policy = PolicyDescription::default();
     policy.name = normalize_name(name);
     if policy.name != ROOT {
-        let Some(found) = stored::find(records, &policy.name, stored::expiry_clock_ms(app))? else {
+        let Some(stored_policy) = stored::find(records, &policy.name, stored::expiry_clock_ms(app))? else {
             return Ok(None);
         };
-        let fields = found.fields();
+        let fields = stored_policy.fields();
         policy.text.clone_from(&fields.text);
         (policy.modified_ms, policy.expires_ms) = (fields.modified_ms, fields.expires_ms);
     }
@@ -183,20 +185,20 @@ pub(crate) fn describe_policy(
 }
 
 impl PolicyRoute {
-    async fn list(self, call: &Call, folder: &str) -> Result<ApiResponse, VaultError> {
+    async fn list(self, call: &Call, prefix: &str) -> Result<ApiResponse, VaultError> {
         #[derive(Serialize)]
         struct Names<'a> {
             keys: &'a [String],
             #[serde(skip_serializing_if = "Option::is_none")]
             policies: Option<&'a [String]>,
         }
-        let what = "the names of vault policies";
+        let description = "the names of vault policies";
         let (operations, home) = (&call.app.operations, call.namespace_path());
         let records = operations
-            .see_records(&call.caller, home, what, call.deadline())
+            .see_records(&call.caller, home, description, call.deadline())
             .await?;
         let mut names = policy_names(&call.app, &call.address.namespace, &records);
-        names.retain(|name| name.starts_with(folder));
+        names.retain(|name| name.starts_with(prefix));
         call.bearer.retain_visible(&mut names);
         if names.is_empty() {
             return Err(VaultError::Nothing);
@@ -210,10 +212,10 @@ impl PolicyRoute {
 
     async fn read(self, call: &Call, name: &str) -> Result<ApiResponse, VaultError> {
         let name = normalize_name(name);
-        let what = format!("{} {name}", StoredPolicy::KIND);
+        let description = format!("{} {name}", StoredPolicy::KIND);
         let (operations, home) = (&call.app.operations, call.namespace_path());
         let records = operations
-            .see_records(&call.caller, home, &what, call.deadline())
+            .see_records(&call.caller, home, &description, call.deadline())
             .await?;
         if name == ROOT {
             return Ok(self.respond(
@@ -221,9 +223,12 @@ impl PolicyRoute {
                 &PolicyView::new(&name, &PolicyFields::default(), self),
             ));
         }
-        let found =
+        let stored_policy =
             stored::find(&records, &name, stored::expiry_clock_ms(&call.app))?.ok_or(VaultError::Nothing)?;
-        Ok(self.respond(&call.caller, &PolicyView::new(&name, found.fields(), self)))
+        Ok(self.respond(
+            &call.caller,
+            &PolicyView::new(&name, stored_policy.fields(), self),
+        ))
     }
 
     async fn write(self, call: &Call, name: &str, body: &Body) -> Result<ApiResponse, VaultError> {
@@ -238,8 +243,8 @@ impl PolicyRoute {
         if text.is_none() {
             return Err(invalid("'policy' parameter not supplied or empty"));
         }
-        let wanted = PolicyWrite::parse(&fields, text)?;
-        upsert(call, &name, &|present| wanted.replace(present)).await?;
+        let request = PolicyWrite::parse(&fields, text)?;
+        upsert(call, &name, &|existing_policy| request.replace(existing_policy)).await?;
         // Clients expect a 204, so unknown fields are reported only if there are other warnings.
         if !warnings.is_empty() {
             warnings.extend(fields.unknown_field_warnings(&write_request::KNOWN_FIELDS));
@@ -263,16 +268,17 @@ async fn upsert(
     let built_in = stored::built_in(name);
     let (operations, home) = (&call.app.operations, call.namespace_path());
     let is_upgrading = call.app.cluster.view().meta().rules_version < CHECKED_RETENTION;
-    let change = |present: Result<Option<Arc<StoredPolicy>>, CorruptRecordError>| {
+    let change = |existing_policy: Result<Option<Arc<StoredPolicy>>, CorruptRecordError>| {
         // A corrupt record can be overwritten.
-        let present = present.ok().flatten();
-        let present = present.as_ref().or(built_in.as_ref());
-        let kept = make(present.map(|present| present.fields()))?;
+        let existing_policy = existing_policy.ok().flatten();
+        let existing_policy = existing_policy.as_ref().or(built_in.as_ref());
+        let new_fields = make(existing_policy.map(|existing_policy| existing_policy.fields()))?;
         // An older node could not parse it, and would fail every request of the tokens that have it.
-        if is_upgrading && Policy::parse(&kept.text).is_ok_and(|policy| policy.has_unsupported_grants()) {
+        if is_upgrading && Policy::parse(&new_fields.text).is_ok_and(|policy| policy.has_unsupported_grants())
+        {
             return Err(OperationError::NeedsUpgrade);
         }
-        Ok(Some(StoredPolicy::from(kept)))
+        Ok(Some(StoredPolicy::from(new_fields)))
     };
     operations
         .change_record::<StoredPolicy>(&call.caller, home, name, &change, call.deadline())
@@ -284,8 +290,8 @@ pub(super) fn normalize_name(name: &str) -> String {
     name.to_lowercase().trim().to_owned()
 }
 
-fn name_to_write(supplied: &str, warnings: &mut Vec<String>) -> Result<String, VaultError> {
-    let name = normalize_name(supplied);
+fn name_to_write(raw_name: &str, warnings: &mut Vec<String>) -> Result<String, VaultError> {
+    let name = normalize_name(raw_name);
     if name.is_empty() {
         return Err(invalid("policy name must be provided in the URL"));
     }
@@ -297,7 +303,7 @@ fn name_to_write(supplied: &str, warnings: &mut Vec<String>) -> Result<String, V
     if matches!(name.as_str(), ROOT | RESPONSE_WRAPPING) {
         return Err(invalid(format!("cannot update {name:?} policy")));
     }
-    if name != supplied {
+    if name != raw_name {
         warnings.push(format!("policy name was converted to {name}"));
     }
     Ok(name)
@@ -322,18 +328,18 @@ struct PolicyView<'a> {
 }
 
 impl<'a> PolicyView<'a> {
-    fn new(name: &'a str, kept: &'a PolicyFields, route: PolicyRoute) -> Self {
-        let text = kept.text.as_str();
+    fn new(name: &'a str, fields: &'a PolicyFields, route: PolicyRoute) -> Self {
+        let text = fields.text.as_str();
         Self {
-            allow_slashes_in_identity_templates: kept.allows_slashes,
-            allow_wildcards_in_identity_templates: kept.allows_wildcards,
-            cas_required: kept.cas_required,
-            expiration: kept.expires_ms.map(times::format_time),
-            modified: kept.modified_ms.map(times::format_time),
+            allow_slashes_in_identity_templates: fields.allows_slashes,
+            allow_wildcards_in_identity_templates: fields.allows_wildcards,
+            cas_required: fields.cas_required,
+            expiration: fields.expires_ms.map(times::format_time),
+            modified: fields.modified_ms.map(times::format_time),
             name,
             policy: (route == PolicyRoute::Current).then_some(text),
             rules: (route == PolicyRoute::Legacy).then_some(text),
-            version: kept.version,
+            version: fields.version,
         }
     }
 }

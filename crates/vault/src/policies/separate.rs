@@ -27,8 +27,8 @@ pub(crate) async fn separate_acls(
     let mut acls = Vec::new();
     for name in names {
         if let Some(policy) = stored::find(&records, &name, now_ms)? {
-            let granted = policy.to_granted_policy(&namespace.path)?;
-            acls.push((name, Acl::from_policies([granted], &identity, now_ms)));
+            let granted_policy = policy.to_granted_policy(&namespace.path)?;
+            acls.push((name, Acl::from_policies([granted_policy], &identity, now_ms)));
         }
     }
     Ok(acls)
@@ -44,8 +44,8 @@ pub(crate) fn policy_names(
     let mut names = Vec::new();
     for name in stored::names(records, now_ms) {
         if let Some(policy) = stored::find(records, &name, now_ms)? {
-            let granted = policy.to_granted_policy(&namespace.path)?;
-            names.push((name, granted.policy.is_templated()));
+            let granted_policy = policy.to_granted_policy(&namespace.path)?;
+            names.push((name, granted_policy.policy.is_templated()));
         }
     }
     Ok(names)

@@ -51,11 +51,11 @@ pub(super) struct StoredPolicy {
 }
 
 impl From<PolicyFields> for StoredPolicy {
-    fn from(kept: PolicyFields) -> Self {
+    fn from(fields: PolicyFields) -> Self {
         static NEXT_INSTANCE: AtomicU64 = AtomicU64::new(0);
         Self {
             instance: NEXT_INSTANCE.fetch_add(1, Ordering::Relaxed),
-            kept,
+            kept: fields,
             policy: OnceLock::new(),
         }
     }
@@ -107,12 +107,12 @@ pub(super) fn built_in(name: &str) -> Option<Arc<StoredPolicy>> {
         _ => return None,
     };
     let make = || {
-        let kept = PolicyFields {
+        let fields = PolicyFields {
             text: text.to_owned(),
             version: 1,
             ..PolicyFields::default()
         };
-        Arc::new(kept.into())
+        Arc::new(fields.into())
     };
     Some(policy.get_or_init(make).clone())
 }
@@ -128,25 +128,25 @@ pub(super) fn find(
 
 /// The policy in effect for a name: the stored one until it expires, and otherwise the built-in one.
 pub(super) fn effective(
-    stored: Option<Arc<StoredPolicy>>,
+    stored_policy: Option<Arc<StoredPolicy>>,
     name: &str,
     now_ms: u64,
 ) -> Option<Arc<StoredPolicy>> {
-    let lives = |stored: &Arc<StoredPolicy>| {
-        stored
+    let is_unexpired = |stored_policy: &Arc<StoredPolicy>| {
+        stored_policy
             .kept
             .expires_ms
             .is_none_or(|expires_ms| now_ms < expires_ms)
     };
-    stored.filter(lives).or_else(|| built_in(name))
+    stored_policy.filter(is_unexpired).or_else(|| built_in(name))
 }
 
 /// The sorted names of all policies that can be assigned, except `root`.
 pub(super) fn names(records: &Records, now_ms: u64) -> Vec<String> {
     let mut names = records.names::<StoredPolicy>();
     names.retain(|name| !matches!(find(records, name, now_ms), Ok(None)));
-    if let Err(at) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT)) {
-        names.insert(at, DEFAULT.to_owned());
+    if let Err(index) = names.binary_search_by(|name| name.as_str().cmp(DEFAULT)) {
+        names.insert(index, DEFAULT.to_owned());
     }
     names
 }

@@ -28,10 +28,10 @@ pub async fn acl_for_token(
     app: &AppState,
     namespace: &Namespace,
     token: &Token,
-    by: PreconditionGranularity,
+    granularity: PreconditionGranularity,
     deadline: Instant,
 ) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
-    acl_with_cache(app, namespace, token, None, by, deadline).await
+    acl_with_cache(app, namespace, token, None, granularity, deadline).await
 }
 
 /// Like [`acl_for_token`], and uses this token's `cache` unless preconditions on single records are needed.
@@ -40,36 +40,36 @@ pub(crate) async fn acl_with_cache(
     namespace: &Namespace,
     token: &Token,
     cache: Option<&AclCache>,
-    by: PreconditionGranularity,
+    granularity: PreconditionGranularity,
     deadline: Instant,
 ) -> Result<(Arc<Acl>, Vec<Precondition>), OperationError> {
     let (registry, home, now_ms) = (app.operations.registry(), &namespace.home, expiry_clock_ms(app));
-    let (mut holder, mut unchanged) = (None::<TokenEntity>, Vec::new());
+    let (mut entity, mut preconditions) = (None::<TokenEntity>, Vec::new());
     if let Some(id) = &token.entity {
-        let known = TokenEntity::find(app, home, id, deadline).await?;
-        unchanged.push(known.unchanged);
-        if by == PreconditionGranularity::Records {
-            unchanged.push(TokenEntity::groups_unchanged(app, home, deadline).await?);
+        let token_entity = TokenEntity::find(app, home, id, deadline).await?;
+        preconditions.push(token_entity.unchanged);
+        if granularity == PreconditionGranularity::Records {
+            preconditions.push(TokenEntity::groups_unchanged(app, home, deadline).await?);
         }
-        if !known.is_enabled() {
-            let nothing = Acl::from_policies([], &Identity::default(), now_ms);
-            return Ok((nothing.into(), unchanged));
+        if !token_entity.is_enabled() {
+            let empty_acl = Acl::from_policies([], &Identity::default(), now_ms);
+            return Ok((empty_acl.into(), preconditions));
         }
-        holder = Some(known);
+        entity = Some(token_entity);
     }
     let records = registry.records(home, deadline).await?;
-    let cache = cache.filter(|_| by == PreconditionGranularity::Namespaces);
+    let cache = cache.filter(|_| granularity == PreconditionGranularity::Namespaces);
     let inputs = AclInputs {
         records: records.unchanged(),
-        entity: holder.as_ref().map(|holder| holder.unchanged),
+        entity: entity.as_ref().map(|entity| entity.unchanged),
     };
     if let Some(acl) = cache.and_then(|cache| cache.get(inputs, now_ms)) {
-        unchanged.push(inputs.records);
-        return Ok((acl, unchanged));
+        preconditions.push(inputs.records);
+        return Ok((acl, preconditions));
     }
-    let holder_version = match &holder {
-        Some(holder) => Some(IdentityVersion {
-            entity: holder.unchanged,
+    let holder_version = match &entity {
+        Some(entity) => Some(IdentityVersion {
+            entity: entity.unchanged,
             groups: TokenEntity::groups_generation(&records)?,
         }),
         None => None,
@@ -78,28 +78,32 @@ pub(crate) async fn acl_with_cache(
         cache: registry.computed(),
         records: &records,
         namespace,
-        holder: holder.as_ref().zip(holder_version),
+        holder: entity.as_ref().zip(holder_version),
         now_ms,
     };
     let names = compiler.names(token)?;
-    if by == PreconditionGranularity::Records && names.len() <= PRECONDITIONS_MAX {
-        let mut found = Vec::new();
+    if granularity == PreconditionGranularity::Records && names.len() <= PRECONDITIONS_MAX {
+        let mut policies = Vec::new();
         for name in names.iter() {
-            let seen = registry.lookup::<StoredPolicy>(home, name, deadline).await?;
-            unchanged.push(seen.unchanged);
-            found.extend(effective(seen.record, name, now_ms));
+            let lookup = registry.lookup::<StoredPolicy>(home, name, deadline).await?;
+            preconditions.push(lookup.unchanged);
+            policies.extend(effective(lookup.record, name, now_ms));
         }
-        return Ok((compiler.acl(&found)?, unchanged));
+        return Ok((compiler.acl(&policies)?, preconditions));
     }
-    unchanged.push(inputs.records);
-    let found = names.iter().map(|name| find(&records, name, now_ms));
-    let found: Vec<Arc<StoredPolicy>> = found.filter_map(Result::transpose).collect::<Result<_, _>>()?;
-    let acl = compiler.acl(&found)?;
+    preconditions.push(inputs.records);
+    let policies = names.iter().map(|name| find(&records, name, now_ms));
+    let policies: Vec<Arc<StoredPolicy>> =
+        policies.filter_map(Result::transpose).collect::<Result<_, _>>()?;
+    let acl = compiler.acl(&policies)?;
     if let Some(cache) = cache {
-        let expires_ms = found.iter().filter_map(|policy| policy.fields().expires_ms).min();
+        let expires_ms = policies
+            .iter()
+            .filter_map(|policy| policy.fields().expires_ms)
+            .min();
         cache.set(inputs, &acl, expires_ms);
     }
-    Ok((acl, unchanged))
+    Ok((acl, preconditions))
 }
 
 /// Compiles a token's policies into an ACL, or finds the result in the node's cache.
@@ -133,11 +137,11 @@ struct CompiledPolicies {
 
 impl Compiler<'_> {
     fn names(&self, token: &Token) -> Result<Arc<[String]>, OperationError> {
-        let Some((holder, version)) = self.holder else {
+        let Some((entity, version)) = self.holder else {
             return Ok(token.policies.as_slice().into());
         };
         let build = || {
-            let mut names = holder.policies(self.records)?;
+            let mut names = entity.policies(self.records)?;
             names.extend(token.policies.iter().cloned());
             names.sort_unstable();
             names.dedup();
@@ -149,7 +153,7 @@ impl Compiler<'_> {
             Ok::<_, OperationError>((names, bytes))
         };
         // Debug formatting quotes the names, so different lists never share a key.
-        let key = format!("names {:?} {:?}", holder.id(), token.policies);
+        let key = format!("names {:?} {:?}", entity.id(), token.policies);
         let is_current = |names: &PolicyNames| names.holder == version;
         Ok(self.cache.get_or_build(&key, 0, is_current, build)?.names.clone())
     }
@@ -159,45 +163,50 @@ impl Compiler<'_> {
     fn acl(&self, policies: &[Arc<StoredPolicy>]) -> Result<Arc<Acl>, OperationError> {
         let instances: Vec<u64> = policies.iter().map(|policy| policy.instance).collect();
         let key = format!("acl {:?} {instances:?}", self.namespace.path.as_str());
-        let mut compiled = self.cached(&key, policies, None)?;
-        if let Some((holder, _)) = self.holder.filter(|_| compiled.is_templated) {
-            compiled = self.cached(&format!("{key} {:?}", holder.id()), policies, self.holder)?;
+        let mut compiled_policies = self.cached(&key, policies, None)?;
+        if let Some((entity, _)) = self.holder.filter(|_| compiled_policies.is_templated) {
+            compiled_policies = self.cached(&format!("{key} {:?}", entity.id()), policies, self.holder)?;
         }
-        Ok(compiled.acl.clone())
+        Ok(compiled_policies.acl.clone())
     }
 
     fn cached(
         &self,
         key: &str,
         policies: &[Arc<StoredPolicy>],
-        holder: Option<(&TokenEntity, IdentityVersion)>,
+        entity: Option<(&TokenEntity, IdentityVersion)>,
     ) -> Result<Arc<CompiledPolicies>, OperationError> {
-        let version = holder.map(|(_, version)| version);
-        let is_current = |compiled: &CompiledPolicies| {
-            let until_ms = compiled.acl.valid_until_ms();
-            compiled.holder == version && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
+        let version = entity.map(|(_, version)| version);
+        let is_current = |compiled_policies: &CompiledPolicies| {
+            let until_ms = compiled_policies.acl.valid_until_ms();
+            compiled_policies.holder == version && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
         };
         let text_bytes: usize = policies.iter().map(|policy| policy.fields().text.len()).sum();
         let build = || {
             let namespace = &self.namespace.path;
-            let (identity, filled_bytes) = match holder {
-                Some((holder, _)) => (
-                    holder.identity(self.records, namespace)?,
+            let (identity, filled_bytes) = match entity {
+                Some((entity, _)) => (
+                    entity.identity(self.records, namespace)?,
                     TEMPLATE_GROWTH * text_bytes,
                 ),
                 None => (Identity::default(), text_bytes),
             };
-            let granted = policies.iter().map(|policy| policy.to_granted_policy(namespace));
-            let granted = granted.collect::<Result<Vec<_>, _>>()?;
-            let rules: usize = granted.iter().map(|granted| granted.policy.rule_count()).sum();
+            let granted_policies = policies.iter().map(|policy| policy.to_granted_policy(namespace));
+            let granted_policies = granted_policies.collect::<Result<Vec<_>, _>>()?;
+            let rules: usize = granted_policies
+                .iter()
+                .map(|granted_policy| granted_policy.policy.rule_count())
+                .sum();
             // An ACL can hold each rule twice: as written, and with lowercase names.
             let bytes = 2 * (filled_bytes + rules * (RULE_BYTES + namespace.as_str().len()));
-            let compiled = CompiledPolicies {
-                is_templated: granted.iter().any(|granted| granted.policy.is_templated()),
-                acl: Arc::new(Acl::from_policies(granted, &identity, self.now_ms)),
+            let compiled_policies = CompiledPolicies {
+                is_templated: granted_policies
+                    .iter()
+                    .any(|granted_policy| granted_policy.policy.is_templated()),
+                acl: Arc::new(Acl::from_policies(granted_policies, &identity, self.now_ms)),
                 holder: version,
             };
-            Ok::<_, OperationError>((compiled, bytes))
+            Ok::<_, OperationError>((compiled_policies, bytes))
         };
         self.cache.get_or_build(key, text_bytes, is_current, build)
     }

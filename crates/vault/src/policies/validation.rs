@@ -8,12 +8,12 @@ pub(crate) fn validate(text: &str) -> PolicyValidation {
     match Policy::parse(text) {
         Ok(policy) => validation.rules = policy.rule_count(),
         Err(error) => {
-            let mut shown = PolicyTextError::default();
-            (shown.line, shown.column, shown.message) = match error {
+            let mut view = PolicyTextError::default();
+            (view.line, view.column, view.message) = match error {
                 PolicyError::At { line, column, reason } => (line, column, reason.into_owned()),
                 PolicyError::TooLong { .. } => (1, 1, error.to_string()),
             };
-            validation.errors.push(shown);
+            validation.errors.push(view);
         }
     }
     validation

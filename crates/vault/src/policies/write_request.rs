@@ -101,29 +101,40 @@ impl PolicyWrite {
 
     /// Replaces the policy. Fields that are not set get their defaults, except the template options: clients that were
     /// written for Vault never send those.
-    pub(super) fn replace(&self, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
-        let unexpired =
-            present.filter(|present| present.expires_ms.is_none_or(|expires_ms| now_ms() < expires_ms));
+    pub(super) fn replace(
+        &self,
+        existing_policy: Option<&PolicyFields>,
+    ) -> Result<PolicyFields, OperationError> {
+        let unexpired_policy = existing_policy.filter(|existing_policy| {
+            existing_policy
+                .expires_ms
+                .is_none_or(|expires_ms| now_ms() < expires_ms)
+        });
         let defaults = PolicyFields {
-            allows_slashes: unexpired.is_some_and(|present| present.allows_slashes),
-            allows_wildcards: unexpired.is_some_and(|present| present.allows_wildcards),
+            allows_slashes: unexpired_policy.is_some_and(|existing_policy| existing_policy.allows_slashes),
+            allows_wildcards: unexpired_policy
+                .is_some_and(|existing_policy| existing_policy.allows_wildcards),
             ..PolicyFields::default()
         };
-        let kept = self.apply_to(&defaults, present.map_or(0, |present| present.version));
-        let is_required = kept.cas_required || present.is_some_and(|present| present.cas_required);
+        let new_policy = self.apply_to(
+            &defaults,
+            existing_policy.map_or(0, |existing_policy| existing_policy.version),
+        );
+        let is_required = new_policy.cas_required
+            || existing_policy.is_some_and(|existing_policy| existing_policy.cas_required);
         match self.cas {
             None if is_required => Err(OperationError::CheckAndSetRequired),
-            None => Ok(kept),
-            Some(cas) => self.check_cas(cas, present).map(|()| kept),
+            None => Ok(new_policy),
+            Some(cas) => self.check_cas(cas, existing_policy).map(|()| new_policy),
         }
     }
 
     /// Patches the policy. Fields that are not set keep their values.
-    pub(super) fn patch(&self, present: &PolicyFields) -> Result<PolicyFields, OperationError> {
+    pub(super) fn patch(&self, existing_policy: &PolicyFields) -> Result<PolicyFields, OperationError> {
         if let Some(cas) = self.cas {
-            self.check_cas(cas, Some(present))?;
+            self.check_cas(cas, Some(existing_policy))?;
         }
-        Ok(self.apply_to(present, present.version))
+        Ok(self.apply_to(existing_policy, existing_policy.version))
     }
 
     fn apply_to(&self, before: &PolicyFields, version: i64) -> PolicyFields {
@@ -138,13 +149,17 @@ impl PolicyWrite {
         }
     }
 
-    fn check_cas(&self, cas: i64, present: Option<&PolicyFields>) -> Result<(), OperationError> {
-        match present {
+    fn check_cas(&self, cas: i64, existing_policy: Option<&PolicyFields>) -> Result<(), OperationError> {
+        match existing_policy {
             None if cas == CAS_ABSENT => Ok(()),
             Some(_) if cas == CAS_ABSENT => Err(OperationError::Invalid(
                 "check-and-set parameter set to -1 on existing entry".to_owned(),
             )),
-            present if cas == present.map_or(0, |present| present.version) => Ok(()),
+            existing_policy
+                if cas == existing_policy.map_or(0, |existing_policy| existing_policy.version) =>
+            {
+                Ok(())
+            }
             _ => Err(OperationError::CheckAndSet),
         }
     }
@@ -152,15 +167,13 @@ impl PolicyWrite {
 
 /// Returns a policy's text, decoding it if it is base64.
 pub fn decode_policy_text(text: &str) -> Result<String, VaultError> {
-    let encoded: Zeroizing<String> = text
+    let base64_text: Zeroizing<String> = text
         .chars()
-        .filter(|at| !matches!(at, '\r' | '\n'))
+        .filter(|character| !matches!(character, '\r' | '\n'))
         .collect::<String>()
         .into();
-    match STANDARD.decode(encoded.as_bytes()) {
-        Ok(decoded) => {
-            String::from_utf8(decoded).map_err(|_| invalid("failed to parse policy: it is not UTF-8"))
-        }
+    match STANDARD.decode(base64_text.as_bytes()) {
+        Ok(bytes) => String::from_utf8(bytes).map_err(|_| invalid("failed to parse policy: it is not UTF-8")),
         Err(_) => Ok(text.to_owned()),
     }
 }
@@ -214,8 +227,8 @@ mod tests {
     }
 
     fn write_policy(body: &str, present: Option<&PolicyFields>) -> Result<PolicyFields, OperationError> {
-        let wanted = parse_request(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        wanted.replace(present)
+        let request = parse_request(body).unwrap_or_else(|error| panic!("{error:?}"));
+        request.replace(present)
     }
 
     #[test]
@@ -252,8 +265,8 @@ mod tests {
             (2, Some(&present), false),
             (-1, Some(&present), false),
         ] {
-            let made = write_policy(&format!("{{\"cas\":{cas}}}"), present);
-            assert_eq!(made.is_ok(), is_allowed, "{cas}");
+            let outcome = write_policy(&format!("{{\"cas\":{cas}}}"), present);
+            assert_eq!(outcome.is_ok(), is_allowed, "{cas}");
         }
         assert_eq!(write_policy("{}", Some(&present)).unwrap().version, 4);
         let strict = PolicyFields {
@@ -274,7 +287,7 @@ mod tests {
 
     #[test]
     fn expiry_is_a_future_time_or_a_ttl() {
-        let ends = |body: &str| parse_request(body).map(|wanted| wanted.expires_ms);
+        let ends = |body: &str| parse_request(body).map(|request| request.expires_ms);
         assert_eq!(
             ends(r#"{"expiration":"2999-01-01T00:00:00Z"}"#).unwrap(),
             Some(32_472_144_000_000)

@@ -22,20 +22,20 @@ impl AnyToken {
     pub async fn find(
         app: &AppState,
         address: &MountAddress,
-        by: LeaseSelector<'_>,
+        selector: LeaseSelector<'_>,
     ) -> Result<Option<Self>, VaultError> {
-        if let Some(token) = super::target_token::find(app, address, by).await? {
+        if let Some(token) = super::target_token::find(app, address, selector).await? {
             return Ok(Some(Self::Service(token)));
         }
-        let wrapped = wrapping::find_in(app, &address.namespace, by).await?;
-        Ok(wrapped.map(Self::Wrapping))
+        let wrapping_token = wrapping::find_in(app, &address.namespace, selector).await?;
+        Ok(wrapping_token.map(Self::Wrapping))
     }
 
     /// The token as a lookup describes it.
     pub fn describe(&self) -> Lease<Token> {
         match self {
             Self::Service(token) => token.clone(),
-            Self::Wrapping(wrapped) => wrapping::describe(wrapped),
+            Self::Wrapping(wrapping_token) => wrapping::describe(wrapping_token),
         }
     }
 
@@ -44,7 +44,7 @@ impl AnyToken {
         let (leases, deadline) = (&app.leases, app.deadline());
         Ok(match self {
             Self::Service(token) => leases.record_look(caller, token, deadline).await,
-            Self::Wrapping(wrapped) => leases.record_look(caller, wrapped, deadline).await,
+            Self::Wrapping(wrapping_token) => leases.record_look(caller, wrapping_token, deadline).await,
         }?)
     }
 
@@ -52,7 +52,7 @@ impl AnyToken {
     pub async fn revoke(&self, app: &AppState, caller: &Caller) -> Result<(), VaultError> {
         match self {
             Self::Service(token) => revoke_lease(app, caller, token, false).await,
-            Self::Wrapping(wrapped) => revoke_lease(app, caller, wrapped, false).await,
+            Self::Wrapping(wrapping_token) => revoke_lease(app, caller, wrapping_token, false).await,
         }
     }
 }

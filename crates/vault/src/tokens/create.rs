@@ -59,12 +59,12 @@ pub(crate) async fn create_with_role(
     if !role.path_suffix.is_empty() {
         origin.path = format!("{}/{}", origin.path, role.path_suffix);
     }
-    let kept = IssuingRole {
+    let issuing_role = IssuingRole {
         method: call.address.mounted.mount.engine.name().to_owned(),
         accessor: call.address.mounted.mount.accessor.clone(),
         name: name.as_str().to_owned(),
     };
-    origin.role = Some((kept, role));
+    origin.role = Some((issuing_role, role));
     create(&call, &body, origin).await
 }
 
@@ -84,14 +84,14 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
     audit_identity.auth_accessor = Some(address.mounted.mount.accessor.clone());
     audit_identity.auth_namespace = namespace_for_audit(&address.namespace);
     if let Some(alias) = alias {
-        let met = LoginAlias {
+        let login_alias = LoginAlias {
             mount_accessor: &address.mounted.mount.accessor,
             name: &alias,
             metadata: &BTreeMap::new(),
             role_metadata: &BTreeMap::new(),
             groups: &[],
         };
-        let (id, name) = identity::find_or_create_entity(app, caller, home, met, deadline).await?;
+        let (id, name) = identity::find_or_create_entity(app, caller, home, login_alias, deadline).await?;
         new.content.entity = Some(id);
         audit_identity.entity_name = Some(name);
     } else if new.content.entity.is_some() {
@@ -103,11 +103,11 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
     new.content.identity = Some(audit_identity.into());
     let names = token_names(&address.namespace);
     let subgroup = Subgroup::by_segment(&new.content);
-    let granted = app
+    let grant = app
         .leases
         .grant_indexed(caller, Action::Grant, (home, &subgroup), names, new, deadline)
         .await?;
-    let token = &granted.lease;
+    let token = &grant.lease;
     // The token exists already, so a failure here only loses a warning.
     let missing = registered::missing(app, home, &token.content.policies, deadline).await;
     let missing = missing.unwrap_or_default();
@@ -117,9 +117,9 @@ async fn create(call: &Call, body: &Body, origin: TokenOrigin) -> Result<ApiResp
             .map(|policy| format!("Policy {policy:?} does not exist")),
     );
     warnings.extend(fields.warnings(&FIELDS));
-    let of_identity = identity_policies(app, home, &token.content)
+    let entity_policies = identity_policies(app, home, &token.content)
         .await
         .unwrap_or_default();
-    let auth = Auth::new(token, &granted.bearer, &of_identity);
+    let auth = Auth::new(token, &grant.bearer, &entity_policies);
     Ok(envelope::ok_with_auth(caller, &auth, &warnings))
 }

@@ -74,15 +74,15 @@ async fn may_look_up_any(call: &Call) -> Result<bool, VaultError> {
     else {
         return Ok(true);
     };
-    let by = conclave_identity::PreconditionGranularity::Namespaces;
-    let compiling = crate::policies::acl_for_token(
+    let granularity = conclave_identity::PreconditionGranularity::Namespaces;
+    let acl_future = crate::policies::acl_for_token(
         &call.app,
         &call.bearer.namespace,
         &token.content,
-        by,
+        granularity,
         call.deadline(),
     );
-    let (acl, _) = compiling.await?;
+    let (acl, _) = acl_future.await?;
     let lookup = Request {
         namespace: &call.address.namespace.path,
         path: LOOKUP_PATH,

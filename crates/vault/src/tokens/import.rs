@@ -82,18 +82,18 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         ..token_names(&call.address.namespace)
     };
     let subgroup = Subgroup::by_segment(&new.content);
-    let (leases, place) = (&call.app.leases, (call.namespace_path(), &subgroup));
-    let granted = match leases
-        .grant_indexed(&call.caller, Action::Grant, place, names, new, call.deadline())
+    let (leases, location) = (&call.app.leases, (call.namespace_path(), &subgroup));
+    let grant = match leases
+        .grant_indexed(&call.caller, Action::Grant, location, names, new, call.deadline())
         .await
     {
         Err(OperationError::AlreadyExists) => return Err(invalid("the token is already registered")),
-        granted => granted?,
+        grant => grant?,
     };
-    let shown = json!({ "accessor": &*granted.lease.handle });
+    let view = json!({ "accessor": &*grant.lease.handle });
     Ok(envelope::ok_with_warnings(
         &call.caller,
-        &shown,
+        &view,
         &fields.warnings(&FIELDS),
     ))
 }
@@ -129,7 +129,7 @@ impl TokenSettings {
             ));
         }
         let ms = |seconds: u32| u64::from(seconds) * 1_000;
-        let plain = |letter: char| {
+        let sanitize_char = |letter: char| {
             if letter.is_ascii_alphanumeric() {
                 letter
             } else {
@@ -137,7 +137,7 @@ impl TokenSettings {
             }
         };
         let name = self.display_name.chars().take(DISPLAY_NAME_CHARACTERS_MAX);
-        let display_name: String = name.map(plain).collect();
+        let display_name: String = name.map(sanitize_char).collect();
         Ok(NewLease {
             parent: None,
             lifetime_ms: Some(ms(self.ttl)),

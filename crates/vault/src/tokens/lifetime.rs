@@ -42,9 +42,9 @@ impl TtlSettings {
                 warnings: Vec::new(),
             };
         }
-        let wanted = if has_no_end { self.explicit_max } else { self.ttl };
+        let requested_ttl = if has_no_end { self.explicit_max } else { self.ttl };
         let mut warnings = Vec::new();
-        let ttl = self.cap_ttl(wanted, Duration::ZERO, &mut warnings);
+        let ttl = self.cap_ttl(requested_ttl, Duration::ZERO, &mut warnings);
         Lifetime {
             ttl: Some(ttl.unwrap_or_default()),
             last: self.hard_limit(),
@@ -54,9 +54,11 @@ impl TtlSettings {
 
     /// The lifetime after a renewal at this `age`. `increment` is the requested TTL.
     pub(super) fn for_renewal(&self, increment: Duration, age: Duration) -> Result<Lifetime, MaxTtlError> {
-        let wanted = if increment.is_zero() { self.ttl } else { increment };
+        let requested_ttl = if increment.is_zero() { self.ttl } else { increment };
         let mut warnings = Vec::new();
-        let ttl = self.cap_ttl(wanted, age, &mut warnings).ok_or(MaxTtlError)?;
+        let ttl = self
+            .cap_ttl(requested_ttl, age, &mut warnings)
+            .ok_or(MaxTtlError)?;
         Ok(Lifetime {
             ttl: Some(ttl),
             last: self.hard_limit(),
@@ -74,18 +76,23 @@ impl TtlSettings {
 
     /// The effective maximum TTL: the lowest of the limits that are set.
     pub fn max(&self) -> Duration {
-        let supplied = [self.explicit_max, self.max]
+        let limits = [self.explicit_max, self.max]
             .into_iter()
             .filter(|max| !max.is_zero());
-        supplied.fold(self.mount.max, Duration::min)
+        limits.fold(self.mount.max, Duration::min)
     }
 
     /// Caps a requested TTL. Returns `None` if no time is left.
-    fn cap_ttl(&self, wanted: Duration, age: Duration, warnings: &mut Vec<String>) -> Option<Duration> {
+    fn cap_ttl(
+        &self,
+        requested_ttl: Duration,
+        age: Duration,
+        warnings: &mut Vec<String>,
+    ) -> Option<Duration> {
         let max = self.max();
-        let mut ttl = match wanted {
+        let mut ttl = match requested_ttl {
             Duration::ZERO => self.mount.default,
-            wanted => wanted,
+            requested_ttl => requested_ttl,
         };
         if !self.period.is_zero() {
             ttl = self.period;
@@ -101,15 +108,15 @@ impl TtlSettings {
         let Some(last) = self.hard_limit() else {
             return Some(ttl);
         };
-        let left = last.checked_sub(age).filter(|left| !left.is_zero())?;
-        if ttl > left {
+        let remaining = last.checked_sub(age).filter(|remaining| !remaining.is_zero())?;
+        if ttl > remaining {
             warnings.push(format!(
                 "TTL of {:?} exceeded the effective max_ttl of {:?}; TTL value is capped accordingly",
                 short_duration(ttl),
-                short_duration(left)
+                short_duration(remaining)
             ));
         }
-        Some(ttl.min(left))
+        Some(ttl.min(remaining))
     }
 }
 

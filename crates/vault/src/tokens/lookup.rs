@@ -26,13 +26,13 @@ use zeroize::Zeroizing;
 
 /// `lookup-self`.
 pub(crate) async fn lookup_self(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let presented = authenticate::token_from_headers(&headers).unwrap_or_default();
-    let presented = str::from_utf8(presented).unwrap_or_default();
+    let raw_token = authenticate::token_from_headers(&headers).unwrap_or_default();
+    let raw_token = str::from_utf8(raw_token).unwrap_or_default();
     show(
         &call,
         call.bearer.token.as_ref(),
         &call.bearer.namespace,
-        presented,
+        raw_token,
     )
     .await
 }
@@ -61,19 +61,19 @@ async fn look_up(
     if authenticate::is_dev_root_token(app, &call.arrival, &token) {
         return show(&call, None, &Namespace::root(), &token).await;
     }
-    let found = AnyToken::find(app, address, LeaseSelector::Bearer(token.as_bytes())).await?;
-    let found = found.ok_or(VaultError::BadToken)?;
-    found.audit_lookup(app, caller).await?;
-    show(&call, Some(&found.describe()), &address.namespace, &token).await
+    let any_token = AnyToken::find(app, address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let any_token = any_token.ok_or(VaultError::BadToken)?;
+    any_token.audit_lookup(app, caller).await?;
+    show(&call, Some(&any_token.describe()), &address.namespace, &token).await
 }
 
 /// `lookup-accessor`. The response does not include the token itself.
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = require_token_field(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let found = AnyToken::find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
-    let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    found.audit_lookup(&call.app, &call.caller).await?;
-    show(&call, Some(&found.describe()), &call.address.namespace, "").await
+    let any_token = AnyToken::find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
+    let any_token = any_token.ok_or_else(|| invalid("invalid accessor"))?;
+    any_token.audit_lookup(&call.app, &call.caller).await?;
+    show(&call, Some(&any_token.describe()), &call.address.namespace, "").await
 }
 
 /// Lists the accessors of service tokens, then those of wrapping tokens.
@@ -83,8 +83,8 @@ pub(crate) async fn accessors(call: Call) -> Result<ApiResponse, VaultError> {
     }
     let (app, namespace) = (&call.app, &call.address.namespace);
     let after = query::parameter(call.query(), "after").filter(|after| !after.is_empty());
-    let requested = listing::limit(&call)?;
-    let limit = requested.unwrap_or(LISTED_MAX).min(LISTED_MAX);
+    let requested_limit = listing::limit(&call)?;
+    let limit = requested_limit.unwrap_or(LISTED_MAX).min(LISTED_MAX);
     app.leases
         .record_listing::<Token>(&call.caller, call.deadline())
         .await?;
@@ -109,14 +109,14 @@ pub(crate) async fn accessors(call: Call) -> Result<ApiResponse, VaultError> {
         }
     };
     while !page.has_more
-        && let Some(wrapped) = wrapping_tokens.next_lease(call.deadline()).await?
+        && let Some(wrapping_token) = wrapping_tokens.next_lease(call.deadline()).await?
     {
         page.has_more = page.handles.len() == limit;
         if !page.has_more {
-            page.handles.push(wrapped.handle.to_string());
+            page.handles.push(wrapping_token.handle.to_string());
         }
     }
-    if page.has_more && requested.is_none() {
+    if page.has_more && requested_limit.is_none() {
         return Err(listing::too_many_keys_error());
     }
     listing::list_response_in_order(&call, page.handles)
@@ -139,7 +139,7 @@ async fn show(
     let Some(token) = token else {
         return Ok(envelope::ok(&call.caller, &TokenView::for_dev_root_token(id)));
     };
-    let of_identity = identity_policies(&call.app, &namespace.home, &token.content).await?;
-    let shown = TokenView::new(token, namespace, id, &of_identity);
-    Ok(envelope::ok(&call.caller, &shown))
+    let entity_policies = identity_policies(&call.app, &namespace.home, &token.content).await?;
+    let view = TokenView::new(token, namespace, id, &entity_policies);
+    Ok(envelope::ok(&call.caller, &view))
 }

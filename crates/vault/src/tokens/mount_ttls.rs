@@ -25,16 +25,16 @@ impl Default for MountTtls {
 
 impl MountTtls {
     pub fn from_config(config: &MountSettings) -> Self {
-        let or_system = |ttl_s| {
+        let effective_ttl = |ttl_s| {
             if ttl_s == 0 {
                 MAX
             } else {
                 Duration::from_secs(ttl_s)
             }
         };
-        let max = or_system(config.max_lease_ttl);
+        let max = effective_ttl(config.max_lease_ttl);
         Self {
-            default: or_system(config.default_lease_ttl),
+            default: effective_ttl(config.default_lease_ttl),
             max: if config.overrides_system_max {
                 max
             } else {
@@ -51,8 +51,8 @@ impl MountTtls {
         namespace: &Namespace,
         accessor: Option<&str>,
     ) -> Result<(Self, u64), OperationError> {
-        let (mounted, now_ms) = current_mount(app, namespace, accessor).await?;
-        Ok((Self::from_config(&mounted.mount.config), now_ms))
+        let (located_mount, now_ms) = current_mount(app, namespace, accessor).await?;
+        Ok((Self::from_config(&located_mount.mount.config), now_ms))
     }
 }
 
@@ -64,15 +64,15 @@ pub(crate) async fn current_mount(
 ) -> Result<(Arc<LocatedMount>, u64), OperationError> {
     let deadline = app.deadline();
     let now_ms = app.cluster.read_barrier(deadline).await?.now_ms();
-    let is_wanted = |mount: &Mount| match accessor {
+    let is_match = |mount: &Mount| match accessor {
         Some(accessor) => mount.accessor == accessor,
         None => mount.engine == Engine::Token,
     };
-    let mounted = app.mounts.first_matching(namespace, is_wanted, deadline).await?;
+    let located_mount = app.mounts.first_matching(namespace, is_match, deadline).await?;
     // The mount was disabled after the request was authorized. A retry gets the proper error.
-    let mounted = mounted.ok_or(OperationError::JudgedAnew)?;
-    mounted.mount.check_supported()?;
-    Ok((mounted, now_ms))
+    let located_mount = located_mount.ok_or(OperationError::JudgedAnew)?;
+    located_mount.mount.check_supported()?;
+    Ok((located_mount, now_ms))
 }
 
 /// The system's default and maximum TTL. They apply to a mount that sets none.

@@ -116,9 +116,9 @@ pub(super) fn new_token(
     let is_batch = role.is_some_and(|role| role.issues_batch_tokens(&requested_type));
     reject_unsupported(fields, is_batch)?;
     let batch_warning = is_batch.then(|| TokenParameters::BATCH_WARNING.to_owned());
-    let needs_sudo = |what: &str| match bearer.has_sudo {
+    let needs_sudo = |action: &str| match bearer.has_sudo {
         true => Ok(()),
-        false => Err(invalid(format!("root or sudo privileges required to {what}"))),
+        false => Err(invalid(format!("root or sudo privileges required to {action}"))),
     };
     if origin.is_from_ancestor {
         needs_sudo("directly generate a token in a child namespace")?;
@@ -154,7 +154,7 @@ pub(super) fn new_token(
             "a token can have at most 32 ancestors; create an orphan token instead",
         ));
     }
-    let bound_to = match (role, parent) {
+    let bound_cidrs = match (role, parent) {
         // A token that does not expire is not bound to CIDRs.
         _ if lifetime.ttl.is_none() => Vec::new(),
         (Some(role), _) => role.parameters.bound_cidrs.clone(),
@@ -186,8 +186,8 @@ pub(super) fn new_token(
             .and_then(|parent| parent.content.entity.clone()),
         max_ms: to_ms(terms.max()),
         renewal_ttl_ms: None,
-        bound_to,
-        role: origin.role.map(|(kept, _)| kept),
+        bound_to: bound_cidrs,
+        role: origin.role.map(|(issuing_role, _)| issuing_role),
         // A child shares its creator's rate limits, unless the creator has `sudo`.
         account: creator
             .filter(|_| !bearer.has_sudo)
@@ -211,7 +211,7 @@ fn policies(
     role: Option<&TokenRole>,
     is_from_ancestor: bool,
 ) -> Result<Vec<String>, VaultError> {
-    let mut wanted = RequestedPolicies {
+    let mut request = RequestedPolicies {
         policies: fields.strings("policies")?.unwrap_or_default(),
         no_default: fields.flag("no_default_policy")?.unwrap_or(false),
     };
@@ -219,20 +219,20 @@ fn policies(
     if is_from_ancestor {
         // Policies of another namespace are different policies, even if they have the same names.
         creator_policies.clear();
-        if wanted.policies.is_empty() && !wanted.no_default {
-            wanted.policies.push("default".to_owned());
+        if request.policies.is_empty() && !request.no_default {
+            request.policies.push("default".to_owned());
         }
     }
     match role {
-        Some(role) => wanted.resolve_with_role(role, &creator_policies, bearer.has_sudo),
-        None => wanted.resolve(&creator_policies, bearer.has_sudo),
+        Some(role) => request.resolve_with_role(role, &creator_policies, bearer.has_sudo),
+        None => request.resolve(&creator_policies, bearer.has_sudo),
     }
 }
 
 /// Applies the role's period and explicit maximum where they are shorter than the requested ones.
 fn apply_role_limits(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) {
     let parameters = &role.parameters;
-    for (what, supplied, by_role) in [
+    for (label, requested_ttl, role_limit_ms) in [
         (
             "Explicit max TTL",
             &mut terms.explicit_max,
@@ -240,18 +240,18 @@ fn apply_role_limits(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut V
         ),
         ("Period", &mut terms.period, parameters.period_ms),
     ] {
-        let by_role = Duration::from_millis(by_role);
-        if by_role.is_zero() {
+        let role_limit = Duration::from_millis(role_limit_ms);
+        if role_limit.is_zero() {
             continue;
         }
-        if supplied.is_zero() {
-            *supplied = by_role;
+        if requested_ttl.is_zero() {
+            *requested_ttl = role_limit;
             continue;
         }
-        *supplied = by_role.min(*supplied);
+        *requested_ttl = role_limit.min(*requested_ttl);
         warnings.push(format!(
-            "{what} specified both during creation call and in role; using the lesser value of {} seconds",
-            supplied.as_secs()
+            "{label} specified both during creation call and in role; using the lesser value of {} seconds",
+            requested_ttl.as_secs()
         ));
     }
 }
@@ -278,14 +278,14 @@ pub(super) fn check(fields: &Fields) -> Result<(), VaultError> {
 
 /// Rejects unsupported fields, which would otherwise be ignored silently.
 fn reject_unsupported(fields: &Fields, role_wants_batch: bool) -> Result<(), VaultError> {
-    let supplied = |name| fields.string(name).map(Option::unwrap_or_default);
-    match supplied("type")?.as_str() {
+    let string_field = |name| fields.string(name).map(Option::unwrap_or_default);
+    match string_field("type")?.as_str() {
         "" | "service" => {}
         "batch" if role_wants_batch => {}
         "batch" => return Err(VaultError::field("type", "batch tokens are not supported")),
         _ => return Err(VaultError::field("type", "invalid 'token_type' value")),
     }
-    if supplied("id")?.is_empty() {
+    if string_field("id")?.is_empty() {
         Ok(())
     } else {
         Err(VaultError::field(
@@ -301,11 +301,11 @@ pub(super) fn alias(fields: &Fields, role: Option<&TokenRole>) -> Result<Option<
     let Some(alias) = alias.filter(|alias| !alias.is_empty()) else {
         return Ok(None);
     };
-    let refused = |reason: &str| Err(VaultError::field("entity_alias", reason));
+    let alias_error = |reason: &str| Err(VaultError::field("entity_alias", reason));
     match role {
-        None => refused("'entity_alias' is only allowed in combination with token role"),
+        None => alias_error("'entity_alias' is only allowed in combination with token role"),
         Some(role) if matches_any(&role.entity_aliases, &alias.to_lowercase()) => Ok(Some(alias.to_string())),
-        Some(_) => refused("invalid 'entity_alias' value"),
+        Some(_) => alias_error("invalid 'entity_alias' value"),
     }
 }
 
@@ -346,8 +346,8 @@ fn name_and_metadata(fields: &Fields) -> Result<(String, Meta), VaultError> {
             .map(|(key, value)| (key, value.unwrap_or_default()));
         texts.collect()
     });
-    let of_meta = meta.iter().flatten().map(|(key, value)| key.len() + value.len());
-    if of_meta.sum::<usize>() > METADATA_BYTES_MAX {
+    let entry_sizes = meta.iter().flatten().map(|(key, value)| key.len() + value.len());
+    if entry_sizes.sum::<usize>() > METADATA_BYTES_MAX {
         return Err(VaultError::field(
             "meta",
             format!("it has more than {METADATA_BYTES_MAX} bytes"),
@@ -364,18 +364,21 @@ fn name_and_metadata(fields: &Fields) -> Result<(String, Meta), VaultError> {
 const NAME_BYTES_MAX: usize = 512;
 
 /// Sanitizes a display name as Vault does. It also appears in the audit log.
-fn display_name(given: &str) -> String {
-    if given.is_empty() {
+fn display_name(raw_name: &str) -> String {
+    if raw_name.is_empty() {
         return "token".to_owned();
     }
-    let plain = |character: char| {
+    let sanitize_char = |character: char| {
         if character.is_ascii_alphanumeric() {
             character
         } else {
             '-'
         }
     };
-    let mut name: String = "token-".chars().chain(given.chars().map(plain)).collect();
+    let mut name: String = "token-"
+        .chars()
+        .chain(raw_name.chars().map(sanitize_char))
+        .collect();
     if name.ends_with('-') {
         name.pop();
     }
@@ -400,7 +403,7 @@ mod tests {
     fn the_vault_cli_request_creates_a_token() {
         let body = r#"{"policies":["app"],"ttl":"1h","explicit_max_ttl":"","period":"","display_name":"ci job",
             "num_uses":0,"renewable":true,"type":"service","no_parent":false,"meta":{"team":"a"}}"#;
-        let new = token_from_json(body).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let new = token_from_json(body).unwrap_or_else(|error| panic!("{error:?}"));
         assert_eq!(
             (new.lifetime_ms, new.uses, new.parent),
             (Some(3_600_000), None, None)
@@ -416,7 +419,7 @@ mod tests {
 
     #[test]
     fn a_token_inherits_from_its_creator_by_default() {
-        let new = token_from_json("{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let new = token_from_json("{}").unwrap_or_else(|error| panic!("{error:?}"));
         assert_eq!(new.content.policies, ["root"]);
         assert!(new.lifetime_ms.is_none() && !new.content.is_renewable);
     }
@@ -450,13 +453,13 @@ mod tests {
 
     #[test]
     fn names_use_only_safe_characters() {
-        for (given, name) in [
+        for (raw_name, name) in [
             ("", "token"),
             ("a b/ü", "token-a-b-"),
             ("ci", "token-ci"),
             ("-", "token-"),
         ] {
-            assert_eq!(display_name(given), name);
+            assert_eq!(display_name(raw_name), name);
         }
     }
 }

@@ -26,8 +26,8 @@ impl RequestedPolicies {
     /// Returns the new token's sorted policies, given the parent's.
     pub(super) fn resolve(self, parent: &[String], has_sudo: bool) -> Result<Vec<String>, VaultError> {
         self.check()?;
-        let says_nothing = self.policies.is_empty();
-        let mut policies = if says_nothing {
+        let is_unspecified = self.policies.is_empty();
+        let mut policies = if is_unspecified {
             parent.to_vec()
         } else {
             normalize_policies(self.policies)
@@ -36,7 +36,7 @@ impl RequestedPolicies {
             return reject("child policies must be subset of parent");
         }
         let has_default = || parent.iter().any(|policy| policy == DEFAULT);
-        if !says_nothing && (has_sudo || has_default()) && !is_root(&policies) {
+        if !is_unspecified && (has_sudo || has_default()) && !is_root(&policies) {
             policies.push(DEFAULT.to_owned());
         }
         if self.no_default {
@@ -62,20 +62,20 @@ impl RequestedPolicies {
             let default = adds_default.then(|| DEFAULT.to_owned());
             normalize_policies(policies.iter().cloned().chain(default).collect())
         };
-        let allowed = with_default(&role.allowed.names);
+        let allowed_policies = with_default(&role.allowed.names);
         let policies = if !self.policies.is_empty() {
             with_default(&self.policies)
         } else if role.allowed.is_empty() {
             with_default(parent)
         } else {
-            allowed.clone()
+            allowed_policies.clone()
         };
         let is_allowed = |policy: &String| {
-            role.allowed.is_empty() || allowed.contains(policy) || role.allowed.contains(policy)
+            role.allowed.is_empty() || allowed_policies.contains(policy) || role.allowed.contains(policy)
         };
         if !policies.iter().all(is_allowed) {
             return reject(format!(
-                "token policies ({policies:?}) must be subset of the role's allowed policies ({allowed:?}) or glob \
+                "token policies ({policies:?}) must be subset of the role's allowed policies ({allowed_policies:?}) or glob \
                  policies ({:?})",
                 role.allowed.globs
             ));
@@ -142,13 +142,13 @@ mod tests {
     use super::*;
 
     fn resolve_policies(
-        wanted: &[&str],
+        names: &[&str],
         parent: &[&str],
         has_sudo: bool,
         no_default: bool,
     ) -> Option<Vec<String>> {
         let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
-        let policies = owned(wanted);
+        let policies = owned(names);
         RequestedPolicies { policies, no_default }
             .resolve(&owned(parent), has_sudo)
             .ok()
@@ -157,7 +157,7 @@ mod tests {
     #[test]
     fn children_get_a_subset_of_the_parent_policies() {
         let parent = &["app", "default", "ops"][..];
-        for (wanted, parent, has_sudo, no_default, expected) in [
+        for (names, parent, has_sudo, no_default, expected) in [
             (
                 &[][..],
                 parent,
@@ -186,9 +186,9 @@ mod tests {
             (&[""], &["root"], true, false, Some(&["default"])),
             (&[""], &["root"], true, true, Some(&[])),
         ] {
-            let got = resolve_policies(wanted, parent, has_sudo, no_default);
+            let got = resolve_policies(names, parent, has_sudo, no_default);
             let expected = expected.map(|names| names.iter().map(|&name| name.to_owned()).collect());
-            assert_eq!(got, expected, "{wanted:?} of {parent:?}");
+            assert_eq!(got, expected, "{names:?} of {parent:?}");
         }
     }
 
@@ -198,14 +198,14 @@ mod tests {
             let mut role = TokenRole::default();
             let fields = super::super::super::fields::Fields::read(body.as_bytes());
             let updated = fields.and_then(|fields| role.update(&fields));
-            updated.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            updated.unwrap_or_else(|error| panic!("{error:?}"));
             role
         };
         let allowing = role(r#"{"allowed_policies":"a,b","allowed_policies_glob":"dev-*"}"#);
         let disallowing = role(r#"{"disallowed_policies":"b,default"}"#);
         let plain = role("{}");
         let owned = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
-        for (role, wanted, no_default, expected) in [
+        for (role, names, no_default, expected) in [
             (&allowing, &[][..], false, Some(&["a", "b", "default"][..])),
             (&allowing, &["b"], false, Some(&["b", "default"])),
             (&allowing, &["b", "dev-x"], true, Some(&["b", "dev-x"])),
@@ -219,10 +219,10 @@ mod tests {
             (&plain, &["b"], false, Some(&["b", "default"])),
             (&plain, &["c"], false, None),
         ] {
-            let policies = owned(wanted);
-            let wanted = RequestedPolicies { policies, no_default };
-            let given = wanted.resolve_with_role(role, &owned(&["b", "default"]), false);
-            assert_eq!(given.ok(), expected.map(owned));
+            let policies = owned(names);
+            let request = RequestedPolicies { policies, no_default };
+            let actual = request.resolve_with_role(role, &owned(&["b", "default"]), false);
+            assert_eq!(actual.ok(), expected.map(owned));
         }
     }
 

@@ -29,29 +29,29 @@ pub(crate) async fn renew_self(
     headers: HeaderMap,
     body: Body,
 ) -> Result<ApiResponse, VaultError> {
-    let presented = authenticate::token_from_headers(&headers).unwrap_or_default();
-    let presented = str::from_utf8(presented).unwrap_or_default();
+    let raw_token = authenticate::token_from_headers(&headers).unwrap_or_default();
+    let raw_token = str::from_utf8(raw_token).unwrap_or_default();
     let fields = Fields::read(&body)?;
     // The root token of a development cluster does not expire.
     let token = call.bearer.token.clone().ok_or_else(not_renewable)?;
-    renew(&call, &fields, &call.bearer.namespace, token, presented).await
+    renew(&call, &fields, &call.bearer.namespace, token, raw_token).await
 }
 
 pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let token = require_token_field(&fields, "token", "missing token ID")?;
-    let found = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
-    let found = found.ok_or_else(|| invalid("token not found"))?;
-    renew(&call, &fields, &call.address.namespace, found, token.as_str()).await
+    let lease = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let lease = lease.ok_or_else(|| invalid("token not found"))?;
+    renew(&call, &fields, &call.address.namespace, lease, token.as_str()).await
 }
 
 /// Like [`by_token`], but the response does not include the token itself.
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     let accessor = require_token_field(&fields, "accessor", "missing accessor")?;
-    let found = find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
-    let found = found.ok_or_else(|| invalid("invalid accessor"))?;
-    renew(&call, &fields, &call.address.namespace, found, "").await
+    let lease = find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?;
+    let lease = lease.ok_or_else(|| invalid("invalid accessor"))?;
+    renew(&call, &fields, &call.address.namespace, lease, "").await
 }
 
 async fn renew(
@@ -59,7 +59,7 @@ async fn renew(
     fields: &Fields,
     namespace: &Namespace,
     token: Lease<Token>,
-    presented: &str,
+    raw_token: &str,
 ) -> Result<ApiResponse, VaultError> {
     let (app, caller) = (&*call.app, &call.caller);
     let increment = fields.lifetime("increment")?;
@@ -81,7 +81,7 @@ async fn renew(
     let lifetime = lifetime.map_err(|_| invalid("past the max TTL, cannot renew"))?;
     let ttl_ms = lifetime.ttl.map_or(0, |ttl| ttl.as_millis() as u64);
     let (leases, deadline) = (&app.leases, app.deadline());
-    let renewed = if token.content.renewal_ttl_ms == Some(ttl_ms) {
+    let renewed_token = if token.content.renewal_ttl_ms == Some(ttl_ms) {
         leases.renew(caller, token, ttl_ms, deadline).await
     } else {
         let content = Token {
@@ -92,15 +92,15 @@ async fn renew(
             .renew_with_content(caller, token, ttl_ms, content, deadline)
             .await
     };
-    let renewed = match renewed {
+    let renewed_token = match renewed_token {
         // The token was revoked concurrently.
         Err(OperationError::NotFound) => return Err(invalid("token not found")),
-        renewed => renewed?,
+        renewed_token => renewed_token?,
     };
-    let of_identity = identity_policies(app, home, &renewed.content)
+    let entity_policies = identity_policies(app, home, &renewed_token.content)
         .await
         .unwrap_or_default();
-    let auth = Auth::new(&renewed, presented, &of_identity);
+    let auth = Auth::new(&renewed_token, raw_token, &entity_policies);
     Ok(envelope::ok_with_auth(caller, &auth, &lifetime.warnings))
 }
 

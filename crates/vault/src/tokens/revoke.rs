@@ -30,24 +30,24 @@ pub(crate) async fn by_token(call: Call, body: Body) -> Result<ApiResponse, Vaul
         return Err(dev_root_token_error());
     }
     // Revoking an unknown token succeeds: it is not valid either way.
-    if let Some(found) =
+    if let Some(any_token) =
         AnyToken::find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?
     {
-        found.revoke(&call.app, &call.caller).await?;
+        any_token.revoke(&call.app, &call.caller).await?;
     }
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 pub(crate) async fn by_accessor(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = require_token_field(&Fields::read(&body)?, "accessor", "missing accessor")?;
-    let Some(found) = AnyToken::find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?
+    let Some(any_token) = AnyToken::find(&call.app, &call.address, LeaseSelector::Handle(&accessor)).await?
     else {
         return Ok(envelope::no_content(
             &call.caller,
             &["No token found with this accessor".to_owned()],
         ));
     };
-    found.revoke(&call.app, &call.caller).await?;
+    any_token.revoke(&call.app, &call.caller).await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
@@ -60,9 +60,9 @@ pub(crate) async fn revoke_orphan(call: Call, body: Body) -> Result<ApiResponse,
     if authenticate::is_dev_root_token(&call.app, &call.arrival, &token) {
         return Err(dev_root_token_error());
     }
-    let found = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
-    let found = found.ok_or_else(|| invalid("token to revoke not found"))?;
-    revoke(&call.app, &call.caller, &found, true).await
+    let lease = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
+    let lease = lease.ok_or_else(|| invalid("token to revoke not found"))?;
+    revoke(&call.app, &call.caller, &lease, true).await
 }
 
 async fn revoke(

@@ -173,9 +173,9 @@ const NAME_BYTES_MAX: usize = 512;
 impl TokenRole {
     /// The request fields.
     pub(super) fn fields() -> Vec<Field> {
-        let of_tokens = TokenParameters::fields(&DEPRECATED_FIELDS).into_iter();
-        let of_tokens = of_tokens.filter(|field| !UNSUPPORTED_FIELDS.contains(&field.name));
-        SETTINGS.fields().into_iter().chain(of_tokens).collect()
+        let token_fields = TokenParameters::fields(&DEPRECATED_FIELDS).into_iter();
+        let token_fields = token_fields.filter(|field| !UNSUPPORTED_FIELDS.contains(&field.name));
+        SETTINGS.fields().into_iter().chain(token_fields).collect()
     }
 
     /// Stores what the request sets and leaves the rest unchanged.
@@ -204,24 +204,24 @@ impl TokenRole {
 
     /// The role as a read returns it.
     pub(super) fn render<'a>(&'a self, name: &'a str) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.render();
-        shown.retain(|name, value| {
-            let is_said = !matches!(*name, "token_bound_cidrs" | "token_num_uses")
+        let mut view = self.parameters.render();
+        view.retain(|name, value| {
+            let is_included = !matches!(*name, "token_bound_cidrs" | "token_num_uses")
                 || (*value != json!([]) && *value != json!(0));
-            is_said && !UNSUPPORTED_FIELDS.contains(name)
+            is_included && !UNSUPPORTED_FIELDS.contains(name)
         });
-        for former in ["explicit_max_ttl", "period"] {
-            shown.entry(former).or_insert_with(|| json!(0));
+        for deprecated_name in ["explicit_max_ttl", "period"] {
+            view.entry(deprecated_name).or_insert_with(|| json!(0));
         }
-        shown.extend(SETTINGS.render(self));
+        view.extend(SETTINGS.render(self));
         let token_type = match (self.is_type_open, self.parameters.wants_batch) {
             (true, false) => "default-service",
             (true, true) => "default-batch",
             (false, false) => "service",
             (false, true) => "batch",
         };
-        shown.extend([("name", json!(name)), ("token_type", json!(token_type))]);
-        shown
+        view.extend([("name", json!(name)), ("token_type", json!(token_type))]);
+        view
     }
 }
 
@@ -245,8 +245,8 @@ impl Codec for Names {
         Ok(Some(normalize_names(&names)))
     }
 
-    fn render(stored: &Vec<String>) -> Value {
-        json!(stored)
+    fn render(stored_value: &Vec<String>) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -262,8 +262,8 @@ impl Codec for AllowedPolicies {
         Ok(Names::parse(fields, name)?.map(normalize_policies))
     }
 
-    fn render(stored: &Vec<String>) -> Value {
-        json!(stored)
+    fn render(stored_value: &Vec<String>) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -284,8 +284,8 @@ impl Codec for PathSuffix {
         Ok(suffix)
     }
 
-    fn render(stored: &String) -> Value {
-        json!(stored)
+    fn render(stored_value: &String) -> Value {
+        json!(stored_value)
     }
 }
 
@@ -311,14 +311,14 @@ mod tests {
 
     #[test]
     fn a_new_role_has_the_openbao_defaults() {
-        let shown = serde_json::to_value(TokenRole::default().render("ci")).unwrap();
+        let view = serde_json::to_value(TokenRole::default().render("ci")).unwrap();
         let expected = json!({
             "allowed_entity_aliases": [], "allowed_policies": [], "allowed_policies_glob": [],
             "disallowed_policies": [], "disallowed_policies_glob": [], "explicit_max_ttl": 0, "name": "ci",
             "orphan": false, "path_suffix": "", "period": 0, "renewable": true, "token_explicit_max_ttl": 0,
             "token_no_default_policy": false, "token_period": 0, "token_type": "default-service",
         });
-        assert_eq!(shown, expected);
+        assert_eq!(view, expected);
     }
 
     #[test]
@@ -327,7 +327,7 @@ mod tests {
         let body = r#"{"allowed_policies":"B,a","disallowed_policies_glob":["prod-*"],"orphan":true,"period":"1h",
             "token_bound_cidrs":["10.0.0.0/8"],"token_num_uses":3,"path_suffix":"v1","token_type":"service"}"#;
         apply_update(&mut role, body).unwrap();
-        let shown = role.render("ci");
+        let view = role.render("ci");
         for (name, value) in [
             ("allowed_policies", json!(["a", "b"])),
             ("disallowed_policies_glob", json!(["prod-*"])),
@@ -339,7 +339,7 @@ mod tests {
             ("path_suffix", json!("v1")),
             ("token_type", json!("service")),
         ] {
-            assert_eq!(shown[name], value, "{name}");
+            assert_eq!(view[name], value, "{name}");
         }
     }
 

@@ -22,12 +22,12 @@ pub(super) async fn read(call: Call, name: PathParameter) -> Result<ApiResponse,
 
 pub(super) async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (role_name_from_path(&name)?, Fields::read(&body)?);
-    let made = |present: Option<&TokenRole>| {
-        let mut role = present.cloned().unwrap_or_default();
+    let update_role = |existing_role: Option<&TokenRole>| {
+        let mut role = existing_role.cloned().unwrap_or_default();
         role.update(&fields)?;
         Ok(role)
     };
-    records::change(&call, name, made).await?;
+    records::change(&call, name, update_role).await?;
     Ok(envelope::no_content(
         &call.caller,
         &fields.warnings(&TokenRole::fields()),

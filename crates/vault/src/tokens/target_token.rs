@@ -14,7 +14,7 @@ pub(super) fn parse_token_field(
     fields: &Fields,
     field: &'static str,
 ) -> Result<Option<Zeroizing<String>>, VaultError> {
-    Ok(fields.string(field)?.filter(|supplied| !supplied.is_empty()))
+    Ok(fields.string(field)?.filter(|token| !token.is_empty()))
 }
 
 /// Like [`parse_token_field`], but fails with the message `missing`.
@@ -23,18 +23,18 @@ pub(super) fn require_token_field(
     field: &'static str,
     missing: &str,
 ) -> Result<Zeroizing<String>, VaultError> {
-    let named = parse_token_field(fields, field)?;
-    named.ok_or_else(|| invalid(missing))
+    let token = parse_token_field(fields, field)?;
+    token.ok_or_else(|| invalid(missing))
 }
 
 /// Finds a token in the request's namespace, after a read barrier.
 pub(super) async fn find(
     app: &AppState,
     address: &MountAddress,
-    by: LeaseSelector<'_>,
+    selector: LeaseSelector<'_>,
 ) -> Result<Option<Lease<Token>>, VaultError> {
     Ok(app
         .leases
-        .find_now(address.namespace_path(), by, app.deadline())
+        .find_now(address.namespace_path(), selector, app.deadline())
         .await?)
 }

@@ -103,7 +103,7 @@ impl<'a> TokenView<'a> {
             policies: content.policies.iter().map(String::as_str).collect(),
             renewable: content.is_renewable,
             role: role.map(|role| role.name.as_str()),
-            ttl: end.map_or(0, |(_, left_ms)| left_ms / 1_000),
+            ttl: end.map_or(0, |(_, remaining_ms)| remaining_ms / 1_000),
             r#type: SERVICE,
         }
     }
@@ -171,7 +171,7 @@ impl<'a> Auth<'a> {
             token_policies: &content.policies,
             identity_policies,
             metadata: content.meta.as_ref(),
-            lease_duration: end.map_or(0, |(_, left_ms)| left_ms / 1_000),
+            lease_duration: end.map_or(0, |(_, remaining_ms)| remaining_ms / 1_000),
             renewable: content.is_renewable,
             entity_id: content.entity.as_deref().unwrap_or_default(),
             token_type: SERVICE,

@@ -48,8 +48,8 @@ impl PathIndexed for WrappedResponse {
 
 impl WrappedResponse {
     /// Wraps the response to a request for `address`.
-    pub(super) fn new(address: &MountAddress, ttl_ms: u64, answer: Object) -> Self {
-        let secret = secret_in(address, &answer).map(|secret| {
+    pub(super) fn new(address: &MountAddress, ttl_ms: u64, response: Object) -> Self {
+        let secret = secret_in(address, &response).map(|secret| {
             (
                 secret.namespace.as_str().to_owned(),
                 secret.store.as_str().to_owned(),
@@ -61,8 +61,8 @@ impl WrappedResponse {
             mount_path: address.mount_path().to_owned(),
             ttl_ms,
             secret,
-            accessor: accessor_in(address.backend.accessor_field, &answer),
-            answer,
+            accessor: accessor_in(address.backend.accessor_field, &response),
+            answer: response,
         }
     }
 
@@ -77,19 +77,19 @@ impl WrappedResponse {
     }
 }
 
-fn secret_in(address: &MountAddress, answer: &Object) -> Option<FullName> {
+fn secret_in(address: &MountAddress, response: &Object) -> Option<FullName> {
     let backend = address.backend;
-    let name = (backend.secret_name)(address.rest()).filter(|_| (backend.has_secret_value)(answer))?;
+    let name = (backend.secret_name)(address.rest()).filter(|_| (backend.has_secret_value)(response))?;
     Some(address.store().secret(SecretName::new(name).ok()?))
 }
 
 /// The accessor of the token or secret ID in a response.
-fn accessor_in(data_field: Option<&str>, answer: &Object) -> Option<String> {
+fn accessor_in(data_field: Option<&str>, response: &Object) -> Option<String> {
     let text =
         |object: &Object, field: &str| conclave_types::object::decode_json_string(object.field(field)?);
-    let accessor = match answer.object_in("auth") {
+    let accessor = match response.object_in("auth") {
         Some(auth) => text(&auth, "accessor"),
-        None => text(&answer.object_in("data")?, data_field?),
+        None => text(&response.object_in("data")?, data_field?),
     };
     accessor.map(|accessor| accessor.to_string())
 }
@@ -100,9 +100,9 @@ mod tests {
 
     #[test]
     fn the_wrapped_accessor_is_extracted() {
-        let accessor = |data_field: Option<&str>, answer: &str| {
-            let answer = Object::parse(answer.as_bytes()).unwrap();
-            accessor_in(data_field, &answer)
+        let accessor = |data_field: Option<&str>, response: &str| {
+            let response = Object::parse(response.as_bytes()).unwrap();
+            accessor_in(data_field, &response)
         };
         let token = r#"{"data":null,"auth":{"client_token":"s.a","accessor":"b"}}"#;
         let secret_id = r#"{"data":{"secret_id":"a","secret_id_accessor":"b"},"auth":null}"#;

@@ -18,14 +18,14 @@ const POLICY: &str = "response-wrapping";
 pub async fn find_in(
     app: &AppState,
     namespace: &Namespace,
-    by: LeaseSelector<'_>,
+    selector: LeaseSelector<'_>,
 ) -> Result<Option<Lease<WrappedResponse>>, OperationError> {
     let root = NamespacePath::root();
-    let found = app
+    let lease = app
         .leases
-        .find_now::<WrappedResponse>(&root, by, app.deadline())
+        .find_now::<WrappedResponse>(&root, selector, app.deadline())
         .await?;
-    Ok(found.filter(|found| found.parent == namespace.anchor))
+    Ok(lease.filter(|lease| lease.parent == namespace.anchor))
 }
 
 /// Scans the wrapped responses of a namespace whose request paths are in a directory.
@@ -43,25 +43,25 @@ pub async fn scan<'a>(
 }
 
 /// A wrapping token as a token lookup describes it. The response is not part of that.
-pub fn describe(wrapped: &Lease<WrappedResponse>) -> Lease<Token> {
+pub fn describe(lease: &Lease<WrappedResponse>) -> Lease<Token> {
     let token = Token {
         policies: vec![POLICY.to_owned()],
-        path: wrapped.content.path().to_owned(),
+        path: lease.content.path().to_owned(),
         is_orphan: true,
-        ttl_ms: wrapped.content.ttl_ms,
-        explicit_max_ms: wrapped.content.ttl_ms,
+        ttl_ms: lease.content.ttl_ms,
+        explicit_max_ms: lease.content.ttl_ms,
         ..Token::default()
     };
     Lease {
-        id: wrapped.id,
-        handle: wrapped.handle.clone(),
-        parent: wrapped.parent,
-        depth: wrapped.depth,
-        made_ms: wrapped.made_ms,
-        ends_ms: wrapped.ends_ms,
-        last_ms: wrapped.last_ms,
-        uses_left: wrapped.uses_left,
-        seen_ms: wrapped.seen_ms,
+        id: lease.id,
+        handle: lease.handle.clone(),
+        parent: lease.parent,
+        depth: lease.depth,
+        made_ms: lease.made_ms,
+        ends_ms: lease.ends_ms,
+        last_ms: lease.last_ms,
+        uses_left: lease.uses_left,
+        seen_ms: lease.seen_ms,
         content: Arc::new(token),
     }
 }

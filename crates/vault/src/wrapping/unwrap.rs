@@ -59,11 +59,11 @@ pub(super) async fn lookup_by_query(
 }
 
 async fn describe(app: &AppState, caller: &Caller, token: &[u8]) -> Result<ApiResponse, VaultError> {
-    let found = find(app, caller, token).await?;
+    let lease = find(app, caller, token).await?;
     let payload = LookupResponse {
-        creation_path: &found.content.path,
-        creation_time: times::format_time(found.made_ms),
-        creation_ttl: found.content.ttl_ms / 1_000,
+        creation_path: &lease.content.path,
+        creation_time: times::format_time(lease.made_ms),
+        creation_ttl: lease.content.ttl_ms / 1_000,
     };
     Ok(envelope::ok(caller, &payload))
 }
@@ -99,50 +99,50 @@ async fn redeem(
     token: &[u8],
     respond: impl FnOnce(&str) -> ApiResponse,
 ) -> Result<ApiResponse, VaultError> {
-    let found = find(&call.app, &call.caller, token).await?;
-    let secret = found.content.secret();
-    let taken = call
+    let lease = find(&call.app, &call.caller, token).await?;
+    let secret = lease.content.secret();
+    let redeemed_lease = call
         .app
         .leases
-        .redeem(&call.caller, &found, secret.as_ref(), call.deadline())
+        .redeem(&call.caller, &lease, secret.as_ref(), call.deadline())
         .await?;
-    let Some(taken) = taken else {
+    let Some(redeemed_lease) = redeemed_lease else {
         return Err(reject_invalid_token(&call.app, &call.caller).await);
     };
-    Ok(respond(taken.content.answer.as_str()))
+    Ok(respond(redeemed_lease.content.answer.as_str()))
 }
 
 /// Replaces a wrapping token with a new one that has the original TTL.
 pub(super) async fn rewrap(call: Call, headers: HeaderMap, body: Body) -> Result<Response, VaultError> {
-    let found = find(&call.app, &call.caller, &presented_token(&headers, &body)?).await?;
+    let lease = find(&call.app, &call.caller, &presented_token(&headers, &body)?).await?;
     // A requested TTL can only shorten it.
-    let mut ttl_ms = found.content.ttl_ms;
-    if let Some(wanted) = wrap::requested_ttl(&headers)? {
-        ttl_ms = ttl_ms.min(u64::try_from(wanted.as_millis()).unwrap_or(u64::MAX));
+    let mut ttl_ms = lease.content.ttl_ms;
+    if let Some(requested_ttl) = wrap::requested_ttl(&headers)? {
+        ttl_ms = ttl_ms.min(u64::try_from(requested_ttl.as_millis()).unwrap_or(u64::MAX));
     }
-    let (former, handle, parent) = (found.id, found.handle, found.parent);
-    let mut wrapped =
-        Arc::into_inner(found.content).expect("the content was just decrypted and is not shared");
-    wrapped.ttl_ms = ttl_ms;
-    let new = wrap::new(parent, ttl_ms, wrapped);
+    let (old_id, handle, parent) = (lease.id, lease.handle, lease.parent);
+    let mut wrapped_response =
+        Arc::into_inner(lease.content).expect("the content was just decrypted and is not shared");
+    wrapped_response.ttl_ms = ttl_ms;
+    let new = wrap::new(parent, ttl_ms, wrapped_response);
     let (namespace, deadline) = (NamespacePath::root(), call.deadline());
-    let granted = call
+    let grant = call
         .app
         .leases
-        .exchange(&call.caller, (former, &handle), &namespace, PREFIX, new, deadline)
+        .exchange(&call.caller, (old_id, &handle), &namespace, PREFIX, new, deadline)
         .await?;
-    let Some(granted) = granted else {
+    let Some(grant) = grant else {
         return Err(reject_invalid_token(&call.app, &call.caller).await);
     };
-    let mut response = wrap::wrap_info_response(&call.caller, &granted).into_response();
+    let mut response = wrap::wrap_info_response(&call.caller, &grant).into_response();
     response.extensions_mut().insert(WrappedMarker);
     Ok(response)
 }
 
 /// The token in the body, or otherwise the one in the headers.
 fn presented_token(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>>, VaultError> {
-    let named = Fields::read(body)?.string("token")?;
-    let token = match &named {
+    let body_token = Fields::read(body)?.string("token")?;
+    let token = match &body_token {
         Some(token) if token.is_empty() => return Err(invalid("empty token in request body")),
         Some(token) => token.as_bytes(),
         None => authenticate::token_from_headers(headers)
@@ -153,12 +153,12 @@ fn presented_token(headers: &HeaderMap, body: &Body) -> Result<Zeroizing<Vec<u8>
 
 async fn find(app: &AppState, caller: &Caller, token: &[u8]) -> Result<Lease<WrappedResponse>, VaultError> {
     let (namespace, deadline) = (NamespacePath::root(), app.deadline());
-    let found = app
+    let lease = app
         .leases
         .find_now(&namespace, LeaseSelector::Bearer(token), deadline)
         .await?;
-    match found {
-        Some(found) => Ok(found),
+    match lease {
+        Some(lease) => Ok(lease),
         None => Err(reject_invalid_token(app, caller).await),
     }
 }
@@ -173,8 +173,8 @@ async fn reject_invalid_token(app: &AppState, caller: &Caller) -> VaultError {
     }
     let subject = Subject::Other("a wrapping token that is not valid");
     let deadline = app.deadline();
-    let denied = app.operations.deny(caller, Action::Redeem, subject, deadline);
-    match denied.await {
+    let denial = app.operations.deny(caller, Action::Redeem, subject, deadline);
+    match denial.await {
         OperationError::Denied => invalid("wrapping token is not valid or does not exist"),
         error => error.into(),
     }

@@ -38,11 +38,11 @@ const QUOTA: Quota = Quota {
 
 /// Parses the requested wrapping TTL, if any.
 pub fn requested_ttl(headers: &HeaderMap) -> Result<Option<Duration>, VaultError> {
-    let Some(supplied) = headers.get(HEADER) else {
+    let Some(header) = headers.get(HEADER) else {
         return Ok(None);
     };
     let refuse = |reason: &str| Err(VaultError::field(HEADER, reason));
-    match supplied.to_str().ok().and_then(times::parse_duration) {
+    match header.to_str().ok().and_then(times::parse_duration) {
         None => refuse("it must be a duration like 90s or 12h, or a number of seconds"),
         Some((true, _)) => refuse("requested wrap ttl cannot be negative"),
         // The range of Go's `time.Duration`.
@@ -70,9 +70,9 @@ impl WrapRequest {
         let Some(ttl) = requested_ttl(&parts.headers)? else {
             return Ok(None);
         };
-        let holder: Option<&AuthorizedCaller> = parts.extensions.get();
+        let authorized_caller: Option<&AuthorizedCaller> = parts.extensions.get();
         let address = MountAddress::from_target(RequestTarget::from_extensions(&parts.extensions));
-        let Some((AuthorizedCaller(caller), address)) = holder.zip(address) else {
+        let Some((AuthorizedCaller(caller), address)) = authorized_caller.zip(address) else {
             return Ok(None);
         };
         let is_anybody = caller.principal.kind() == PrincipalKind::Address;
@@ -132,34 +132,34 @@ impl WrapRequest {
         if body.is_empty() {
             return Response::from_parts(parts, Sent::empty());
         }
-        let Ok(answer) = Object::parse_around(VALUE_NESTING_DEPTH, &body) else {
+        let Ok(payload) = Object::parse_around(VALUE_NESTING_DEPTH, &body) else {
             return corruption_error("a response to be wrapped is not a JSON object").into_response();
         };
         // For example an OIDC authorization URL, which the client needs immediately.
-        if self.only_tokens && answer.object_in("auth").is_none() {
+        if self.only_tokens && payload.object_in("auth").is_none() {
             return Response::from_parts(parts, Sent::from(body));
         }
-        match self.store(app, answer).await {
-            Ok(answer) => answer.into_response(),
-            Err(refusal) => refusal.into_response(),
+        match self.store(app, payload).await {
+            Ok(response) => response.into_response(),
+            Err(error) => error.into_response(),
         }
     }
 
-    async fn store(&self, app: &AppState, answer: Object) -> Result<ApiResponse, VaultError> {
+    async fn store(&self, app: &AppState, payload: Object) -> Result<ApiResponse, VaultError> {
         let ttl_ms = u64::try_from(self.ttl.as_millis()).unwrap_or(u64::MAX);
-        let bytes = answer.as_str().len();
-        let wrapped = WrappedResponse::new(&self.address, ttl_ms, answer);
-        let new = new(self.address.namespace.anchor, ttl_ms, wrapped);
+        let bytes = payload.as_str().len();
+        let wrapped_response = WrappedResponse::new(&self.address, ttl_ms, payload);
+        let new = new(self.address.namespace.anchor, ttl_ms, wrapped_response);
         let (root, subgroup, names) = (
             NamespacePath::root(),
             self.subgroup(),
             LeaseIdentifiers::random(PREFIX),
         );
-        let (leases, place) = (&app.leases, (&root, &subgroup));
-        let granted = leases.grant_indexed(&self.caller, Action::Grant, place, names, new, app.deadline());
-        let granted = granted.await?;
-        leases.charge_quota::<WrappedResponse>(&granted.lease.handle, bytes);
-        Ok(wrap_info_response(&self.caller, &granted))
+        let (leases, location) = (&app.leases, (&root, &subgroup));
+        let grant = leases.grant_indexed(&self.caller, Action::Grant, location, names, new, app.deadline());
+        let grant = grant.await?;
+        leases.charge_quota::<WrappedResponse>(&grant.lease.handle, bytes);
+        Ok(wrap_info_response(&self.caller, &grant))
     }
 }
 
@@ -186,18 +186,18 @@ pub(super) fn new(
 }
 
 /// The response that carries the wrapping token.
-pub(super) fn wrap_info_response(caller: &Caller, granted: &GrantedLease<WrappedResponse>) -> ApiResponse {
-    let (lease, wrapped) = (&granted.lease, &granted.lease.content);
-    let left_ms = lease.ends_ms.unwrap_or(u64::MAX).saturating_sub(lease.made_ms);
+pub(super) fn wrap_info_response(caller: &Caller, grant: &GrantedLease<WrappedResponse>) -> ApiResponse {
+    let (lease, wrapped_response) = (&grant.lease, &grant.lease.content);
+    let remaining_ms = lease.ends_ms.unwrap_or(u64::MAX).saturating_sub(lease.made_ms);
     envelope::ok_with_wrap_info(
         caller,
         &envelope::WrapInfo {
-            token: &granted.bearer,
+            token: &grant.bearer,
             accessor: &lease.handle,
-            ttl: left_ms / 1_000,
+            ttl: remaining_ms / 1_000,
             creation_time: times::format_time(lease.made_ms),
-            creation_path: &wrapped.path,
-            wrapped_accessor: wrapped.accessor.as_deref(),
+            creation_path: &wrapped_response.path,
+            wrapped_accessor: wrapped_response.accessor.as_deref(),
         },
     )
 }
@@ -211,8 +211,8 @@ pub(super) async fn wrap_body(call: Call, headers: HeaderMap, body: Body) -> Res
     Ok(envelope::ok(&call.caller, &envelope::RawObject::new(&object)))
 }
 
-fn corruption_error(what: &str) -> VaultError {
-    OperationError::Damaged(what.to_owned()).into()
+fn corruption_error(message: &str) -> VaultError {
+    OperationError::Damaged(message.to_owned()).into()
 }
 
 #[cfg(test)]

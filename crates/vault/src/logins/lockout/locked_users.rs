@@ -80,13 +80,13 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
         .leases
         .each(call.namespace_path(), None, take, deadline)
         .await?;
-    let mut by_mount: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let mut aliases_by_mount: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for (accessor, alias) in locked_out.iter().filter_map(|handle| handle.split_once('/')) {
         if only.as_ref().is_none_or(|only| only == accessor) {
-            by_mount.entry(accessor).or_default().push(alias);
+            aliases_by_mount.entry(accessor).or_default().push(alias);
         }
     }
-    let mut mounts: Vec<Mount<'_>> = by_mount
+    let mut mounts: Vec<Mount<'_>> = aliases_by_mount
         .into_iter()
         .map(|(mount_accessor, mut alias_identifiers)| {
             alias_identifiers.sort_unstable();
@@ -100,7 +100,7 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     mounts.sort_by_key(|mount| std::cmp::Reverse(mount.counts));
     let total = mounts.iter().map(|mount| mount.counts).sum();
     let namespace = &call.address.namespace;
-    let by_namespace = [Namespace {
+    let namespaces = [Namespace {
         namespace_id: namespace.id(),
         namespace_path: match namespace.path.as_str() {
             "" => String::new(),
@@ -109,7 +109,13 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
         counts: total,
         mount_accessors: mounts,
     }];
-    Ok(envelope::ok(&call.caller, &LockedUsers { by_namespace, total }))
+    Ok(envelope::ok(
+        &call.caller,
+        &LockedUsers {
+            by_namespace: namespaces,
+            total,
+        },
+    ))
 }
 
 async fn unlock(

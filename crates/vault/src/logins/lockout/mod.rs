@@ -80,10 +80,10 @@ impl<'a> LoginName<'a> {
 
     /// Whether the name is locked. This is also a read barrier.
     pub async fn is_locked_out(&self, app: &AppState, deadline: Instant) -> Result<bool, OperationError> {
-        let by = LeaseSelector::Handle(&self.handle);
+        let selector = LeaseSelector::Handle(&self.handle);
         let failures = app
             .leases
-            .find_now::<Failures>(self.address.namespace_path(), by, deadline);
+            .find_now::<Failures>(self.address.namespace_path(), selector, deadline);
         Ok(failures
             .await?
             .is_some_and(|failures| failures.content.is_locked_out()))
@@ -131,13 +131,22 @@ impl<'a> LoginName<'a> {
         next: impl Fn(u32) -> LeaseUpdate<Failures> + Send + Sync,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
-        let change = |present: Option<&Failures>| match present {
+        let change = |existing_failures: Option<&Failures>| match existing_failures {
             Some(failures) if failures.is_locked_out() => (LeaseUpdate::Stays, Err(LockedOutError)),
-            present => (next(present.map_or(0, |failures| failures.count) + 1), Ok(())),
+            existing_failures => (
+                next(existing_failures.map_or(0, |failures| failures.count) + 1),
+                Ok(()),
+            ),
         };
-        let at = (&*self.handle, self.address.mounted.mount.anchor);
+        let handle_and_parent = (&*self.handle, self.address.mounted.mount.anchor);
         app.leases
-            .amend(caller, self.address.namespace_path(), at, change, deadline)
+            .amend(
+                caller,
+                self.address.namespace_path(),
+                handle_and_parent,
+                change,
+                deadline,
+            )
             .await
     }
 }

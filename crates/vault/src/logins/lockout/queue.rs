@@ -39,8 +39,8 @@ const QUEUES_MAX: usize = 1_024;
 impl Queue {
     pub fn for_name(name: &str) -> Self {
         let mut queues = queues();
-        if let Some(present) = queues.get(name).and_then(Weak::upgrade) {
-            return Self(present);
+        if let Some(state) = queues.get(name).and_then(Weak::upgrade) {
+            return Self(state);
         }
         if queues.len() >= QUEUES_MAX {
             queues.retain(|_, queue| queue.strong_count() > 0);
