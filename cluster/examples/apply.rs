@@ -82,8 +82,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         |position: usize, default: u64| arguments.get(position).map_or(Ok(default), |text| text.parse());
     let (secrets, commands) = (number(1, 1_000)?, number(2, 200_000)?);
 
-    let folder = tempfile::tempdir()?;
-    let mut node = Node::new(Store::open(folder.path())?);
+    let directory = tempfile::tempdir()?;
+    let mut node = Node::new(Store::open(directory.path())?);
     node.prepare(
         kind,
         secrets,
@@ -101,14 +101,14 @@ fn main() -> Result<(), Box<dyn Error>> {
     set_perf_stats(PerfStatsLevel::EnableCount);
     let mut context = PerfContext::default();
     context.reset();
-    let (began, processor_us) = (Instant::now(), cpu_time_us()?);
+    let (start, processor_us) = (Instant::now(), cpu_time_us()?);
     let applying_us = node.perform(kind, secrets, commands)?;
     let per_command = |figure: f64| figure / commands as f64;
     println!(
         "per command: {:.2} µs of CPU in apply, {:.2} µs including setup, {:.2} µs elapsed",
         per_command(applying_us),
         per_command(self::cpu_time_us()? - processor_us),
-        per_command(began.elapsed().as_secs_f64() * 1e6),
+        per_command(start.elapsed().as_secs_f64() * 1e6),
     );
     for (metric, name) in PERF_COUNTERS {
         println!("{:8.2} {name}", per_command(context.metric(metric) as f64));
@@ -155,8 +155,8 @@ impl Node {
                 sealed_at_index: self.index - 1,
             });
             let grant = self.proposal(grant, Some(Action::Grant), Vec::new());
-            let rights = self.put(kind, PERMISSIONS, true);
-            self.apply(vec![vec![grant, rights]])?;
+            let permissions_put = self.put(kind, PERMISSIONS, true);
+            self.apply(vec![vec![grant, permissions_put]])?;
         }
         for first in (0..secrets).step_by(100) {
             let puts = (first..secrets.min(first + 100)).map(|secret| self.put(kind, secret, true));
@@ -168,13 +168,15 @@ impl Node {
 
     /// Returns the CPU time spent in apply, in microseconds.
     fn perform(&mut self, kind: Kind, secrets: u64, commands: u64) -> Result<f64, Box<dyn Error>> {
-        let (mut left, mut applying_us) = (commands, 0.0);
-        while left > 0 {
+        let (mut remaining, mut applying_us) = (commands, 0.0);
+        while remaining > 0 {
             let mut entries = Vec::new();
             for _ in 0..ENTRIES_PER_RUN {
-                let here = left.min(COMMANDS_PER_ENTRY);
-                left -= here;
-                let secrets: Vec<u64> = (0..here).map(|_| self.random.random_range(0..secrets)).collect();
+                let batch_size = remaining.min(COMMANDS_PER_ENTRY);
+                remaining -= batch_size;
+                let secrets: Vec<u64> = (0..batch_size)
+                    .map(|_| self.random.random_range(0..secrets))
+                    .collect();
                 let commands = secrets.into_iter().map(|secret| match kind {
                     Kind::Put | Kind::KeptPut | Kind::KvPut => self.put(kind, secret, false),
                     Kind::Get | Kind::KvGet => self.get(kind, secret),
@@ -210,9 +212,9 @@ impl Node {
         let applying_us = cpu_time_us()? - before_us;
         for response in responses.into_iter().filter(|response| !response.is_empty()) {
             let response: EntryResponse = codec::decode(&response)?;
-            let refused = |outcome: &&Outcome| matches!(outcome, Outcome::Refused { .. });
-            if let Some(refused) = response.outcomes.iter().flatten().find(refused) {
-                return Err(format!("{refused:?}").into());
+            let is_rejected = |outcome: &&Outcome| matches!(outcome, Outcome::Refused { .. });
+            if let Some(rejection) = response.outcomes.iter().flatten().find(is_rejected) {
+                return Err(format!("{rejection:?}").into());
             }
         }
         Ok(applying_us)
@@ -254,23 +256,23 @@ impl Node {
             disclosures: None,
             on_end: None,
         });
-        let judged = if is_new {
+        let preconditions = if is_new {
             Vec::new()
         } else {
             authz_preconditions(kind)
         };
-        self.proposal(operation, Some(Action::Put), judged)
+        self.proposal(operation, Some(Action::Put), preconditions)
     }
 
     fn get(&mut self, kind: Kind, secret: u64) -> Proposal {
-        let at = SecretRef::At(name_key(secret));
+        let secret_ref = SecretRef::At(name_key(secret));
         let operation = match kind {
             Kind::KvGet => Operation::Fetch {
-                at,
+                at: secret_ref,
                 which: VersionRef::Active,
             },
             _ => Operation::Disclose {
-                at,
+                at: secret_ref,
                 which: VersionRef::Active,
                 unless_active_is: None,
             },
@@ -353,7 +355,7 @@ fn id(secret: u64) -> SecretId {
 
 /// CPU time of this thread since it started.
 fn cpu_time_us() -> Result<f64, Box<dyn Error>> {
-    let figures = fs::read_to_string("/proc/thread-self/schedstat")?;
-    let running_ns: f64 = figures.split(' ').next().unwrap_or_default().parse()?;
+    let schedstat = fs::read_to_string("/proc/thread-self/schedstat")?;
+    let running_ns: f64 = schedstat.split(' ').next().unwrap_or_default().parse()?;
     Ok(running_ns / 1000.0)
 }

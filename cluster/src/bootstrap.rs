@@ -34,8 +34,8 @@ pub(crate) async fn raise_version(raft: &RaftNode, stamp: Stamp, from: u32, to: 
             stamp,
             proposals: vec![raise_proposal(raft, version)],
         };
-        let proposed = raft.propose(stamp.term, codec::encode(&entry).into());
-        if !matches!(timeout(STEP_TIMEOUT, proposed).await, Ok(Ok(_))) {
+        let proposal = raft.propose(stamp.term, codec::encode(&entry).into());
+        if !matches!(timeout(STEP_TIMEOUT, proposal).await, Ok(Ok(_))) {
             tracing::debug!(version, "a new cluster's state machine version was not raised");
             return;
         }

@@ -101,17 +101,17 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<CommandResponse, ProposeError> {
         self.remove_unsupported_identities(&mut command);
-        let is_asked = |step: &Step| step.operation == Operation::KeepRoots;
-        if command.guards.iter().chain(&command.steps).any(is_asked) {
+        let saves_roots = |step: &Step| step.operation == Operation::KeepRoots;
+        if command.guards.iter().chain(&command.steps).any(saves_roots) {
             // Boxed, because few commands take this branch.
             Box::pin(self.inner.update_name_key_map(deadline)).await;
         }
-        let answer = self.inner.proposer.propose(&command, deadline).await?;
+        let response = self.inner.proposer.propose(&command, deadline).await?;
         let mut steps = command.guards.iter().chain(&command.steps);
         if steps.any(|step| step.operation.changes_a_secret()) {
-            self.inner.barriers.record_write(answer.index);
+            self.inner.barriers.record_write(response.index);
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Like [`Self::propose`], but sends several copies with the same ID, to test duplicate delivery.
@@ -152,9 +152,9 @@ impl Cluster {
         self.inner.clocks.read_both()
     }
 
-    /// An upper bound on the time since `noted`, including time in suspend.
-    pub fn longest_since(&self, noted: ClockReading) -> Duration {
-        self.inner.clocks.elapsed_upper_bound(noted)
+    /// An upper bound on the time since `reading`, including time in suspend.
+    pub fn longest_since(&self, reading: ClockReading) -> Duration {
+        self.inner.clocks.elapsed_upper_bound(reading)
     }
 
     /// Waits until this node has applied `index`. Returns false if the deadline passes first.
@@ -168,14 +168,18 @@ impl Cluster {
     }
 
     /// Runs a read on the local state, retrying once on corruption. If the corruption is confirmed, the node
-    /// halts, as it does on its own reads. `what` names the data in the halt reason.
-    pub fn read<T>(&self, what: &str, mut look: impl FnMut(&StateView) -> io::Result<T>) -> io::Result<T> {
-        let read = retry_on_corruption(|| look(&self.view()));
+    /// halts, as it does on its own reads. `subject` names the data in the halt reason.
+    pub fn read<T>(
+        &self,
+        subject: &str,
+        mut read_view: impl FnMut(&StateView) -> io::Result<T>,
+    ) -> io::Result<T> {
+        let read = retry_on_corruption(|| read_view(&self.view()));
         if let Err(error) = &read
             && error.kind() == io::ErrorKind::InvalidData
         {
             let raft = self.inner.raft.clone();
-            let reason = format!("{what} cannot be read: {error}");
+            let reason = format!("{subject} cannot be read: {error}");
             Runtime::spawn(async move { raft.halt_and_mark(reason, Evidence::OwnLook).await });
         }
         read
@@ -264,8 +268,8 @@ impl Cluster {
     pub fn current_status(&self) -> ClusterStatus {
         let raft = self.inner.raft.status().borrow().clone();
         // The status publisher handles read errors.
-        let present = self.inner.current_status(raft);
-        present.unwrap_or_else(|_| self.inner.status.borrow().clone())
+        let status = self.inner.current_status(raft);
+        status.unwrap_or_else(|_| self.inner.status.borrow().clone())
     }
 
     /// This node's Raft ID. It is set before the node can propose, and earlier than in [`Self::status`].
@@ -300,10 +304,10 @@ impl Cluster {
 
     /// The key of the audit entry of a single-step command, once it is applied here. `None` if the response
     /// came from the retry window: the audit entry is then at the position of an earlier attempt.
-    pub fn record_of(&self, answer: &CommandResponse) -> io::Result<Option<AuditKey>> {
+    pub fn record_of(&self, response: &CommandResponse) -> io::Result<Option<AuditKey>> {
         let key = AuditKey {
-            index: answer.index,
-            position: answer.position,
+            index: response.index,
+            position: response.position,
             step: 0,
         };
         let record = self.view().audit_record(key)?;

@@ -17,34 +17,34 @@ pub(super) struct DigestComparison {
 }
 
 /// Compares at every index for which this node saved a digest. `others` has one map per other voter that
-/// responded; `mine_counts` is whether this node is a voter.
+/// responded; `is_voter` is whether this node is a voter.
 pub(super) fn compare_digests(
-    mine: &BTreeMap<u64, Digest>,
+    local_digests: &BTreeMap<u64, Digest>,
     others: &[BTreeMap<u64, Digest>],
     voters: usize,
-    mine_counts: bool,
+    is_voter: bool,
 ) -> DigestComparison {
     let majority = voters / 2 + 1;
-    let mut verdict = DigestComparison::default();
-    for (&index, my_digest) in mine {
+    let mut comparison = DigestComparison::default();
+    for (&index, local_digest) in local_digests {
         let mut votes: BTreeMap<&Digest, usize> = BTreeMap::new();
-        if mine_counts {
-            votes.insert(my_digest, 1);
+        if is_voter {
+            votes.insert(local_digest, 1);
         }
-        for digest in others.iter().filter_map(|kept| kept.get(&index)) {
+        for digest in others.iter().filter_map(|digests| digests.get(&index)) {
             *votes.entry(digest).or_default() += 1;
         }
         match votes.iter().find(|&(_, &count)| count >= majority) {
-            Some((&digest, _)) if digest == my_digest => verdict.agreed.push(index),
-            Some(_) => verdict.alone_at = verdict.alone_at.or(Some(index)),
-            None if votes.keys().any(|&digest| digest != my_digest) => {
-                verdict.undecided_at = verdict.undecided_at.or(Some(index));
+            Some((&digest, _)) if digest == local_digest => comparison.agreed.push(index),
+            Some(_) => comparison.alone_at = comparison.alone_at.or(Some(index)),
+            None if votes.keys().any(|&digest| digest != local_digest) => {
+                comparison.undecided_at = comparison.undecided_at.or(Some(index));
             }
             // Too few voters have reached this index; the next exchange tries again.
             None => {}
         }
     }
-    verdict
+    comparison
 }
 
 #[cfg(test)]

@@ -31,32 +31,32 @@ impl DigestExchange {
     /// Runs until the node stops or halts.
     pub(crate) async fn run(self) {
         // The digests matched up to this index.
-        let mut agreed_up_to = 0;
+        let mut agreed_index = 0;
         loop {
             tokio::time::sleep(EXCHANGE_INTERVAL).await;
-            let mut exchanged = self.exchange(&mut agreed_up_to).await;
-            if let Err(Fault::Diverged(reason)) = &exchanged {
+            let mut result = self.exchange(&mut agreed_index).await;
+            if let Err(Fault::Diverged(reason)) = &result {
                 tracing::error!(
                     reason,
                     "the state digest differs from a quorum's; comparing again before halting"
                 );
-                exchanged = self.exchange(&mut agreed_up_to).await;
+                result = self.exchange(&mut agreed_index).await;
             }
-            if let Err(fault) = exchanged {
+            if let Err(fault) = result {
                 return fault.halt(&self.raft).await;
             }
         }
     }
 
-    async fn exchange(&self, agreed_up_to: &mut u64) -> Result<(), Fault> {
-        let kept = retry_on_corruption(|| self.store.view().kept_digests())
+    async fn exchange(&self, agreed_index: &mut u64) -> Result<(), Fault> {
+        let saved_digests = retry_on_corruption(|| self.store.view().kept_digests())
             .map_err(|error| Fault::from_read_error("the saved state digests", &error))?;
-        let mine: BTreeMap<u64, Digest> = kept
+        let local_digests: BTreeMap<u64, Digest> = saved_digests
             .into_iter()
-            .filter(|&(index, _)| index > *agreed_up_to)
+            .filter(|&(index, _)| index > *agreed_index)
             .collect();
         let status = self.raft.status().borrow().clone();
-        let (Some(me), false) = (status.raft_id, mine.is_empty()) else {
+        let (Some(local_id), false) = (status.raft_id, local_digests.is_empty()) else {
             return Ok(());
         };
         let voters: Vec<RaftId> = status
@@ -65,39 +65,39 @@ impl DigestExchange {
             .filter(|(_, member)| member.voter)
             .map(|(&raft_id, _)| raft_id)
             .collect();
-        let asked = voters
+        let requests = voters
             .iter()
-            .filter(|&&voter| voter != me)
-            .map(|&voter| self.fetch_digests(voter, *agreed_up_to));
-        let others: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        let verdict = compare_digests(&mine, &others, voters.len(), voters.contains(&me));
-        metrics::counter!(metric_definitions::DIGESTS_COMPARED).increment(verdict.agreed.len() as u64);
-        if let Some(index) = verdict.undecided_at {
+            .filter(|&&voter| voter != local_id)
+            .map(|&voter| self.fetch_digests(voter, *agreed_index));
+        let others: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+        let comparison = compare_digests(&local_digests, &others, voters.len(), voters.contains(&local_id));
+        metrics::counter!(metric_definitions::DIGESTS_COMPARED).increment(comparison.agreed.len() as u64);
+        if let Some(index) = comparison.undecided_at {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
             tracing::error!(
                 index,
                 "the nodes' states differ and no quorum agrees; run `conclave cluster verify`"
             );
         }
-        if let Some(index) = verdict.alone_at {
+        if let Some(index) = comparison.alone_at {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
             return Err(Fault::Diverged(format!(
                 "the state at index {index} differs from that of a majority of the nodes"
             )));
         }
-        *agreed_up_to = verdict.agreed.last().copied().unwrap_or(*agreed_up_to);
+        *agreed_index = comparison.agreed.last().copied().unwrap_or(*agreed_index);
         Ok(())
     }
 
     async fn fetch_digests(&self, voter: RaftId, above_index: u64) -> Option<BTreeMap<u64, Digest>> {
         let request = Bytes::from(codec::encode(&PeerRequest::Digests { above_index }));
-        let answer = self
+        let response = self
             .raft
             .call(voter, request, Instant::now() + RESPONSE_TIMEOUT)
             .await
             .ok()?;
-        match codec::decode(&answer).ok()? {
-            PeerResponse::Digests(kept) => Some(kept.into_iter().collect()),
+        match codec::decode(&response).ok()? {
+            PeerResponse::Digests(digests) => Some(digests.into_iter().collect()),
             _ => None,
         }
     }

@@ -24,8 +24,8 @@ pub(crate) enum Fault {
 
 impl Fault {
     /// Classifies a read error: invalid data is corruption, any other I/O error is transient.
-    pub(crate) fn from_read_error(what: &str, error: &io::Error) -> Self {
-        let reason = format!("{what} cannot be read: {error}");
+    pub(crate) fn from_read_error(subject: &str, error: &io::Error) -> Self {
+        let reason = format!("{subject} cannot be read: {error}");
         match error.kind() {
             _ if is_corrupt_file_error(error) => Self::CorruptAuditFile(reason),
             io::ErrorKind::InvalidData => Self::Corrupt(reason),
@@ -57,13 +57,13 @@ impl Fault {
 }
 
 /// Runs a read and retries it once if it finds corruption. Use it wherever corruption would halt the node.
-pub(crate) fn retry_on_corruption<T>(mut look: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    match look() {
+pub(crate) fn retry_on_corruption<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    match read() {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::error!(%error, "a read of the state found corrupt data; retrying once");
-            look()
+            read()
         }
-        looked => looked,
+        result => result,
     }
 }
 
@@ -75,9 +75,9 @@ mod tests {
     fn a_read_that_succeeds_on_retry_is_not_corruption() {
         let of = |kinds: &[Option<io::ErrorKind>]| {
             let mut looks = kinds.iter();
-            let looked =
+            let result =
                 retry_on_corruption(|| looks.next().unwrap().map_or(Ok(()), |kind| Err(kind.into())));
-            (looked.is_ok(), looks.len())
+            (result.is_ok(), looks.len())
         };
         let (bad, failed) = (Some(io::ErrorKind::InvalidData), Some(io::ErrorKind::Other));
         assert_eq!(of(&[None, bad]), (true, 1));

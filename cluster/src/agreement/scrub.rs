@@ -106,26 +106,26 @@ impl Scrubber {
 
     /// Scrubs until the node stops. Pauses before each scan, but starts early if a member reports that a
     /// snapshot from this node was corrupt.
-    pub(crate) async fn run(self: Arc<Self>, pause: Duration, mut doubts: watch::Receiver<u64>) {
+    pub(crate) async fn run(self: Arc<Self>, pause: Duration, mut corruption_reports: watch::Receiver<u64>) {
         let mut earliest = Instant::now();
         loop {
             let regular = tokio::time::sleep(pause);
-            let doubted = async {
+            let report_trigger = async {
                 // The sender belongs to this node and lives as long as it does.
-                let _ = doubts.changed().await;
+                let _ = corruption_reports.changed().await;
                 tokio::time::sleep_until(earliest).await;
             };
             tokio::select! {
                 biased;
                 () = regular => {}
-                () = doubted => tracing::warn!(
+                () = report_trigger => tracing::warn!(
                     "another node reported that this node's snapshot is corrupt; scanning the state"
                 ),
             }
-            doubts.mark_unchanged();
+            corruption_reports.mark_unchanged();
             earliest = Instant::now() + TRIGGERED_SCRUB_INTERVAL;
-            let scanned = self.scan_confirmed(self.bytes_per_s, |_| {}).await;
-            if let Err(fault) = scanned.and_then(ScannedDigest::check)
+            let scan_result = self.scan_confirmed(self.bytes_per_s, |_| {}).await;
+            if let Err(fault) = scan_result.and_then(ScannedDigest::check)
                 && let Err(fault) = self.try_repair(fault).await
             {
                 return (self.halt)(fault).await;
@@ -136,14 +136,14 @@ impl Scrubber {
     /// Verifies the state, rescanning once on corruption. If the state is unreadable or corrupt, the node
     /// repairs it or halts shortly after this returns.
     pub(crate) async fn verify(self: Arc<Self>) -> Result<ScannedDigest, String> {
-        let scanned = {
-            let _one = self.one_verification.lock().await;
-            let running = ProgressGuard::begin(&self.progress, self.store.view().approximate_bytes());
-            let tell = running.progress_callback();
+        let scan_result = {
+            let _guard = self.one_verification.lock().await;
+            let progress_guard = ProgressGuard::begin(&self.progress, self.store.view().approximate_bytes());
+            let on_progress = progress_guard.progress_callback();
             let bytes_per_s = VERIFICATION_BYTES_PER_S.max(self.bytes_per_s);
-            self.scan_confirmed(bytes_per_s, tell).await
+            self.scan_confirmed(bytes_per_s, on_progress).await
         };
-        if let Err(fault) = scanned.clone().and_then(ScannedDigest::check) {
+        if let Err(fault) = scan_result.clone().and_then(ScannedDigest::check) {
             Runtime::spawn(async move {
                 // Let the response, which identifies the faulty node, go out first.
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -152,7 +152,7 @@ impl Scrubber {
                 }
             });
         }
-        scanned.map_err(|fault| fault.reason().to_owned())
+        scan_result.map_err(|fault| fault.reason().to_owned())
     }
 
     /// Progress of the running verification, if any.
@@ -163,45 +163,45 @@ impl Scrubber {
     async fn scan_confirmed(
         &self,
         bytes_per_s: u64,
-        tell: impl Fn(u64) + Clone + Send + 'static,
+        on_progress: impl Fn(u64) + Clone + Send + 'static,
     ) -> Result<ScannedDigest, Fault> {
         let mut rates = [bytes_per_s, VERIFICATION_BYTES_PER_S.max(bytes_per_s)].into_iter();
-        let scanned = scan_twice_on_corruption(|| {
+        let scan = scan_twice_on_corruption(|| {
             let bytes_per_s = rates.next().unwrap_or(bytes_per_s);
-            self.scan(bytes_per_s, tell.clone())
+            self.scan(bytes_per_s, on_progress.clone())
         });
-        let scanned = scanned.await;
+        let scan_result = scan.await;
         if !matches!(
-            scanned.clone().and_then(ScannedDigest::check),
+            scan_result.clone().and_then(ScannedDigest::check),
             Ok(()) | Err(Fault::Transient(_))
         ) {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
         }
-        scanned
+        scan_result
     }
 
     async fn scan(
         &self,
         bytes_per_s: u64,
-        tell: impl Fn(u64) + Send + 'static,
+        on_progress: impl Fn(u64) + Send + 'static,
     ) -> Result<ScannedDigest, Fault> {
         let view = self.store.view();
         // The blocking thread stops soon after this future is dropped.
-        let waiting = Arc::new(());
-        let waited_for = Arc::downgrade(&waiting);
-        let scanned = Runtime::spawn_blocking(move || {
+        let liveness = Arc::new(());
+        let weak_liveness = Arc::downgrade(&liveness);
+        let digest = Runtime::spawn_blocking(move || {
             view.scan_digest_with_progress(Some(bytes_per_s), |bytes| {
-                tell(bytes);
-                waited_for.strong_count() > 0
+                on_progress(bytes);
+                weak_liveness.strong_count() > 0
             })
         })
         .await
         .map_err(|error| Fault::Transient(format!("the scan of the state was interrupted: {error}")))?
         .map_err(|error| Fault::from_read_error("the state", &error))?
         .ok_or_else(|| Fault::Transient("the scan of the state was cancelled".to_owned()))?;
-        drop(waiting);
+        drop(liveness);
         metrics::counter!(metric_definitions::SCRUBS).increment(1);
-        Ok(scanned)
+        Ok(digest)
     }
 }
 
@@ -209,20 +209,20 @@ impl Scrubber {
 struct ProgressGuard(Arc<std::sync::Mutex<Option<ScanProgress>>>);
 
 impl ProgressGuard {
-    fn begin(shown: &Arc<std::sync::Mutex<Option<ScanProgress>>>, total_bytes: u64) -> Self {
-        *shown.lock().unwrap_or_else(PoisonError::into_inner) = Some(ScanProgress {
+    fn begin(progress: &Arc<std::sync::Mutex<Option<ScanProgress>>>, total_bytes: u64) -> Self {
+        *progress.lock().unwrap_or_else(PoisonError::into_inner) = Some(ScanProgress {
             scanned_bytes: 0,
             total_bytes,
         });
-        Self(shown.clone())
+        Self(progress.clone())
     }
 
     /// Returns a callback that takes the number of bytes read. It does nothing once the verification has
     /// finished.
     fn progress_callback(&self) -> impl Fn(u64) + Clone + Send + use<> {
-        let shown = self.0.clone();
+        let shared_progress = self.0.clone();
         move |scanned_bytes| {
-            if let Some(progress) = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner) {
+            if let Some(progress) = &mut *shared_progress.lock().unwrap_or_else(PoisonError::into_inner) {
                 progress.scanned_bytes = scanned_bytes;
                 // The total is an estimate.
                 progress.total_bytes = progress.total_bytes.max(scanned_bytes);
@@ -239,18 +239,18 @@ impl Drop for ProgressGuard {
 
 /// Scans again if the first scan found corruption. A full scan reads enough to hit transient errors, so only
 /// a repeated failure counts.
-async fn scan_twice_on_corruption<Look>(mut look: impl FnMut() -> Look) -> Result<ScannedDigest, Fault>
+async fn scan_twice_on_corruption<Look>(mut scan: impl FnMut() -> Look) -> Result<ScannedDigest, Fault>
 where
     Look: Future<Output = Result<ScannedDigest, Fault>>,
 {
-    let first = look().await;
+    let first = scan().await;
     let Err(Fault::Corrupt(reason) | Fault::CorruptAuditFile(reason)) =
         first.clone().and_then(ScannedDigest::check)
     else {
         return first;
     };
     tracing::error!(reason, "the state appears to be corrupt; scanning it again");
-    let second = look().await;
+    let second = scan().await;
     if second.clone().and_then(ScannedDigest::check).is_ok() {
         tracing::error!(
             "the second scan found the state intact, so this host has intermittent read errors; check its \
@@ -285,23 +285,27 @@ mod tests {
 
     #[test]
     fn a_verification_reports_progress_while_it_runs() {
-        let shown = Arc::default();
-        let running = ProgressGuard::begin(&shown, 100);
+        let shared_progress = Arc::default();
+        let running = ProgressGuard::begin(&shared_progress, 100);
         let tell = running.progress_callback();
-        let progress = |shown: &std::sync::Mutex<Option<ScanProgress>>| *shown.lock().unwrap();
+        let progress =
+            |shared_progress: &std::sync::Mutex<Option<ScanProgress>>| *shared_progress.lock().unwrap();
         tell(60);
         assert_eq!(
-            progress(&shown),
+            progress(&shared_progress),
             Some(ScanProgress {
                 scanned_bytes: 60,
                 total_bytes: 100
             })
         );
         tell(120);
-        assert_eq!(progress(&shown).map(|progress| progress.total_bytes), Some(120));
+        assert_eq!(
+            progress(&shared_progress).map(|progress| progress.total_bytes),
+            Some(120)
+        );
         drop(running);
         tell(130);
-        assert_eq!(progress(&shown), None);
+        assert_eq!(progress(&shared_progress), None);
     }
 
     #[tokio::test]
@@ -317,7 +321,7 @@ mod tests {
         };
         let unreadable = Err(Fault::Corrupt("a block is bad".into()));
         let failed = Err(Fault::Transient("no descriptor".into()));
-        for (looks, found, looked) in [
+        for (looks, expected, expected_scans) in [
             (vec![Ok(whole), Ok(other)], Ok(whole), 1),
             (vec![Ok(other), Ok(whole)], Ok(whole), 2),
             (vec![unreadable.clone(), Ok(whole)], Ok(whole), 2),
@@ -327,7 +331,7 @@ mod tests {
         ] {
             let (all, mut looks) = (looks.len(), looks.into_iter());
             let surely = scan_twice_on_corruption(|| std::future::ready(looks.next().unwrap())).await;
-            assert_eq!((surely, all - looks.len()), (found, looked));
+            assert_eq!((surely, all - looks.len()), (expected, expected_scans));
         }
     }
 

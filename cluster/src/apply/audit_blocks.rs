@@ -43,9 +43,9 @@ pub(super) fn append(
         "blocks and chain heads cannot be rolled back"
     );
     let mut chain = None;
-    if let Some(place) = record.place {
-        let path = NameKeyPath::of(place);
-        let previous = previous_head(machine, place, path)?;
+    if let Some(name_key) = record.place {
+        let path = NameKeyPath::of(name_key);
+        let previous = previous_head(machine, name_key, path)?;
         record.place_count = previous.count + 1;
         record.previous_leaf = previous.last_leaf;
         chain = Some(path);
@@ -68,20 +68,24 @@ pub(super) fn append(
 }
 
 /// The head that a name key's next audit entry refers to; all zeros before its first one.
-fn previous_head(machine: &mut Machine<'_, '_>, place: NameKey, path: NameKeyPath) -> io::Result<ChainHead> {
+fn previous_head(
+    machine: &mut Machine<'_, '_>,
+    name_key: NameKey,
+    path: NameKeyPath,
+) -> io::Result<ChainHead> {
     if let Some(head) = machine.rows.chain_head(path)? {
         return Ok(head);
     }
     // Until the heads are imported, the row has the head from before version 12. Afterwards, a name key
     // without a head has only zeros there.
-    let frozen = machine.name_key_record(place)?;
-    if frozen.audit_count == 0 && !machine.rows.contains(Table::Place, &place.to_key())? {
+    let frozen_record = machine.name_key_record(name_key)?;
+    if frozen_record.audit_count == 0 && !machine.rows.contains(Table::Place, &name_key.to_key())? {
         // Exports find the name keys that have audit entries by scanning these rows.
-        machine.put_name_key_row(place, NameKeyRow::default());
+        machine.put_name_key_row(name_key, NameKeyRow::default());
     }
     Ok(ChainHead {
-        count: frozen.audit_count,
-        last_leaf: frozen.last_leaf,
+        count: frozen_record.audit_count,
+        last_leaf: frozen_record.last_leaf,
     })
 }
 

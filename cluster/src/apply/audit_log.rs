@@ -141,8 +141,8 @@ pub(super) fn write_identity_index(machine: &mut Machine<'_, '_>) {
 
 /// The age limit and archive progress of the audit log.
 pub(super) fn retention_state(machine: &Machine<'_, '_>) -> io::Result<AuditRetentionState> {
-    let keeping = machine.rows.get(Table::Meta, AUDIT_RETENTION_STATE_KEY)?;
-    Ok(keeping.unwrap_or_default())
+    let state = machine.rows.get(Table::Meta, AUDIT_RETENTION_STATE_KEY)?;
+    Ok(state.unwrap_or_default())
 }
 
 /// Writes the gap entry for this many pruned audit entries.
@@ -187,14 +187,14 @@ fn append(
 }
 
 fn append_row(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRecord) -> io::Result<()> {
-    let mut at = record
+    let mut row = record
         .place
-        .map(|place| machine.take_name_key_row(place))
+        .map(|name_key| machine.take_name_key_row(name_key))
         .transpose()?;
-    if let Some(at) = &mut at {
-        at.record.audit_count += 1;
-        record.place_count = at.record.audit_count;
-        record.previous_leaf = at.record.last_leaf;
+    if let Some(row) = &mut row {
+        row.record.audit_count += 1;
+        record.place_count = row.record.audit_count;
+        record.previous_leaf = row.record.last_leaf;
     }
     let rules = machine.meta.rules_version;
     let (has_tree, is_each_indexed) = (rules >= AUDIT_TREE, rules < INLINE_SECRETS);
@@ -203,23 +203,23 @@ fn append_row(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRec
     } else {
         leaf_hash(&codec::encode(&record))
     };
-    if let (Some(place), Some(mut at)) = (record.place, at) {
-        at.record.last_leaf = leaf;
-        if !is_each_indexed && let Some(together) = at.add_audit_key(key) {
-            let index_key = [&place.to_key()[..], &key.to_key()].concat();
+    if let (Some(name_key), Some(mut row)) = (record.place, row) {
+        row.record.last_leaf = leaf;
+        if !is_each_indexed && let Some(together) = row.add_audit_key(key) {
+            let index_key = [&name_key.to_key()[..], &key.to_key()].concat();
             machine
                 .rows
                 .put_new_bytes(Table::AuditByPlace, &index_key, &together);
         }
-        machine.put_name_key_row(place, at);
+        machine.put_name_key_row(name_key, row);
     }
     if has_tree {
         tree::add(machine, leaf, record.place)?;
     }
-    let by_place = record.place.filter(|_| is_each_indexed);
-    let by_place = by_place.map(|place| name_key_index_key(key, place));
-    let by_lease = record.lease().map(|lease| lease_index_key(key, lease));
-    for (table, index_key) in by_place.into_iter().chain(by_lease) {
+    let name_key_index = record.place.filter(|_| is_each_indexed);
+    let name_key_index = name_key_index.map(|name_key| name_key_index_key(key, name_key));
+    let lease_index = record.lease().map(|lease| lease_index_key(key, lease));
+    for (table, index_key) in name_key_index.into_iter().chain(lease_index) {
         machine.rows.put_new_bytes(table, &index_key, &[]);
     }
     // Most audit entries of one Raft entry share these fields, and thus their index keys.
@@ -239,15 +239,15 @@ fn append_row(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRec
 
 /// All index keys that an audit entry's row may have.
 pub(super) fn index_keys(key: AuditKey, record: &AuditRecord) -> impl Iterator<Item = (Table, Vec<u8>)> {
-    let by_place = record.place.map(|place| name_key_index_key(key, place));
-    let by_lease = record.lease().map(|lease| lease_index_key(key, lease));
-    let of_entry = entry_index_keys(key, record);
-    by_place.into_iter().chain(by_lease).chain(of_entry)
+    let name_key_index = record.place.map(|name_key| name_key_index_key(key, name_key));
+    let lease_index = record.lease().map(|lease| lease_index_key(key, lease));
+    let entry_indexes = entry_index_keys(key, record);
+    name_key_index.into_iter().chain(lease_index).chain(entry_indexes)
 }
 
 /// From state machine version 8, only one audit entry in eight has this key.
-fn name_key_index_key(key: AuditKey, place: NameKey) -> (Table, Vec<u8>) {
-    let prefix = keys::audit_name_key_prefix(&place);
+fn name_key_index_key(key: AuditKey, name_key: NameKey) -> (Table, Vec<u8>) {
+    let prefix = keys::audit_name_key_prefix(&name_key);
     (Table::AuditByPlace, [&prefix[..], &key.to_key()].concat())
 }
 
@@ -260,10 +260,10 @@ fn lease_index_key(key: AuditKey, lease: LeaseId) -> (Table, Vec<u8>) {
 /// those fields. Few share a name key or a lease.
 fn entry_index_keys(key: AuditKey, record: &AuditRecord) -> [(Table, Vec<u8>); 2] {
     let entry = key.index.to_be_bytes();
-    let of_principal = keys::audit_principal_prefix(record.principal);
-    let of_kind = keys::audit_kind_prefix(record.action, record.outcome);
+    let principal_prefix = keys::audit_principal_prefix(record.principal);
+    let kind_prefix = keys::audit_kind_prefix(record.action, record.outcome);
     [
-        (Table::AuditByPrincipal, [&of_principal[..], &entry].concat()),
-        (Table::AuditByKind, [&of_kind[..], &entry].concat()),
+        (Table::AuditByPrincipal, [&principal_prefix[..], &entry].concat()),
+        (Table::AuditByKind, [&kind_prefix[..], &entry].concat()),
     ]
 }

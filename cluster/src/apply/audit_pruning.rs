@@ -62,23 +62,25 @@ struct SelectedBlocks {
 /// the audit log.
 pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::Result<()> {
     let (now_ms, entry_index) = (machine.now_ms(), machine.position.index);
-    let keeping = audit_log::retention_state(machine)?;
-    let kept_from_ms = keeping.keep_ms.filter(|_| keeping.look_ms <= now_ms);
-    let kept_from_ms = kept_from_ms.map(|keep_ms| now_ms.saturating_sub(keep_ms));
+    let retention_state = audit_log::retention_state(machine)?;
+    let cutoff_ms = retention_state
+        .keep_ms
+        .filter(|_| retention_state.look_ms <= now_ms);
+    let cutoff_ms = cutoff_ms.map(|keep_ms| now_ms.saturating_sub(keep_ms));
     let excess_bytes = excess_bytes(machine.meta);
     machine.meta.audit.pruning = excess_bytes > 0;
-    if excess_bytes == 0 && kept_from_ms.is_none() {
+    if excess_bytes == 0 && cutoff_ms.is_none() {
         return Ok(());
     }
     // A Raft entry never prunes its own audit entries.
-    let first_kept = match machine.meta.retention.at_limit {
-        AuditLimitAction::PruneArchived => entry_index.min(keeping.archived_before),
+    let first_retained_index = match machine.meta.retention.at_limit {
+        AuditLimitAction::PruneArchived => entry_index.min(retention_state.archived_before),
         AuditLimitAction::PruneOldest | AuditLimitAction::RefuseDisclosures => entry_index,
     };
     let mut target = PruneTarget {
         excess_bytes,
-        kept_from_ms,
-        first_kept,
+        kept_from_ms: cutoff_ms,
+        first_kept: first_retained_index,
     };
     let rows = select_rows(machine, &mut target, recorded_bytes)?;
     let blocks = if rows.has_remainder || rows.is_portion_done {
@@ -87,10 +89,15 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
         select_blocks(machine.rows.audit_segments(), &machine.meta.audit, &mut target)?
     };
     let is_all = !(rows.is_portion_done || blocks.is_portion_done);
-    if is_all && kept_from_ms.is_some() {
+    if is_all && cutoff_ms.is_some() {
         let look_ms = now_ms.saturating_add(AGE_CHECK_INTERVAL_MS);
-        let keeping = AuditRetentionState { look_ms, ..keeping };
-        machine.rows.put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &keeping);
+        let retention_state = AuditRetentionState {
+            look_ms,
+            ..retention_state
+        };
+        machine
+            .rows
+            .put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &retention_state);
     }
     machine.meta.audit.pruning = target.excess_bytes > 0;
     // Gap entries alone are not pruned by age: each would be replaced by a new one, endlessly.
@@ -156,7 +163,7 @@ fn select_rows(
     } else {
         0
     };
-    let mut selected = SelectedRows::default();
+    let mut selection = SelectedRows::default();
     let mut selected_bytes = 0;
     machine.rows.scan(
         Table::Audit,
@@ -167,10 +174,10 @@ fn select_rows(
             let key = AuditKey::from_key(key)
                 .ok_or_else(|| machine.rows.corruption_error(Table::Audit, "a key is malformed"))?;
             let record: AuditRecord = machine.rows.decode(Table::Audit, row)?;
-            let last = selected.records.last();
+            let last = selection.records.last();
             let begins_entry = last.is_none_or(|(last, ..)| last.index != key.index);
-            if begins_entry && (selected.is_portion_done || !target.includes(key.index, record.time_ms)) {
-                selected.has_remainder = true;
+            if begins_entry && (selection.is_portion_done || !target.includes(key.index, record.time_ms)) {
+                selection.has_remainder = true;
                 return Ok(ControlFlow::Break(()));
             }
             if begins_entry
@@ -178,24 +185,24 @@ fn select_rows(
                 && let Some(list) = IdentityList::load(&*machine.rows, key.index)?
             {
                 size_bytes += list.bytes;
-                selected.identity_lists.insert(key.index, list);
+                selection.identity_lists.insert(key.index, list);
             }
             target.excess_bytes = target.excess_bytes.saturating_sub(size_bytes);
             selected_bytes += size_bytes;
-            selected.records.push((key, record, size_bytes));
-            selected.is_portion_done =
-                selected.records.len() as u64 >= portion && selected_bytes >= portion_bytes;
+            selection.records.push((key, record, size_bytes));
+            selection.is_portion_done =
+                selection.records.len() as u64 >= portion && selected_bytes >= portion_bytes;
             Ok(ControlFlow::Continue(()))
         },
     )?;
-    Ok(selected)
+    Ok(selection)
 }
 
 /// Returns the count for the new gap entry, to which the counts of pruned gap entries carry over.
-fn delete_rows(machine: &mut Machine<'_, '_>, mut selected: SelectedRows) -> u64 {
+fn delete_rows(machine: &mut Machine<'_, '_>, mut selection: SelectedRows) -> u64 {
     let mut gap = 0;
     let mut last_pruned = BTreeMap::new();
-    for (key, record, size_bytes) in &selected.records {
+    for (key, record, size_bytes) in &selection.records {
         gap += match record.action {
             Action::Prune => u64::from(record.attempts),
             _ => 1,
@@ -204,19 +211,21 @@ fn delete_rows(machine: &mut Machine<'_, '_>, mut selected: SelectedRows) -> u64
         for (table, index_key) in audit_log::index_keys(*key, record) {
             machine.rows.delete(table, &index_key);
         }
-        if let Some(list) = selected.identity_lists.remove(&key.index) {
+        if let Some(list) = selection.identity_lists.remove(&key.index) {
             list.delete(machine.rows, key.index);
         }
         machine.meta.audit.bytes -= size_bytes;
         machine.meta.audit.records -= 1;
         machine.meta.audit.pruned_through = Some(*key);
         machine.growth.pruned_until_ms = Some(record.time_ms);
-        last_pruned.extend(record.place.map(|place| (place, (key, record))));
+        last_pruned.extend(record.place.map(|name_key| (name_key, (key, record))));
     }
     if machine.meta.rules_version >= LAST_PRUNED {
-        for (place, (key, record)) in last_pruned {
-            let pruned = PrunedPreimage(preimage(*key, record));
-            machine.rows.put(Table::LastPruned, &place.to_key(), &pruned);
+        for (name_key, (key, record)) in last_pruned {
+            let pruned_preimage = PrunedPreimage(preimage(*key, record));
+            machine
+                .rows
+                .put(Table::LastPruned, &name_key.to_key(), &pruned_preimage);
         }
     }
     gap
@@ -228,16 +237,16 @@ fn select_blocks(
     audit: &AuditMeta,
     target: &mut PruneTarget,
 ) -> io::Result<SelectedBlocks> {
-    let mut selected = SelectedBlocks::default();
+    let mut selection = SelectedBlocks::default();
     for (visited, remaining) in remaining_segments(segments, audit).enumerate() {
         let (segment, first_block) = remaining?;
         let extent = *segment.extent();
         if visited == SEGMENTS_PER_ENTRY_MAX {
-            selected.is_portion_done = target.includes(extent.first_index, extent.first_ms);
+            selection.is_portion_done = target.includes(extent.first_index, extent.first_ms);
             break;
         }
         if first_block == 0 && target.includes_all(&extent) {
-            selected.add(&extent, target);
+            selection.add(&extent, target);
             continue;
         }
         // A lost segment has no blocks to choose from, so it is pruned like one block.
@@ -245,18 +254,18 @@ fn select_blocks(
             if !target.includes(extent.last_index, extent.last_ms) {
                 break;
             }
-            selected.add(&extent, target);
+            selection.add(&extent, target);
             continue;
         }
         for number in first_block..extent.blocks {
             let block = segment.summary(number)?;
             if !target.includes(block.index, block.time_ms) {
-                return Ok(selected);
+                return Ok(selection);
             }
-            selected.add(&Extent::of(&block), target);
+            selection.add(&Extent::of(&block), target);
         }
     }
-    Ok(selected)
+    Ok(selection)
 }
 
 impl SelectedBlocks {
@@ -271,23 +280,23 @@ impl SelectedBlocks {
 }
 
 /// Returns the count for the new gap entry, like [`delete_rows`].
-fn hide_blocks(machine: &mut Machine<'_, '_>, selected: &SelectedBlocks) -> io::Result<u64> {
-    let Some(last_index) = selected.last_index else {
+fn hide_blocks(machine: &mut Machine<'_, '_>, selection: &SelectedBlocks) -> io::Result<u64> {
+    let Some(last_index) = selection.last_index else {
         return Ok(0);
     };
     let (last_key, last_ms) = end_of_block(machine, last_index)?;
     machine.meta.audit.pruned_through = Some(last_key);
-    machine.meta.audit.bytes -= selected.entry_bytes;
-    machine.meta.audit.records -= selected.entries;
+    machine.meta.audit.bytes -= selection.entry_bytes;
+    machine.meta.audit.records -= selection.entries;
     machine.growth.pruned_until_ms = Some(last_ms);
-    Ok(selected.entries - selected.gap_entries + selected.gap_attempts)
+    Ok(selection.entries - selection.gap_entries + selection.gap_attempts)
 }
 
 /// The key and the time of the last audit entry in the block of the Raft entry at `index`.
 fn end_of_block(machine: &Machine<'_, '_>, index: u64) -> io::Result<(AuditKey, u64)> {
     let rows = &*machine.rows;
-    if let Some(lost) = rows.audit_segments().lost_extent_at(index) {
-        return Ok((lost.end_key(), lost.last_ms));
+    if let Some(lost_extent) = rows.audit_segments().lost_extent_at(index) {
+        return Ok((lost_extent.end_key(), lost_extent.last_ms));
     }
     let missing = || rows.corruption_error(Table::AuditSegment, "a block is missing or empty");
     let block = rows.audit_segments().block_at(index)?.ok_or_else(missing)?;

@@ -168,8 +168,9 @@ fn start_pruned_job(machine: &mut Machine<'_, '_>) {
         return;
     }
     let segments = machine.rows.audit_segments();
-    let pruned = segments.partition_point(|extent| machine.meta.audit.is_pruned(extent.last_index));
-    let Some(input) = JobInput::after(segments, meta.pruned, pruned.min(adopted_count(segments))) else {
+    let pruned_count = segments.partition_point(|extent| machine.meta.audit.is_pruned(extent.last_index));
+    let Some(input) = JobInput::after(segments, meta.pruned, pruned_count.min(adopted_count(segments)))
+    else {
         return;
     };
     let stale_heads = meta.heads.filter(|heads| heads.file.id.end_leaf < input.end_leaf);
@@ -199,11 +200,11 @@ fn start_heads_job(machine: &mut Machine<'_, '_>) {
     let Some(input) = JobInput::after(segments, meta.heads, adopted_count(segments)) else {
         return;
     };
-    let covered = heads.file.id.end_leaf;
+    let heads_end_leaf = heads.file.id.end_leaf;
     let pruned_end_leaf = meta.pruned_job.map_or(end_leaf(meta.pruned), |job| job.end_leaf);
-    if input.end_leaf - covered >= HEADS_ENTRIES_MIN.max(heads.rows / HEADS_ROWS_DIVISOR)
+    if input.end_leaf - heads_end_leaf >= HEADS_ENTRIES_MIN.max(heads.rows / HEADS_ROWS_DIVISOR)
         || input.bytes >= HEADS_BYTES_MIN.max(heads.file.size_bytes)
-        || covered < pruned_end_leaf
+        || heads_end_leaf < pruned_end_leaf
     {
         let job = input.job(machine, meta.heads);
         machine.rows.start_heads_job(job);
@@ -244,10 +245,10 @@ fn table_job_due_ms(machine: &Machine<'_, '_>, input_bytes: u64) -> u64 {
 
 /// Whether both files cover the oldest segment. The pruned file covers only wholly pruned segments.
 fn can_drop_oldest(segments: &SegmentSet) -> bool {
-    let covered = segments
+    let covered_end_leaf = segments
         .meta()
         .map_or(0, |meta| end_leaf(meta.heads).min(end_leaf(meta.pruned)));
-    adopted_count(segments) > 0 && segments.get(0).extent().end_leaf <= covered
+    adopted_count(segments) > 0 && segments.get(0).extent().end_leaf <= covered_end_leaf
 }
 
 fn has_legacy_map_to_delete(meta: &SegmentsMeta) -> bool {
@@ -260,9 +261,9 @@ fn pruned_wait_end_ms(meta: &SegmentsMeta) -> Option<u64> {
 }
 
 fn adopted_count(segments: &SegmentSet) -> usize {
-    let in_memory =
+    let unadopted_count =
         |meta: &SegmentsMeta| usize::from(meta.closed.is_some()) + usize::from(meta.open.is_some());
-    segments.len() - segments.meta().map_or(0, in_memory)
+    segments.len() - segments.meta().map_or(0, unadopted_count)
 }
 
 fn end_leaf(table: Option<TableRecord>) -> u64 {

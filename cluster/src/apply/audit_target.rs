@@ -29,15 +29,15 @@ impl AuditTarget {
             version,
             attempts,
         } = operation.target();
-        let (place, secret) = match (operation, at) {
+        let (name_key, secret) = match (operation, at) {
             (_, None) => (None, operation.lease().map(|LeaseId(id)| SecretId(id))),
             // These refer to the name key, not to the secret that it points to.
-            (Operation::Look(MetadataRead::Store(place)), _) => (Some(*place), None),
-            (Operation::Refuse(refusing), _) => (refusing.place, None),
-            (_, Some(at)) => locate_secret(machine, at)?,
+            (Operation::Look(MetadataRead::Store(name_key)), _) => (Some(*name_key), None),
+            (Operation::Refuse(denial), _) => (denial.place, None),
+            (_, Some(secret_ref)) => locate_secret(machine, secret_ref)?,
         };
         Ok(Self {
-            place,
+            place: name_key,
             secret,
             version,
             attempts,
@@ -53,10 +53,10 @@ impl AuditTarget {
 /// A secret's name key (its former one, if it is soft-deleted) and ID.
 pub(super) fn locate_secret(
     machine: &Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
 ) -> io::Result<(Option<NameKey>, Option<SecretId>)> {
-    match at {
-        SecretRef::At(place) => Ok((Some(place), machine.secret_at(place)?)),
+    match secret_ref {
+        SecretRef::At(name_key) => Ok((Some(name_key), machine.secret_at(name_key)?)),
         SecretRef::Id(secret) => Ok(match machine.secret(secret)? {
             Some(record) => (
                 record.place.or(record.deleted.map(|deletion| deletion.place)),

@@ -33,9 +33,12 @@ pub(super) fn apply_membership(
         return Ok(());
     };
     let before: JoinTimes = rows.get(Table::Meta, JOIN_TIMES_KEY)?.unwrap_or_default();
-    let came = |raft_id: u64| before.get(&raft_id).copied().unwrap_or(meta.time_ms);
-    let joined: JoinTimes = membership.nodes().map(|(id, _)| (*id, came(*id))).collect();
-    rows.put(Table::Meta, JOIN_TIMES_KEY, &joined);
+    let join_time_ms = |raft_id: u64| before.get(&raft_id).copied().unwrap_or(meta.time_ms);
+    let join_times: JoinTimes = membership
+        .nodes()
+        .map(|(id, _)| (*id, join_time_ms(*id)))
+        .collect();
+    rows.put(Table::Meta, JOIN_TIMES_KEY, &join_times);
     if let Some(highest) = membership.nodes().map(|(id, _)| *id).max() {
         meta.next_raft_id = meta.next_raft_id.max(highest.saturating_add(1));
     }
@@ -48,9 +51,9 @@ pub fn min_version_of_command(command: &Command) -> u32 {
     let steps = command.guards.iter().chain(&command.steps);
     let first_rules = steps.map(|step| {
         let preconditions = step.preconditions.iter().map(min_version_of_precondition);
-        let recorded = step.audit.iter().map(|stub| min_version_of_action(stub.action));
-        let said = preconditions.chain(recorded);
-        said.fold(min_version_of_operation(&step.operation), u32::max)
+        let action_versions = step.audit.iter().map(|stub| min_version_of_action(stub.action));
+        let min_versions = preconditions.chain(action_versions);
+        min_versions.fold(min_version_of_operation(&step.operation), u32::max)
     });
     first_rules.max().unwrap_or(1)
 }
@@ -211,12 +214,14 @@ pub(super) fn set_audit_age(
     machine: &mut Machine<'_, '_>,
     keep_ms: Option<u64>,
 ) -> Result<StepResult, StepError> {
-    let keeping = AuditRetentionState {
+    let retention_state = AuditRetentionState {
         keep_ms,
         look_ms: machine.now_ms(),
         ..audit_log::retention_state(machine)?
     };
-    machine.rows.put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &keeping);
+    machine
+        .rows
+        .put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &retention_state);
     Ok(StepResult::Done)
 }
 
@@ -229,24 +234,26 @@ pub(super) fn set_archived_count(
     if records > tree.size {
         return Err(StepRejection::Malformed("the audit has fewer records".to_owned()).into());
     }
-    let mut keeping = audit_log::retention_state(machine)?;
-    if records <= keeping.archived {
+    let mut retention_state = audit_log::retention_state(machine)?;
+    if records <= retention_state.archived {
         return Ok(StepResult::Done);
     }
-    keeping.archived = records;
-    let stored = AuditTree::new(&*machine.rows, &tree);
+    retention_state.archived = records;
+    let stored_tree = AuditTree::new(&*machine.rows, &tree);
     let next_index = if machine.block.is_some() {
-        stored.entry_of(records)?
+        stored_tree.entry_of(records)?
     } else {
-        stored.record_of(records)?.map(|next| next.index)
+        stored_tree.record_of(records)?.map(|next| next.index)
     };
-    keeping.archived_before = match next_index {
+    retention_state.archived_before = match next_index {
         Some(index) => index,
         None if records == tree.size => machine.position.index,
         // The next audit entry was pruned unarchived, under an earlier retention setting, so its position is
         // unknown.
-        None => keeping.archived_before,
+        None => retention_state.archived_before,
     };
-    machine.rows.put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &keeping);
+    machine
+        .rows
+        .put(Table::Meta, AUDIT_RETENTION_STATE_KEY, &retention_state);
     Ok(StepResult::Done)
 }

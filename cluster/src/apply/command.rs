@@ -39,8 +39,8 @@ pub(super) fn execute(
     node: RaftId,
     command: &Command,
 ) -> io::Result<Outcome> {
-    if let Some(what) = exceeded_limit(command) {
-        return Ok(malformed(what));
+    if let Some(reason) = exceeded_limit(command) {
+        return Ok(malformed(reason));
     }
     if leases::has_late_grant(machine, command) {
         // Nothing is applied, not even the guards.
@@ -54,14 +54,14 @@ pub(super) fn execute(
         node,
         command,
     };
-    let mut answers = StepResults::default();
+    let mut results = StepResults::default();
     for (number, guard) in command.guards.iter().enumerate() {
         let mut subject = AuditTarget::of(machine, &guard.operation)?;
-        match machine.attempt(|machine| answers.push(execute_step(machine, command, guard, &mut subject)?)) {
+        match machine.attempt(|machine| results.push(execute_step(machine, command, guard, &mut subject)?)) {
             Ok(()) => recorder.record(machine, number, &subject, subject.outcome)?,
             Err(StepError::Damage(error)) => return Err(error),
-            Err(StepError::Refused(refusal)) => {
-                return recorder.record_rejection(machine, number, number, &subject, refusal);
+            Err(StepError::Refused(rejection)) => {
+                return recorder.record_rejection(machine, number, number, &subject, rejection);
             }
         }
     }
@@ -72,7 +72,7 @@ pub(super) fn execute(
             let subject = AuditTarget::of(machine, &step.operation)?;
             subjects.push(subject);
             let subject = subjects.last_mut().expect("it was just pushed");
-            answers.push(execute_step(machine, command, step, subject)?)
+            results.push(execute_step(machine, command, step, subject)?)
         })
     });
     match result {
@@ -80,13 +80,13 @@ pub(super) fn execute(
             for (number, subject) in subjects.iter().enumerate() {
                 recorder.record(machine, guards + number, subject, subject.outcome)?;
             }
-            Ok(Outcome::Done(answers.into_results()))
+            Ok(Outcome::Done(results.into_results()))
         }
         Err(StepError::Damage(error)) => Err(error),
-        Err(StepError::Refused(refusal)) => {
-            let refused = guards + subjects.len() - 1;
+        Err(StepError::Refused(rejection)) => {
+            let rejected_step = guards + subjects.len() - 1;
             let subject = subjects.pop().expect("the refused step has a subject");
-            recorder.record_rejection(machine, guards, refused, &subject, refusal)
+            recorder.record_rejection(machine, guards, rejected_step, &subject, rejection)
         }
     }
 }
@@ -167,20 +167,20 @@ fn execute_step(
             spare_active,
             refuse_destroyed,
         } => {
-            let refused = versions::RejectPolicy {
+            let policy = versions::RejectPolicy {
                 active: *spare_active,
                 destroyed: *refuse_destroyed,
                 unfit: true,
             };
-            versions::change(machine, *at, versions, *change, refused, subject)
+            versions::change(machine, *at, versions, *change, policy, subject)
         }
         Operation::ChangeKnownVersions { at, versions, change } => {
-            let refused = versions::RejectPolicy {
+            let policy = versions::RejectPolicy {
                 active: false,
                 destroyed: true,
                 unfit: false,
             };
-            versions::change(machine, *at, versions, *change, refused, subject)
+            versions::change(machine, *at, versions, *change, policy, subject)
         }
         Operation::Delete { at, recoverable_ms } => secrets::delete(machine, *at, *recoverable_ms),
         Operation::Restore { secret, place } => secrets::restore(machine, *secret, *place),
@@ -216,7 +216,7 @@ fn execute_step(
             unless_active_is,
         } => secret_read::read_secret(machine, *at, *which, *unless_active_is, value_is_needed, subject),
         Operation::Fetch { at, which } => fetch::fetch(machine, *at, *which, value_is_needed, subject),
-        Operation::Look(look) => metadata_read::read_metadata(machine, *look),
+        Operation::Look(read) => metadata_read::read_metadata(machine, *read),
         Operation::Refuse(_) => Ok(StepResult::Recorded),
         Operation::Reseal {
             secret,
@@ -276,7 +276,7 @@ pub(super) fn is_within_limits(command: &Command) -> bool {
 }
 
 fn exceeded_limit(command: &Command) -> Option<&'static str> {
-    let all = || command.guards.iter().chain(&command.steps);
+    let all_steps = || command.guards.iter().chain(&command.steps);
     let count = command.guards.len() + command.steps.len();
     if count > STEPS_MAX {
         return Some("too many steps");
@@ -284,18 +284,18 @@ fn exceeded_limit(command: &Command) -> Option<&'static str> {
     if count == 0 {
         return Some("no steps");
     }
-    if all().any(|step| step.preconditions.len() > PRECONDITIONS_MAX) {
+    if all_steps().any(|step| step.preconditions.len() > PRECONDITIONS_MAX) {
         return Some("too many preconditions");
     }
     // Each such precondition reads all of the lease's ancestors, so only the first step may have them.
     let names_lease = |precondition: &Precondition| matches!(precondition, Precondition::Living { .. });
-    if all()
+    if all_steps()
         .skip(1)
         .any(|step| step.preconditions.iter().any(names_lease))
     {
         return Some("only the first step says which leases have to live");
     }
-    if all().any(|step| {
+    if all_steps().any(|step| {
         let versions = match &step.operation {
             Operation::ChangeVersions { versions, .. } | Operation::ChangeKnownVersions { versions, .. } => {
                 versions
@@ -306,21 +306,21 @@ fn exceeded_limit(command: &Command) -> Option<&'static str> {
     }) {
         return Some("too many versions");
     }
-    if all().any(|step| {
+    if all_steps().any(|step| {
         let stub = step.audit.as_ref();
         stub.is_some_and(|stub| stub.sealed.ciphertext.len() > AUDIT_STUB_BYTES_MAX)
     }) {
         return Some("an audit record is too large");
     }
-    if all().any(|step| {
+    if all_steps().any(|step| {
         let identities = step.audit.as_ref().and_then(|stub| stub.identities.as_ref());
         identities.is_some_and(|identities| identities.len() > IDENTITIES_MAX)
     }) {
         return Some("an audit entry has too many identities");
     }
-    if all().any(|step| {
+    if all_steps().any(|step| {
         let mut descriptions = descriptions(&step.operation).into_iter().flatten();
-        descriptions.any(|sealed| sealed.ciphertext.len() > DESCRIPTION_BYTES_MAX)
+        descriptions.any(|description| description.ciphertext.len() > DESCRIPTION_BYTES_MAX)
     }) {
         return Some("a name or metadata is too large");
     }
@@ -364,34 +364,37 @@ impl AuditWriter<'_> {
         self.command.guards.iter().chain(&self.command.steps)
     }
 
-    /// Audits step `refused` as rejected and all other steps from `first` on as abandoned. Writes nothing if
-    /// the audit log has no space or the API layer will retry.
+    /// Audits step `rejected_step` as rejected and all other steps from `first` on as abandoned. Writes
+    /// nothing if the audit log has no space or the API layer will retry.
     fn record_rejection(
         &mut self,
         machine: &mut Machine<'_, '_>,
         first: usize,
-        refused: usize,
+        rejected_step: usize,
         subject: &AuditTarget,
-        refusal: StepRejection,
+        rejection: StepRejection,
     ) -> io::Result<Outcome> {
-        let step = u16::try_from(refused).expect("a command has at most STEPS_MAX steps");
-        let is_unrecorded = match refusal {
+        let step = u16::try_from(rejected_step).expect("a command has at most STEPS_MAX steps");
+        let is_unrecorded = match rejection {
             // The log has no space, not even for the abandoned steps.
             _ if audit_log::is_exhausted(machine)? => true,
             StepRejection::AuditFull => !audit_log::audits_rejected_reads(machine)?,
             // The API layer authorizes the request again and audits its own denial.
             StepRejection::LeaseEnded { .. } | StepRejection::Changed => true,
             _ => {
-                let operation = self.steps().nth(refused).map(|step| &step.operation);
-                operation.is_some_and(|operation| will_be_reencrypted(operation, &refusal))
+                let operation = self.steps().nth(rejected_step).map(|step| &step.operation);
+                operation.is_some_and(|operation| will_be_reencrypted(operation, &rejection))
             }
         };
         if is_unrecorded {
-            return Ok(Outcome::Refused { step, refusal });
+            return Ok(Outcome::Refused {
+                step,
+                refusal: rejection,
+            });
         }
         for number in first..self.command.guards.len() + self.command.steps.len() {
-            if number == refused {
-                let kind = outcome_kind(&refusal, machine.meta.rules_version);
+            if number == rejected_step {
+                let kind = outcome_kind(&rejection, machine.meta.rules_version);
                 self.record(machine, number, subject, kind)?;
                 continue;
             }
@@ -401,7 +404,10 @@ impl AuditWriter<'_> {
                 self.record(machine, number, &subject, OutcomeKind::Abandoned)?;
             }
         }
-        Ok(Outcome::Refused { step, refusal })
+        Ok(Outcome::Refused {
+            step,
+            refusal: rejection,
+        })
     }
 
     fn record(
@@ -430,8 +436,8 @@ impl AuditWriter<'_> {
 
 /// Whether the rejection only tells the API layer which secret the name key resolves to. It then re-encrypts
 /// the value for that secret and retries, and the retry is audited instead.
-fn will_be_reencrypted(operation: &Operation, refusal: &StepRejection) -> bool {
-    match (operation, refusal) {
+fn will_be_reencrypted(operation: &Operation, rejection: &StepRejection) -> bool {
+    match (operation, rejection) {
         (Operation::Put(_), StepRejection::OtherSecret { .. }) => true,
         (Operation::Put(put), StepRejection::NotFound) => put.create.is_none(),
         _ => false,

@@ -76,8 +76,8 @@ pub(super) fn remove_due(machine: &mut Machine<'_, '_>) -> io::Result<()> {
 
 fn remove_due_groups(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let floor_index = machine.meta.window.floor_index;
-    let mut removed = 0;
-    while removed < REMOVED_PER_ENTRY {
+    let mut removed_count = 0;
+    while removed_count < REMOVED_PER_ENTRY {
         let rows = &mut machine.rows.deferred_deletes().rows;
         let is_due = |key: &Vec<u8>| keys::index_at_start(key).is_some_and(|index| index <= floor_index);
         if !rows.front().is_some_and(is_due) {
@@ -87,13 +87,13 @@ fn remove_due_groups(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         record_removal(machine, &key);
         let row = machine.rows.take(Table::LingeringValues, key)?;
         let values: Vec<DeferredDelete> = machine.rows.decode(Table::LingeringValues, &row)?;
-        removed += values.len();
+        removed_count += values.len();
         for value in values {
             let key = keys::version_key(value.secret, value.version);
             machine.rows.delete_known(Table::Value, key, value.term);
         }
     }
-    machine.meta.window.lingering -= removed as u64;
+    machine.meta.window.lingering -= removed_count as u64;
     Ok(())
 }
 
@@ -105,23 +105,24 @@ fn remove_due_singles(machine: &mut Machine<'_, '_>) -> io::Result<bool> {
         end: Some((window.floor_index + 1).to_be_bytes().to_vec()),
     };
     let mut is_any_left = false;
-    let mut removed: Vec<Vec<u8>> = Vec::new();
+    let mut removed_keys: Vec<Vec<u8>> = Vec::new();
     let mut removed_bytes: u64 = 0;
     machine
         .rows
         .scan(Table::Lingering, &range, Direction::Ascending, |key, row| {
             let size_bytes: u64 = machine.rows.decode(Table::Lingering, row)?;
-            let is_enough = removed.len() >= REMOVED_PER_ENTRY || removed_bytes >= REMOVED_BYTES_PER_ENTRY;
+            let is_enough =
+                removed_keys.len() >= REMOVED_PER_ENTRY || removed_bytes >= REMOVED_BYTES_PER_ENTRY;
             if is_enough {
                 is_any_left = true;
                 return Ok(ControlFlow::Break(()));
             }
             removed_bytes += size_bytes;
-            removed.push(key.to_vec());
+            removed_keys.push(key.to_vec());
             Ok(ControlFlow::Continue(()))
         })?;
-    machine.meta.window.lingering -= removed.len() as u64;
-    for key in &removed {
+    machine.meta.window.lingering -= removed_keys.len() as u64;
+    for key in &removed_keys {
         // The rest of the key, after the log index, is the value's key.
         machine.rows.delete(Table::Value, &key[8..]);
         machine.rows.delete(Table::Lingering, key);

@@ -16,9 +16,9 @@ use std::{io, ops::ControlFlow};
 /// Ends expired leases, and deletes ended leases that no outcome in the retry window needs.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let portion = MaintenanceLimits::for_version(machine.meta.rules_version).leases;
-    let most = portion.saturating_add(machine.granted.saturating_mul(2));
-    end_expired(machine, most)?;
-    remove_ended(machine, most)
+    let limit = portion.saturating_add(machine.granted.saturating_mul(2));
+    end_expired(machine, limit)?;
+    remove_ended(machine, limit)
 }
 
 /// Moves a valid lease to the ended or released `state`, regardless of its expiry. Its handle is free
@@ -55,22 +55,27 @@ pub(super) fn schedule_expiry(machine: &mut Machine<'_, '_>, lease: LeaseId, end
     update_lease_meta(machine, |due| due.first_end_ms = due.first_end_ms.min(ends_ms))
 }
 
-fn end_expired(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
-    let (now_ms, at_index) = (machine.now_ms(), machine.position.index);
+fn end_expired(machine: &mut Machine<'_, '_>, limit: usize) -> io::Result<()> {
+    let (now_ms, end_index) = (machine.now_ms(), machine.position.index);
     let from_ms = load_lease_meta(machine)?.first_end_ms;
     if from_ms > now_ms {
         return Ok(());
     }
-    let (ended, next_ms) = first_due(machine, Table::LeaseEnd, from_ms, now_ms, most)?;
+    let (expired_leases, next_ms) = first_due(machine, Table::LeaseEnd, from_ms, now_ms, limit)?;
     update_lease_meta(machine, |due| due.first_end_ms = next_ms)?;
-    for (_, lease) in ended {
+    for (_, lease) in expired_leases {
         let mut record = load_record(machine, lease)?;
-        end_lease(machine, lease, &mut record, LeaseState::Ended { at_index })?;
+        end_lease(
+            machine,
+            lease,
+            &mut record,
+            LeaseState::Ended { at_index: end_index },
+        )?;
     }
     Ok(())
 }
 
-fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
+fn remove_ended(machine: &mut Machine<'_, '_>, limit: usize) -> io::Result<()> {
     let index = machine.position.index;
     let is_anything_remembered = machine.meta.window.outcomes > 0;
     let until_index = if is_anything_remembered {
@@ -82,22 +87,22 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
     if from_index > until_index {
         return Ok(());
     }
-    let (gone, next_index) = first_due(machine, Table::EndedLease, from_index, until_index, most)?;
+    let (ended_leases, next_index) = first_due(machine, Table::EndedLease, from_index, until_index, limit)?;
     update_lease_meta(machine, |due| due.first_ended_index = next_index)?;
-    let mut left = most;
-    for (at_index, lease) in gone {
+    let mut budget = limit;
+    for (end_index, lease) in ended_leases {
         let record = load_record(machine, lease)?;
         let is_released = matches!(record.state, LeaseState::Released { .. });
-        if record.has_below && !is_released && !end_children(machine, lease, at_index, &mut left)? {
+        if record.has_below && !is_released && !end_children(machine, lease, end_index, &mut budget)? {
             // The next Raft entry continues with its children.
             update_lease_meta(machine, |due| {
-                due.first_ended_index = due.first_ended_index.min(at_index);
+                due.first_ended_index = due.first_ended_index.min(end_index);
             })?;
             continue;
         }
         machine
             .rows
-            .delete(Table::EndedLease, &keys::due_lease_key(at_index, lease));
+            .delete(Table::EndedLease, &keys::due_lease_key(end_index, lease));
         machine.rows.delete(Table::LeaseContent, &lease.0);
         // The children of a released lease stay valid. They need its row to tell that they are orphans.
         if !(is_released && record.has_below && has_children(machine, lease, None)?) {
@@ -110,26 +115,31 @@ fn remove_ended(machine: &mut Machine<'_, '_>, most: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Ends up to `left` children of a lease that ended at `at_index`. Returns whether none remain.
+/// Ends up to `budget` children of a lease that ended at `end_index`. Returns whether none remain.
 fn end_children(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
-    at_index: u64,
-    left: &mut usize,
+    end_index: u64,
+    budget: &mut usize,
 ) -> io::Result<bool> {
-    let ended_key = keys::due_lease_key(at_index, lease);
+    let ended_key = keys::due_lease_key(end_index, lease);
     let after: Option<Option<LeaseId>> = machine.rows.get(Table::EndedLease, &ended_key)?;
     let after = after.flatten();
-    let (below, has_more) = first_children(machine, lease, after, *left)?;
-    *left -= below.len();
-    for &lease in &below {
+    let (children, has_more) = first_children(machine, lease, after, *budget)?;
+    *budget -= children.len();
+    for &lease in &children {
         let mut record = load_record(machine, lease)?;
         if record.state == LeaseState::Living {
-            end_lease(machine, lease, &mut record, LeaseState::Ended { at_index })?;
+            end_lease(
+                machine,
+                lease,
+                &mut record,
+                LeaseState::Ended { at_index: end_index },
+            )?;
         }
     }
     if has_more {
-        let after = below.last().copied().or(after);
+        let after = children.last().copied().or(after);
         machine.rows.put(Table::EndedLease, &ended_key, &after);
     }
     Ok(!has_more)
@@ -150,52 +160,56 @@ fn unlink_child(machine: &mut Machine<'_, '_>, parent: LeaseId, lease: LeaseId) 
     Ok(())
 }
 
-/// Whether a lease has children. Children are deleted in key order, so searching after `gone` first skips
-/// RocksDB's tombstones.
-fn has_children(machine: &Machine<'_, '_>, lease: LeaseId, gone: Option<LeaseId>) -> io::Result<bool> {
+/// Whether a lease has children. Children are deleted in key order, so searching after `last_deleted` first
+/// skips RocksDB's tombstones.
+fn has_children(
+    machine: &Machine<'_, '_>,
+    lease: LeaseId,
+    last_deleted: Option<LeaseId>,
+) -> io::Result<bool> {
     let is_any = |after| Ok::<_, io::Error>(!first_children(machine, lease, after, 1)?.0.is_empty());
-    Ok(gone.is_some() && is_any(gone)? || is_any(None)?)
+    Ok(last_deleted.is_some() && is_any(last_deleted)? || is_any(None)?)
 }
 
-/// Up to `most` children of a lease that follow `after`, and whether there are more.
+/// Up to `limit` children of a lease that follow `after`, and whether there are more.
 fn first_children(
     machine: &Machine<'_, '_>,
     lease: LeaseId,
     after: Option<LeaseId>,
-    most: usize,
+    limit: usize,
 ) -> io::Result<(Vec<LeaseId>, bool)> {
     let mut range = KeyRange::prefix(&lease.0);
     if let Some(after) = after {
         range.start = [&keys::lease_child_key(lease, after)[..], &[0]].concat();
     }
-    let (mut found, mut has_more) = (Vec::new(), false);
+    let (mut children, mut has_more) = (Vec::new(), false);
     machine
         .rows
         .scan(Table::LeaseBelow, &range, Direction::Ascending, |key, _| {
-            if found.len() == most {
+            if children.len() == limit {
                 has_more = true;
                 return Ok(ControlFlow::Break(()));
             }
-            let below = keys::lease_of_child_key(key);
-            found.push(below.ok_or_else(|| {
+            let child = keys::lease_of_child_key(key);
+            children.push(child.ok_or_else(|| {
                 machine
                     .rows
                     .corruption_error(Table::LeaseBelow, "a key is malformed")
             })?);
             Ok(ControlFlow::Continue(()))
         })?;
-    Ok((found, has_more))
+    Ok((children, has_more))
 }
 
-/// Up to `most` leases of an index whose keys are in `from..=until`, and the key of the next one.
+/// Up to `limit` leases of an index whose keys are in `from..=until`, and the key of the next one.
 fn first_due(
     machine: &Machine<'_, '_>,
     table: Table,
     from: u64,
     until: u64,
-    most: usize,
+    limit: usize,
 ) -> io::Result<(Vec<(u64, LeaseId)>, u64)> {
-    let (mut found, mut next) = (Vec::new(), u64::MAX);
+    let (mut due_leases, mut next) = (Vec::new(), u64::MAX);
     machine.rows.scan(
         table,
         &KeyRange::from(from.to_be_bytes().to_vec()),
@@ -203,15 +217,15 @@ fn first_due(
         |key, _| {
             let (due, lease) = keys::due_lease_of_key(key)
                 .ok_or_else(|| machine.rows.corruption_error(table, "a key is malformed"))?;
-            if due > until || found.len() >= most {
+            if due > until || due_leases.len() >= limit {
                 next = due;
                 return Ok(ControlFlow::Break(()));
             }
-            found.push((due, lease));
+            due_leases.push((due, lease));
             Ok(ControlFlow::Continue(()))
         },
     )?;
-    Ok((found, next))
+    Ok((due_leases, next))
 }
 
 fn load_record(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<LeaseRecord> {

@@ -16,14 +16,14 @@ use crate::{
 /// rejected read.
 pub(super) fn fetch(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
-    which: VersionRef,
+    secret_ref: SecretRef,
+    version_ref: VersionRef,
     value_is_needed: bool,
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
     let now_ms = machine.now_ms();
-    let (id, secret) = resolve::undeleted_secret(machine, at)?;
-    let (number, version) = resolve::requested_version(machine, (id, &secret), which)?;
+    let (id, secret) = resolve::undeleted_secret(machine, secret_ref)?;
+    let (number, version) = resolve::requested_version(machine, (id, &secret), version_ref)?;
     subject.version = Some(number);
     let is_available = version.is_available(now_ms);
     if is_available && audit_log::rejects_secret_reads(machine)? {
@@ -49,7 +49,7 @@ pub(super) fn build_result(
     value_is_needed: bool,
 ) -> Result<StepResult, StepError> {
     let now_ms = machine.now_ms();
-    let mut fetched = FetchResult {
+    let mut fetch_result = FetchResult {
         secret: id,
         name: secret.name.clone(),
         metadata: secret.metadata.clone(),
@@ -65,12 +65,12 @@ pub(super) fn build_result(
     };
     if version.is_available(now_ms) {
         let (value, digest) = secret_read::load_value(machine, (id, number), version, value_is_needed)?;
-        fetched.version.disclosures_left = secret_read::reads_left_after(version);
-        fetched.value = Some(FetchedValue {
+        fetch_result.version.disclosures_left = secret_read::reads_left_after(version);
+        fetch_result.value = Some(FetchedValue {
             sealed: value.sealed,
             digest,
             sealed_revision: value.sealed_revision,
         });
     }
-    Ok(StepResult::Fetched(Box::new(fetched)))
+    Ok(StepResult::Fetched(Box::new(fetch_result)))
 }

@@ -48,65 +48,67 @@ impl CachedSecret {
 }
 
 impl Machine<'_, '_> {
-    pub(super) fn name_key_record(&self, at: NameKey) -> io::Result<NameKeyRecord> {
-        Ok(self.name_key_row(at)?.record.clone())
+    pub(super) fn name_key_record(&self, name_key: NameKey) -> io::Result<NameKeyRecord> {
+        Ok(self.name_key_row(name_key)?.record.clone())
     }
 
     /// The secret that has a name key.
-    pub(super) fn secret_at(&self, at: NameKey) -> io::Result<Option<SecretId>> {
-        Ok(self.name_key_row(at)?.record.secret)
+    pub(super) fn secret_at(&self, name_key: NameKey) -> io::Result<Option<SecretId>> {
+        Ok(self.name_key_row(name_key)?.record.secret)
     }
 
     /// A name key's row. Drop the `Ref` before reading another name key.
-    fn name_key_row(&self, at: NameKey) -> io::Result<Ref<'_, NameKeyRow>> {
-        let is_last = matches!(&*self.last_read.place.borrow(), Some((last, _)) if *last == at);
+    fn name_key_row(&self, name_key: NameKey) -> io::Result<Ref<'_, NameKeyRow>> {
+        let is_last = matches!(&*self.last_read.place.borrow(), Some((last, _)) if *last == name_key);
         if !is_last {
-            let row = NameKeyRow::load(&*self.rows, at)?;
-            self.last_read.place.replace(Some((at, row)));
+            let row = NameKeyRow::load(&*self.rows, name_key)?;
+            self.last_read.place.replace(Some((name_key, row)));
         }
         let last = self.last_read.place.borrow();
         Ok(Ref::map(last, |last| &last.as_ref().expect("it was just read").1))
     }
 
     /// A name key's row, taken out of the cache to be changed and written.
-    pub(super) fn take_name_key_row(&mut self, at: NameKey) -> io::Result<NameKeyRow> {
+    pub(super) fn take_name_key_row(&mut self, name_key: NameKey) -> io::Result<NameKeyRow> {
         match self.last_read.place.take() {
-            Some((last, row)) if last == at => Ok(row),
-            _ => NameKeyRow::load(&*self.rows, at),
+            Some((last, row)) if last == name_key => Ok(row),
+            _ => NameKeyRow::load(&*self.rows, name_key),
         }
     }
 
     /// Writes a name key's record.
-    pub(super) fn put_name_key_record(&mut self, at: NameKey, record: NameKeyRecord) -> io::Result<()> {
-        let mut row = self.take_name_key_row(at)?;
+    pub(super) fn put_name_key_record(&mut self, name_key: NameKey, record: NameKeyRecord) -> io::Result<()> {
+        let mut row = self.take_name_key_row(name_key)?;
         if row.record.secret != record.secret {
-            self.last_read.passed.forget_name_key(at);
-            if let Some(former) = row.record.secret {
-                self.invalidate_secret(former, Some(at));
+            self.last_read.passed.forget_name_key(name_key);
+            if let Some(previous_id) = row.record.secret {
+                self.invalidate_secret(previous_id, Some(name_key));
             }
             self.remove_inline(&mut row)?;
         }
         row.record = record;
-        self.put_name_key_row(at, row);
+        self.put_name_key_row(name_key, row);
         Ok(())
     }
 
     /// Writes a name key's row. It must still point to the same secret.
-    pub(super) fn put_name_key_row(&mut self, at: NameKey, row: NameKeyRow) {
+    pub(super) fn put_name_key_row(&mut self, name_key: NameKey, row: NameKeyRow) {
         self.rows
-            .put_with(Table::Place, &at.to_key(), |encoded| row.encode_into(encoded));
-        self.last_read.place.replace(Some((at, row)));
+            .put_with(Table::Place, &name_key.to_key(), |buffer| row.encode_into(buffer));
+        self.last_read.place.replace(Some((name_key, row)));
     }
 
     pub(super) fn secret(&self, id: SecretId) -> io::Result<Option<SecretRecord>> {
         if !self.load_secret(id)? {
             return Ok(None);
         }
-        let known = self.last_read.secret.borrow();
-        Ok(known.as_ref().map(|known| match &known.resident {
-            Some(resident) => resident.merge_into(known.stored.clone()),
-            None => known.stored.clone(),
-        }))
+        let cached_secret = self.last_read.secret.borrow();
+        Ok(cached_secret
+            .as_ref()
+            .map(|cached_secret| match &cached_secret.resident {
+                Some(resident) => resident.merge_into(cached_secret.stored.clone()),
+                None => cached_secret.stored.clone(),
+            }))
     }
 
     /// The number of a secret's active version.
@@ -141,21 +143,30 @@ impl Machine<'_, '_> {
     pub(super) fn put_secret(&mut self, id: SecretId, record: &SecretRecord) -> io::Result<()> {
         self.invalidate_secret(id, record.place);
         self.load_secret(id)?;
-        let before = self.last_read.secret.take().filter(|known| known.id == id);
-        let (stored, before) = before.map_or((None, None), |known| (Some(known.stored), known.resident));
+        let before = self
+            .last_read
+            .secret
+            .take()
+            .filter(|cached_secret| cached_secret.id == id);
+        let (stored_record, before) = before.map_or((None, None), |cached_secret| {
+            (Some(cached_secret.stored), cached_secret.resident)
+        });
         let resident = self.store_inline(id, record, before)?;
-        let is_said =
-            |stored: &SecretRecord| resident.is_some() && InlineSecret::other_fields_match(stored, record);
-        let stored = match stored.filter(is_said) {
-            Some(stored) => stored,
+        let is_up_to_date = |stored_record: &SecretRecord| {
+            resident.is_some() && InlineSecret::other_fields_match(stored_record, record)
+        };
+        let stored_record = match stored_record.filter(is_up_to_date) {
+            Some(stored_record) => stored_record,
             None => {
                 self.rows.put(Table::Secret, &id.0, record);
                 record.clone()
             }
         };
-        self.last_read
-            .secret
-            .replace(Some(CachedSecret { id, stored, resident }));
+        self.last_read.secret.replace(Some(CachedSecret {
+            id,
+            stored: stored_record,
+            resident,
+        }));
         Ok(())
     }
 
@@ -167,9 +178,9 @@ impl Machine<'_, '_> {
     }
 
     pub(super) fn version(&self, id: SecretId, number: Version) -> io::Result<Option<VersionRecord>> {
-        if let Some(known) = &*self.last_read.secret.borrow()
-            && known.id == id
-            && let Some(resident) = &known.resident
+        if let Some(cached_secret) = &*self.last_read.secret.borrow()
+            && cached_secret.id == id
+            && let Some(resident) = &cached_secret.resident
             && let Some(version) = resident.version(number)
         {
             return Ok(Some(version.clone()));
@@ -188,7 +199,7 @@ impl Machine<'_, '_> {
             .put(Table::Version, &keys::version_key(id, number), record);
         self.update_inline_secret(id, |resident| {
             let mut copies = resident.versions.iter_mut();
-            let copy = copies.find(|(copied, _)| *copied == number);
+            let copy = copies.find(|(copy_number, _)| *copy_number == number);
             copy.map(|(_, copy)| *copy = record.clone()).is_some()
         })?;
         Ok(())
@@ -199,7 +210,9 @@ impl Machine<'_, '_> {
         self.rows.delete(Table::Version, &keys::version_key(id, number));
         self.update_inline_secret(id, |resident| {
             let copies = resident.versions.len();
-            resident.versions.retain(|(copied, _)| *copied != number);
+            resident
+                .versions
+                .retain(|(copy_number, _)| *copy_number != number);
             resident.versions.len() < copies
         })?;
         Ok(())
@@ -208,8 +221,8 @@ impl Machine<'_, '_> {
     /// A secret's version count, if it is stored.
     pub(super) fn version_count(&self, id: SecretId) -> io::Result<Option<VersionCount>> {
         if self.load_secret(id)?
-            && let Some(known) = &*self.last_read.secret.borrow()
-            && let Some(resident) = &known.resident
+            && let Some(cached_secret) = &*self.last_read.secret.borrow()
+            && let Some(resident) = &cached_secret.resident
         {
             return Ok(resident.count);
         }
@@ -230,39 +243,50 @@ impl Machine<'_, '_> {
         Ok(())
     }
 
-    /// Drops what is cached about a secret that changes. `place` is its name key, if it has one.
-    fn invalidate_secret(&self, id: SecretId, place: Option<NameKey>) {
+    /// Drops what is cached about a secret that changes. `name_key` is its name key, if it has one.
+    fn invalidate_secret(&self, id: SecretId, name_key: Option<NameKey>) {
         self.last_read.passed.forget_secret(id);
-        self.rows.active_versions().invalidate(id, place, self.position);
+        self.rows
+            .active_versions()
+            .invalidate(id, name_key, self.position);
     }
 
     /// Drops what is cached about a version that changes. Only the active one can be cached.
     fn invalidate_version(&self, id: SecretId, number: Version) -> io::Result<()> {
-        let stored = self.inspect_secret(id, |known| (known.stored.place, known.active()))?;
-        if let Some((place, active)) = stored
+        let cached_fields = self.inspect_secret(id, |cached_secret| {
+            (cached_secret.stored.place, cached_secret.active())
+        })?;
+        if let Some((name_key, active)) = cached_fields
             && active == Some(number)
         {
-            self.invalidate_secret(id, place);
+            self.invalidate_secret(id, name_key);
         }
         Ok(())
     }
 
     /// Loads a secret into the cache. Returns whether it exists.
     fn load_secret(&self, id: SecretId) -> io::Result<bool> {
-        let last = self.last_read.secret.borrow().as_ref().map(|known| known.id);
+        let last = self
+            .last_read
+            .secret
+            .borrow()
+            .as_ref()
+            .map(|cached_secret| cached_secret.id);
         if last == Some(id) {
             return Ok(true);
         }
-        let Some(stored) = self.rows.get(Table::Secret, &id.0)? else {
+        let Some(stored_record) = self.rows.get(Table::Secret, &id.0)? else {
             return Ok(false);
         };
-        let resident = match inline_location(&stored) {
-            Some(at) => self.name_key_row(at)?.inline_secret_of(&*self.rows, id)?,
+        let resident = match inline_location(&stored_record) {
+            Some(name_key) => self.name_key_row(name_key)?.inline_secret_of(&*self.rows, id)?,
             None => None,
         };
-        self.last_read
-            .secret
-            .replace(Some(CachedSecret { id, stored, resident }));
+        self.last_read.secret.replace(Some(CachedSecret {
+            id,
+            stored: stored_record,
+            resident,
+        }));
         Ok(true)
     }
 
@@ -273,10 +297,11 @@ impl Machine<'_, '_> {
         record: &SecretRecord,
         before: Option<InlineSecret>,
     ) -> io::Result<Option<InlineSecret>> {
-        let Some(at) = inline_location(record).filter(|_| self.meta.rules_version >= INLINE_SECRETS) else {
+        let Some(name_key) = inline_location(record).filter(|_| self.meta.rules_version >= INLINE_SECRETS)
+        else {
             return Ok(None);
         };
-        if self.name_key_row(at)?.record.secret != Some(id) {
+        if self.name_key_row(name_key)?.record.secret != Some(id) {
             return Ok(None);
         }
         let count = match &before {
@@ -309,7 +334,7 @@ impl Machine<'_, '_> {
             self.rows.delete(Table::VersionCount, &id.0);
         }
         Ok(self
-            .write_inline_secret(id, at, &mut resident)?
+            .write_inline_secret(id, name_key, &mut resident)?
             .then_some(resident))
     }
 
@@ -321,25 +346,30 @@ impl Machine<'_, '_> {
         change: impl FnOnce(&mut InlineSecret) -> bool,
     ) -> io::Result<bool> {
         self.load_secret(id)?;
-        let Some(mut known) = self.last_read.secret.take().filter(|known| known.id == id) else {
+        let Some(mut cached_secret) = self
+            .last_read
+            .secret
+            .take()
+            .filter(|cached_secret| cached_secret.id == id)
+        else {
             return Ok(false);
         };
-        let at = known.stored.place;
-        let (mut resident, at) = match (known.resident.take(), at) {
-            (Some(resident), Some(at)) => (resident, at),
+        let name_key = cached_secret.stored.place;
+        let (mut resident, name_key) = match (cached_secret.resident.take(), name_key) {
+            (Some(resident), Some(name_key)) => (resident, name_key),
             _ => {
-                self.last_read.secret.replace(Some(known));
+                self.last_read.secret.replace(Some(cached_secret));
                 return Ok(false);
             }
         };
         let is_changed = change(&mut resident);
-        if !is_changed || self.write_inline_secret(id, at, &mut resident)? {
-            known.resident = Some(resident);
+        if !is_changed || self.write_inline_secret(id, name_key, &mut resident)? {
+            cached_secret.resident = Some(resident);
         } else {
-            known.stored = resident.merge_into(known.stored);
-            self.rows.put(Table::Secret, &id.0, &known.stored);
+            cached_secret.stored = resident.merge_into(cached_secret.stored);
+            self.rows.put(Table::Secret, &id.0, &cached_secret.stored);
         }
-        self.last_read.secret.replace(Some(known));
+        self.last_read.secret.replace(Some(cached_secret));
         Ok(is_changed)
     }
 
@@ -347,15 +377,15 @@ impl Machine<'_, '_> {
     fn write_inline_secret(
         &mut self,
         id: SecretId,
-        at: NameKey,
+        name_key: NameKey,
         resident: &mut InlineSecret,
     ) -> io::Result<bool> {
-        let mut row = self.take_name_key_row(at)?;
+        let mut row = self.take_name_key_row(name_key)?;
         let fits = row.set_inline_secret(resident);
         if let (false, Some(count)) = (fits, resident.count) {
             self.rows.put(Table::VersionCount, &id.0, &count);
         }
-        self.put_name_key_row(at, row);
+        self.put_name_key_row(name_key, row);
         Ok(fits)
     }
 

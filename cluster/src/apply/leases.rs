@@ -33,7 +33,9 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Step
         None => None,
         Some(parent) => Some((parent, load_valid_lease(machine, parent)?)),
     };
-    let depth = parent.as_ref().map_or(0, |(_, above)| above.depth + 1);
+    let depth = parent
+        .as_ref()
+        .map_or(0, |(_, parent_record)| parent_record.depth + 1);
     if depth > LeaseRecord::DEPTH_MAX {
         return Err(malformed_rejection("too many leases hang on one another").into());
     }
@@ -43,11 +45,11 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Step
     {
         return Err(StepRejection::AlreadyExists.into());
     }
-    let from_now = |duration_ms: u64| now_ms.saturating_add(duration_ms);
-    let last_ms = grant.last_ms.map(from_now);
+    let deadline_after = |duration_ms: u64| now_ms.saturating_add(duration_ms);
+    let last_ms = grant.last_ms.map(deadline_after);
     let ends_ms = grant
         .lifetime_ms
-        .map(|lifetime_ms| from_now(lifetime_ms).min(last_ms.unwrap_or(u64::MAX)));
+        .map(|lifetime_ms| deadline_after(lifetime_ms).min(last_ms.unwrap_or(u64::MAX)));
     let record = LeaseRecord {
         store: grant.store,
         handle: grant.handle,
@@ -70,12 +72,12 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Step
     if let Some(ends_ms) = ends_ms {
         schedule_expiry(machine, grant.lease, ends_ms)?;
     }
-    if let Some((parent, mut above)) = parent {
+    if let Some((parent, mut parent_record)) = parent {
         let below_key = keys::lease_child_key(parent, grant.lease);
         machine.rows.put_key(Table::LeaseBelow, &below_key);
-        if !above.has_below {
-            above.has_below = true;
-            machine.rows.put(Table::Lease, &parent.0, &above);
+        if !parent_record.has_below {
+            parent_record.has_below = true;
+            machine.rows.put(Table::Lease, &parent.0, &parent_record);
         }
     }
     machine.granted += 1;
@@ -97,8 +99,13 @@ pub(super) fn redeem(
         let uses_left = uses_left.saturating_sub(1);
         record.uses_left = Some(uses_left);
         if uses_left == 0 {
-            let at_index = machine.position.index;
-            end_lease(machine, lease, &mut record, LeaseState::Ended { at_index })?;
+            let end_index = machine.position.index;
+            end_lease(
+                machine,
+                lease,
+                &mut record,
+                LeaseState::Ended { at_index: end_index },
+            )?;
         } else {
             machine.rows.put(Table::Lease, &lease.0, &record);
         }
@@ -127,8 +134,8 @@ pub(super) fn renew(
 ) -> Result<StepResult, StepError> {
     let mut record = load_valid_lease(machine, lease)?;
     if let Some(before_ms) = record.ends_ms {
-        let wanted_ms = machine.now_ms().saturating_add(lifetime_ms);
-        let ends_ms = wanted_ms.min(record.last_ms.unwrap_or(u64::MAX));
+        let requested_end_ms = machine.now_ms().saturating_add(lifetime_ms);
+        let ends_ms = requested_end_ms.min(record.last_ms.unwrap_or(u64::MAX));
         record.ends_ms = Some(ends_ms);
         machine
             .rows
@@ -146,10 +153,10 @@ pub(super) fn replace_content(
     machine: &mut Machine<'_, '_>,
     lease: LeaseId,
     content: &Ciphertext,
-    at_revision: u64,
+    expected_revision: u64,
 ) -> Result<StepResult, StepError> {
     let mut record = load_valid_lease(machine, lease)?;
-    if record.revision != at_revision {
+    if record.revision != expected_revision {
         return Err(StepRejection::Changed.into());
     }
     record.revision += 1;
@@ -164,13 +171,13 @@ pub(super) fn revoke(
     lease: LeaseId,
     release: bool,
 ) -> Result<StepResult, StepError> {
-    let found = valid_lease(&*machine.rows, lease, machine.now_ms())?;
-    let mut record = found.ok_or(StepRejection::NotFound)?;
-    let at_index = machine.position.index;
+    let record = valid_lease(&*machine.rows, lease, machine.now_ms())?;
+    let mut record = record.ok_or(StepRejection::NotFound)?;
+    let end_index = machine.position.index;
     let state = if release {
-        LeaseState::Released { at_index }
+        LeaseState::Released { at_index: end_index }
     } else {
-        LeaseState::Ended { at_index }
+        LeaseState::Ended { at_index: end_index }
     };
     end_lease(machine, lease, &mut record, state)?;
     Ok(StepResult::Done)
@@ -188,7 +195,7 @@ pub(super) fn reload_content(
 }
 
 fn validate_grant(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), StepError> {
-    let broken = if grant.sealed_at_index >= machine.position.index {
+    let problem = if grant.sealed_at_index >= machine.position.index {
         Some("the lease was sealed after it was appended")
     } else if grant.lifetime_ms.is_none() && grant.last_ms.is_some() {
         Some("a lease without an end has no latest end")
@@ -197,12 +204,12 @@ fn validate_grant(machine: &Machine<'_, '_>, grant: &Grant) -> Result<(), StepEr
     } else {
         None
     };
-    broken.map_or(Ok(()), |what| Err(malformed_rejection(what).into()))
+    problem.map_or(Ok(()), |reason| Err(malformed_rejection(reason).into()))
 }
 
 fn load_valid_lease(machine: &Machine<'_, '_>, lease: LeaseId) -> Result<LeaseRecord, StepError> {
-    let living = valid_lease(&*machine.rows, lease, machine.now_ms())?;
-    Ok(living.ok_or(StepRejection::LeaseEnded { lease })?)
+    let record = valid_lease(&*machine.rows, lease, machine.now_ms())?;
+    Ok(record.ok_or(StepRejection::LeaseEnded { lease })?)
 }
 
 fn load_content(machine: &Machine<'_, '_>, lease: LeaseId) -> io::Result<Ciphertext> {

@@ -76,8 +76,8 @@ pub(super) enum StepError {
 }
 
 impl From<StepRejection> for StepError {
-    fn from(refusal: StepRejection) -> Self {
-        Self::Refused(refusal)
+    fn from(rejection: StepRejection) -> Self {
+        Self::Refused(rejection)
     }
 }
 
@@ -124,7 +124,7 @@ impl<'m, 'd> Machine<'m, 'd> {
         operation: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
         let (meta, growth) = (*self.meta, (self.growth.keep_roots, self.growth.map_places));
-        let lingering = self.lingering.len();
+        let deferred_count = self.lingering.len();
         self.rows.begin_attempt();
         self.open_attempts += 1;
         let result = operation(self);
@@ -135,7 +135,7 @@ impl<'m, 'd> Machine<'m, 'd> {
                 self.rows.roll_back_attempt();
                 self.last_read = LastReadCache::default();
                 *self.meta = meta;
-                self.lingering.truncate(lingering);
+                self.lingering.truncate(deferred_count);
                 (self.growth.keep_roots, self.growth.map_places) = growth;
             }
         }
@@ -187,15 +187,15 @@ impl<'m, 'd> Machine<'m, 'd> {
         self.highest_version(id, VersionRecord::has_value)
     }
 
-    /// The highest of a secret's versions that `wanted` accepts.
+    /// The highest of a secret's versions that `predicate` accepts.
     pub(super) fn highest_version(
         &self,
         secret: SecretId,
-        wanted: impl Fn(&VersionRecord) -> bool,
+        predicate: impl Fn(&VersionRecord) -> bool,
     ) -> io::Result<Option<(Version, VersionRecord)>> {
         let mut highest = None;
         self.scan_versions(secret, Direction::Descending, |version, record| {
-            if wanted(&record) {
+            if predicate(&record) {
                 highest = Some((version, record));
                 return ControlFlow::Break(());
             }

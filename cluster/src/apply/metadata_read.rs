@@ -15,11 +15,11 @@ use std::ops::ControlFlow;
 /// Reads metadata. Writes nothing except the audit entry.
 pub(super) fn read_metadata(
     machine: &mut Machine<'_, '_>,
-    look: MetadataRead,
+    read: MetadataRead,
 ) -> Result<StepResult, StepError> {
-    match look {
-        MetadataRead::Secret(at) => {
-            let (id, secret) = resolve::secret(machine, at)?;
+    match read {
+        MetadataRead::Secret(secret_ref) => {
+            let (id, secret) = resolve::secret(machine, secret_ref)?;
             Ok(StepResult::Secret(Box::new(view(machine, id, secret)?)))
         }
         MetadataRead::Store(_) | MetadataRead::Other | MetadataRead::Several { .. } => {

@@ -127,20 +127,20 @@ use std::io;
 pub(crate) fn apply_entry(
     rows: &mut Transaction<'_>,
     meta: &mut Meta,
-    answers: &mut RunBudget,
+    run_budget: &mut RunBudget,
     entry: &CommittedEntry,
     order: Order,
 ) -> io::Result<Bytes> {
     check_version_supported(meta)?;
     let position = entry.position;
-    if let Some(applied) = meta.applied
-        && applied.index + 1 != position.index
+    if let Some(last_applied) = meta.applied
+        && last_applied.index + 1 != position.index
     {
-        let what = format!(
+        let message = format!(
             "entry {} does not follow the applied entry {}",
-            position.index, applied.index
+            position.index, last_applied.index
         );
-        return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, message));
     }
     meta.applied = Some(position);
     let response = match &entry.payload {
@@ -152,9 +152,9 @@ pub(crate) fn apply_entry(
         }
         CommittedPayload::Proposal(proposal) => {
             let mut machine = Machine::new(rows, meta, position, entry.answered);
-            let mut answers = answers.for_entry(entry.answered);
+            let mut budget = run_budget.for_entry(entry.answered);
             let outcomes = match codec::decode::<Entry>(proposal) {
-                Ok(entry) => apply_proposals(&mut machine, &mut answers, &entry, order)?,
+                Ok(entry) => apply_proposals(&mut machine, &mut budget, &entry, order)?,
                 // The decoder's error text may differ between builds; the outcome must not.
                 Err(_) => vec![Some(malformed("the entry cannot be decoded"))],
             };
@@ -222,7 +222,7 @@ pub(crate) fn check_version_supported(meta: &Meta) -> io::Result<()> {
 
 fn apply_proposals(
     machine: &mut Machine<'_, '_>,
-    answers: &mut EntryBudget<'_>,
+    budget: &mut EntryBudget<'_>,
     entry: &Entry,
     order: Order,
 ) -> io::Result<Vec<Option<Outcome>>> {
@@ -236,7 +236,7 @@ fn apply_proposals(
     for position in order.positions(entry.proposals.len()) {
         let proposal = &entry.proposals[position];
         let number = u32::try_from(position).expect("an entry's bytes are far below 4 GiB");
-        outcomes[position] = answers.admit(retry_window::apply_once(machine, number, proposal)?);
+        outcomes[position] = budget.admit(retry_window::apply_once(machine, number, proposal)?);
     }
     retry_window::write_outcomes(machine);
     deferred_delete::write_scheduled(machine);

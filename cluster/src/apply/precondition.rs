@@ -21,21 +21,25 @@ pub(super) struct PassedPreconditions(RefCell<Vec<Precondition>>);
 impl PassedPreconditions {
     /// Call it when a secret changes.
     pub(super) fn forget_secret(&self, id: SecretId) {
-        self.forget(|passed| matches!(passed, Precondition::Unchanged { secret, .. } if *secret == id));
+        self.forget(
+            |precondition| matches!(precondition, Precondition::Unchanged { secret, .. } if *secret == id),
+        );
     }
 
     /// Call it when a name key gets or loses its secret.
-    pub(super) fn forget_name_key(&self, at: NameKey) {
-        self.forget(|passed| matches!(passed, Precondition::StillThere { place, .. } if *place == at));
+    pub(super) fn forget_name_key(&self, name_key: NameKey) {
+        self.forget(|precondition| matches!(precondition, Precondition::StillThere { place, .. } if *place == name_key));
     }
 
     /// Call it when any lease changes, because it may be an ancestor of others.
     pub(super) fn forget_leases(&self) {
-        self.forget(|passed| matches!(passed, Precondition::Living { .. }));
+        self.forget(|precondition| matches!(precondition, Precondition::Living { .. }));
     }
 
     fn forget(&self, is_affected: impl Fn(&Precondition) -> bool) {
-        self.0.borrow_mut().retain(|passed| !is_affected(passed));
+        self.0
+            .borrow_mut()
+            .retain(|precondition| !is_affected(precondition));
     }
 
     fn contains(&self, precondition: &Precondition) -> bool {
@@ -47,36 +51,36 @@ impl PassedPreconditions {
             precondition,
             Precondition::Living { .. } | Precondition::Unchanged { .. } | Precondition::StillThere { .. }
         );
-        let mut passed = self.0.borrow_mut();
-        if is_tracked && passed.len() < PASSED_MAX {
-            passed.push(precondition);
+        let mut preconditions = self.0.borrow_mut();
+        if is_tracked && preconditions.len() < PASSED_MAX {
+            preconditions.push(precondition);
         }
     }
 }
 
 /// Rejects the step with the first precondition that fails.
 pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), StepError> {
-    let passed = &machine.last_read.passed;
+    let cache = &machine.last_read.passed;
     for (number, precondition) in (0..).zip(preconditions) {
-        if passed.contains(precondition) {
+        if cache.contains(precondition) {
             continue;
         }
         if !is_satisfied(machine, *precondition)? {
-            let refusal = match *precondition {
+            let rejection = match *precondition {
                 Precondition::Living { lease } => StepRejection::LeaseEnded { lease },
                 Precondition::Unchanged { .. } | Precondition::StillThere { .. } => StepRejection::Changed,
                 _ => StepRejection::Precondition { number },
             };
-            return Err(refusal.into());
+            return Err(rejection.into());
         }
-        passed.insert(*precondition);
+        cache.insert(*precondition);
     }
     Ok(())
 }
 
-/// Whether a precondition names the active version of `at`, which makes a put there a check-and-set.
-pub(super) fn is_check_and_set(preconditions: &[Precondition], at: NameKey) -> bool {
-    let is_one = |precondition: &Precondition| matches!(precondition, Precondition::ActiveIs { place, .. } if *place == at);
+/// Whether a precondition names the active version of `name_key`, which makes a put there a check-and-set.
+pub(super) fn is_check_and_set(preconditions: &[Precondition], name_key: NameKey) -> bool {
+    let is_one = |precondition: &Precondition| matches!(precondition, Precondition::ActiveIs { place, .. } if *place == name_key);
     preconditions.iter().any(is_one)
 }
 
@@ -84,7 +88,7 @@ fn is_satisfied(machine: &Machine<'_, '_>, precondition: Precondition) -> io::Re
     Ok(match precondition {
         Precondition::Absent { place } => machine.secret_at(place)?.is_none(),
         Precondition::Present { place, secret } => match machine.secret_at(place)? {
-            Some(present) => secret.is_none_or(|secret| secret == present),
+            Some(existing_id) => secret.is_none_or(|secret| secret == existing_id),
             None => false,
         },
         Precondition::Living { lease } => valid_lease(&*machine.rows, lease, machine.now_ms())?.is_some(),

@@ -27,8 +27,8 @@ pub(super) fn put(
     is_checked: bool,
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
-    let place = machine.name_key_record(put.place)?;
-    let existing = match place.secret {
+    let name_key_record = machine.name_key_record(put.place)?;
+    let existing = match name_key_record.secret {
         Some(secret) if secret != put.secret => return Err(StepRejection::OtherSecret { secret }.into()),
         Some(secret) => Some(machine.secret(secret)?.ok_or(StepRejection::NotFound)?),
         None => None,
@@ -47,7 +47,7 @@ pub(super) fn put(
         subject.version = Some(version);
         return reuse_version(machine, put, secret.clone(), version);
     }
-    let number = choose_number(machine, put.number, &place, existing.as_ref())?;
+    let number = choose_number(machine, put.number, &name_key_record, existing.as_ref())?;
     let mut secret = match (existing, &put.create) {
         (Some(secret), _) => secret,
         (None, Some(create)) => secrets::new_secret_record(machine, put.place, put.secret, create)?,
@@ -62,12 +62,12 @@ pub(super) fn put(
     }
     secret.sealed_revision += 1;
     store_version(machine, put, &secret, number);
-    let (activates, former) = (activates(machine, put, &secret)?, secret.active);
+    let (activates, previous_active) = (activates(machine, put, &secret)?, secret.active);
     if activates {
         secret.active = Some(number);
     }
     if let Some(keep) = version_limit::limit(machine, &secret) {
-        version_limit::trim(machine, (put.secret, &secret), keep, number, former)?;
+        version_limit::trim(machine, (put.secret, &secret), keep, number, previous_active)?;
     } else if let Some(mut count) = version_count::including_new_version(machine, put.secret, &secret)? {
         if let Some(keep) = secret.settings.keep_versions {
             destroy_oldest(machine, put.secret, &secret, number, keep, &mut count)?;
@@ -121,13 +121,13 @@ fn activates(machine: &Machine<'_, '_>, put: &Put, secret: &SecretRecord) -> Res
 
 /// Compares with the highest number that the secret ever used, even if that version is destroyed: a caller
 /// that names it has seen every version.
-fn check_and_set(put: &Put, required: bool, existing: Option<&SecretRecord>) -> Result<(), StepRejection> {
+fn check_and_set(put: &Put, is_required: bool, existing: Option<&SecretRecord>) -> Result<(), StepRejection> {
     let latest = existing
         .and_then(|secret| secret.used.highest())
         .map_or(0, Version::get);
     match put.check_and_set {
         Some(expected) if expected != latest => Err(StepRejection::CheckAndSet { latest }),
-        None if required => Err(StepRejection::CheckAndSetRequired),
+        None if is_required => Err(StepRejection::CheckAndSetRequired),
         _ => Ok(()),
     }
 }
@@ -159,13 +159,13 @@ fn version_of_same_value(
 fn choose_number(
     machine: &Machine<'_, '_>,
     choice: NumberChoice,
-    place: &NameKeyRecord,
+    name_key_record: &NameKeyRecord,
     existing: Option<&SecretRecord>,
 ) -> Result<Version, StepError> {
     match choice {
         NumberChoice::Next => {
             let least = version_numbers::lowest_automatic(machine)?;
-            match version_numbers::highest_used(place, existing) {
+            match version_numbers::highest_used(name_key_record, existing) {
                 Some(highest) => {
                     let next = highest.next().ok_or(StepRejection::NumbersExhausted)?;
                     Ok(next.max(least))
@@ -173,7 +173,7 @@ fn choose_number(
                 None => Ok(least),
             }
         }
-        NumberChoice::Exactly(version) if version_numbers::is_used(place, existing, version) => {
+        NumberChoice::Exactly(version) if version_numbers::is_used(name_key_record, existing, version) => {
             Err(StepRejection::NumberUsed { version }.into())
         }
         NumberChoice::Exactly(version) => Ok(version),

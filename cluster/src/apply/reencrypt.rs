@@ -49,8 +49,8 @@ pub(super) fn reencrypt_value(
     digest: ValueDigest,
 ) -> Result<StepResult, StepError> {
     let secret = load_for_reencryption(machine, id)?;
-    let present = resolve::version_with_value(machine, (id, &secret), number)?.digest;
-    if present.is_some_and(|present| present.key >= digest.key) {
+    let current_digest = resolve::version_with_value(machine, (id, &secret), number)?.digest;
+    if current_digest.is_some_and(|current_digest| current_digest.key >= digest.key) {
         return Err(malformed_rejection("the digest is under no later key").into());
     }
     replace_value(machine, (id, &secret), number, replacement, Some(digest))?;

@@ -6,20 +6,20 @@ use crate::{
     model::{OutcomeKind, VersionState},
 };
 
-pub(super) fn malformed(what: &str) -> Outcome {
+pub(super) fn malformed(reason: &str) -> Outcome {
     Outcome::Refused {
         step: 0,
-        refusal: malformed_rejection(what),
+        refusal: malformed_rejection(reason),
     }
 }
 
-pub(super) fn malformed_rejection(what: &str) -> StepRejection {
-    StepRejection::Malformed(what.to_owned())
+pub(super) fn malformed_rejection(reason: &str) -> StepRejection {
+    StepRejection::Malformed(reason.to_owned())
 }
 
 /// The audited outcome of a rejection.
-pub(super) fn outcome_kind(refusal: &StepRejection, rules: u32) -> OutcomeKind {
-    match refusal {
+pub(super) fn outcome_kind(rejection: &StepRejection, rules: u32) -> OutcomeKind {
+    match rejection {
         StepRejection::NotFound | StepRejection::VersionNotFound => OutcomeKind::NotFound,
         // A destroyed version never comes back, so the caller is told that it does not exist.
         StepRejection::NotAvailable {

@@ -14,10 +14,10 @@ use std::io;
 /// The addressed secret. A lookup by ID also finds a soft-deleted one.
 pub(super) fn secret(
     machine: &Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
 ) -> Result<(SecretId, SecretRecord), StepError> {
-    let (id, record) = match at {
-        SecretRef::At(place) => match machine.secret_at(place)? {
+    let (id, record) = match secret_ref {
+        SecretRef::At(name_key) => match machine.secret_at(name_key)? {
             Some(secret) => {
                 let record = machine.secret(secret)?;
                 let missing = "a name key points to a missing secret";
@@ -36,9 +36,9 @@ pub(super) fn secret(
 /// The addressed secret, unless it is soft-deleted.
 pub(super) fn undeleted_secret(
     machine: &Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
 ) -> Result<(SecretId, SecretRecord), StepError> {
-    let (id, record) = secret(machine, at)?;
+    let (id, record) = secret(machine, secret_ref)?;
     if record.deleted.is_some() {
         return Err(StepRejection::NotFound.into());
     }
@@ -65,10 +65,10 @@ pub(super) fn version(
 /// A version that still has its value.
 pub(super) fn version_with_value(
     machine: &Machine<'_, '_>,
-    whose: (SecretId, &SecretRecord),
+    owner: (SecretId, &SecretRecord),
     number: Version,
 ) -> Result<VersionRecord, StepError> {
-    let record = version(machine, whose, number)?;
+    let record = version(machine, owner, number)?;
     if record.has_value() {
         return Ok(record);
     }
@@ -89,21 +89,24 @@ pub(super) fn effective_active_version(
     let Some(active) = secret.active.filter(|_| machine.meta.rules_version >= FETCH) else {
         return Ok(secret.active);
     };
-    let stands = |version: VersionRecord| {
+    let is_valid = |version: VersionRecord| {
         matches!(version.state, VersionState::Enabled | VersionState::Disabled)
             && !version.has_ended(machine.now_ms())
     };
-    Ok(machine.version(id, active)?.is_some_and(stands).then_some(active))
+    Ok(machine
+        .version(id, active)?
+        .is_some_and(is_valid)
+        .then_some(active))
 }
 
 /// The requested version, if it is available.
 pub(super) fn available_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
-    which: VersionRef,
+    version_ref: VersionRef,
 ) -> Result<(Version, VersionRecord), StepError> {
     let now_ms = machine.now_ms();
-    let (number, record) = requested_version(machine, (id, secret), which)?;
+    let (number, record) = requested_version(machine, (id, secret), version_ref)?;
     if !record.is_available(now_ms) {
         return Err(StepRejection::NotAvailable {
             version: number,
@@ -118,10 +121,10 @@ pub(super) fn available_version(
 pub(super) fn requested_version(
     machine: &Machine<'_, '_>,
     (id, secret): (SecretId, &SecretRecord),
-    which: VersionRef,
+    version_ref: VersionRef,
 ) -> Result<(Version, VersionRecord), StepError> {
     let now_ms = machine.now_ms();
-    let number = match which {
+    let number = match version_ref {
         VersionRef::Number(number) => Some(number),
         VersionRef::Active => secret.active,
         VersionRef::Highest => secret.used.highest(),

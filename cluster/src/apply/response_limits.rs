@@ -28,12 +28,13 @@ impl RunBudget {
         }
     }
 
-    /// The budget for one entry. If no proposer waits on this node (`answered` is false), it admits nothing.
-    pub(super) fn for_entry(&mut self, answered: bool) -> EntryBudget<'_> {
+    /// The budget for one entry. If no proposer waits on this node (`is_answered` is false), it admits
+    /// nothing.
+    pub(super) fn for_entry(&mut self, is_answered: bool) -> EntryBudget<'_> {
         EntryBudget {
             run: self,
             bytes: 0,
-            answered,
+            answered: is_answered,
         }
     }
 }
@@ -68,13 +69,13 @@ pub(super) struct StepResults {
 
 impl StepResults {
     /// Adds a step's result, or rejects the command if its response would become too large.
-    pub(super) fn push(&mut self, answer: StepResult) -> Result<(), StepError> {
-        let bytes = answer.large_bytes();
+    pub(super) fn push(&mut self, result: StepResult) -> Result<(), StepError> {
+        let bytes = result.large_bytes();
         if self.bytes > 0 && self.bytes + bytes > COMMAND_RESPONSE_BYTES_MAX {
             return Err(StepRejection::AnswerTooLarge.into());
         }
         self.bytes += bytes;
-        self.answers.push(answer);
+        self.answers.push(result);
         Ok(())
     }
 
@@ -112,14 +113,14 @@ mod tests {
     #[test]
     fn a_run_admits_responses_up_to_its_limit() {
         let mut run = RunBudget::new();
-        let answered = (0..10)
+        let admitted_count = (0..10)
             .filter(|_| {
                 run.for_entry(true)
                     .admit(outcome(ENTRY_RESPONSE_BYTES_MAX))
                     .is_some()
             })
             .count();
-        assert_eq!(answered, RUN_RESPONSE_BYTES_MAX / ENTRY_RESPONSE_BYTES_MAX);
+        assert_eq!(admitted_count, RUN_RESPONSE_BYTES_MAX / ENTRY_RESPONSE_BYTES_MAX);
     }
 
     #[test]
@@ -130,13 +131,13 @@ mod tests {
 
     #[test]
     fn only_a_single_result_may_exceed_the_command_limit() {
-        let mut answers = StepResults::default();
-        assert!(answers.push(StepResult::Recorded).is_ok());
-        assert!(answers.push(step_result(COMMAND_RESPONSE_BYTES_MAX + 1)).is_ok());
+        let mut results = StepResults::default();
+        assert!(results.push(StepResult::Recorded).is_ok());
+        assert!(results.push(step_result(COMMAND_RESPONSE_BYTES_MAX + 1)).is_ok());
         assert!(
-            answers.push(StepResult::Recorded).is_err(),
+            results.push(StepResult::Recorded).is_err(),
             "the entry's budget is used up"
         );
-        assert_eq!(answers.into_results().len(), 2);
+        assert_eq!(results.into_results().len(), 2);
     }
 }

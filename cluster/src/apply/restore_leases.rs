@@ -17,8 +17,8 @@ pub(crate) fn survives(
     record: &LeaseRecord,
     selects: &dyn Fn(&LeaseRecord) -> bool,
 ) -> io::Result<bool> {
-    let is_kept = |record: &LeaseRecord| qualifies(record, selects);
-    Ok(is_kept(record) && all_ancestors(rows, record, is_kept)?)
+    let is_eligible = |record: &LeaseRecord| qualifies(record, selects);
+    Ok(is_eligible(record) && all_ancestors(rows, record, is_eligible)?)
 }
 
 /// Processes one batch of `table` after the key `after`. In [`Table::Lease`] the survivors stay; any other
@@ -30,25 +30,25 @@ pub(crate) fn remove_unselected(
     selects: &dyn Fn(&LeaseRecord) -> bool,
 ) -> io::Result<(Option<Vec<u8>>, u64)> {
     let start = after.map_or_else(Vec::new, |after| [after, &[0]].concat());
-    let mut found: Vec<Vec<u8>> = Vec::new();
+    let mut row_keys: Vec<Vec<u8>> = Vec::new();
     rows.scan(table, &KeyRange::from(start), Direction::Ascending, |key, _| {
-        found.push(key.to_vec());
-        Ok(if found.len() < BATCH_ROWS {
+        row_keys.push(key.to_vec());
+        Ok(if row_keys.len() < BATCH_ROWS {
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())
         })
     })?;
-    let last = found.last().cloned();
-    let mut living = 0;
-    for key in found {
+    let last = row_keys.last().cloned();
+    let mut survivors = 0;
+    for key in row_keys {
         if table != Table::Lease {
             rows.delete(table, &key);
         } else if let Ok(lease) = key.as_slice().try_into() {
-            living += u64::from(keep_or_remove(rows, LeaseId(lease), selects)?);
+            survivors += u64::from(keep_or_remove(rows, LeaseId(lease), selects)?);
         }
     }
-    Ok((last, living))
+    Ok((last, survivors))
 }
 
 /// Removes a lease unless it survives, and returns whether it does.
@@ -92,11 +92,11 @@ fn has_surviving_child(
     selects: &dyn Fn(&LeaseRecord) -> bool,
 ) -> io::Result<bool> {
     let mut is_any = false;
-    let below = KeyRange::prefix(&lease.0);
-    rows.scan(Table::LeaseBelow, &below, Direction::Ascending, |key, _| {
-        let below = keys::lease_of_child_key(key);
-        let below = below.ok_or_else(|| rows.corruption_error(Table::LeaseBelow, "a key is malformed"))?;
-        let record: Option<LeaseRecord> = rows.get(Table::Lease, &below.0)?;
+    let range = KeyRange::prefix(&lease.0);
+    rows.scan(Table::LeaseBelow, &range, Direction::Ascending, |key, _| {
+        let child = keys::lease_of_child_key(key);
+        let child = child.ok_or_else(|| rows.corruption_error(Table::LeaseBelow, "a key is malformed"))?;
+        let record: Option<LeaseRecord> = rows.get(Table::Lease, &child.0)?;
         is_any = record.is_some_and(|record| qualifies(&record, selects));
         Ok(if is_any {
             ControlFlow::Break(())

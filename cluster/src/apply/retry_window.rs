@@ -102,11 +102,11 @@ fn execute_and_store(
     if matches!(outcome, Outcome::Done(_)) {
         unanswered_read::cache_targets(machine, command)?;
     }
-    let encoded = match SmallOutcome::of(machine, command, &outcome) {
+    let bytes = match SmallOutcome::of(machine, command, &outcome) {
         Some(small) => small.encode(),
         None => encode_outcome(&outcome),
     };
-    store_outcome(machine, position, proposal.id, encoded);
+    store_outcome(machine, position, proposal.id, bytes);
     Ok(outcome)
 }
 
@@ -117,61 +117,69 @@ pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
 }
 
 fn replay_outcome(machine: &Machine<'_, '_>, proposal: &Proposal) -> io::Result<Option<Outcome>> {
-    let Some(encoded) = stored_outcome(machine, proposal.id)? else {
+    let Some(bytes) = stored_outcome(machine, proposal.id)? else {
         return Ok(None);
     };
-    if let Some(small) = SmallOutcome::decode(&encoded) {
+    if let Some(small) = SmallOutcome::decode(&bytes) {
         return small.replay(machine, &proposal.command).map(Some);
     }
-    let remembered = match machine.rows.decode(Table::Window, &encoded)? {
-        Outcome::Done(remembered) => remembered,
-        refused => return Ok(Some(refused)),
+    let stored_results = match machine.rows.decode(Table::Window, &bytes)? {
+        Outcome::Done(stored_results) => stored_results,
+        rejection => return Ok(Some(rejection)),
     };
-    let mut answers = StepResults::default();
-    for (step, answer) in (0_u16..).zip(remembered) {
-        match rehydrate(machine, answer).and_then(|answer| answers.push(answer)) {
+    let mut results = StepResults::default();
+    for (step, result) in (0_u16..).zip(stored_results) {
+        match rehydrate(machine, result).and_then(|result| results.push(result)) {
             Ok(()) => {}
-            Err(StepError::Refused(refusal)) => return Ok(Some(Outcome::Refused { step, refusal })),
+            Err(StepError::Refused(rejection)) => {
+                return Ok(Some(Outcome::Refused {
+                    step,
+                    refusal: rejection,
+                }));
+            }
             Err(StepError::Damage(error)) => return Err(error),
         }
     }
-    Ok(Some(Outcome::Done(answers.into_results())))
+    Ok(Some(Outcome::Done(results.into_results())))
 }
 
 /// Adds what [`strip_reloadable`] left out.
-fn rehydrate(machine: &Machine<'_, '_>, answer: StepResult) -> Result<StepResult, StepError> {
-    Ok(match answer {
-        StepResult::Disclosed(mut disclosed) => {
+fn rehydrate(machine: &Machine<'_, '_>, result: StepResult) -> Result<StepResult, StepError> {
+    Ok(match result {
+        StepResult::Disclosed(mut read) => {
             // If the value was re-encrypted since, this is the same plaintext under a newer key.
             let StoredValue {
                 sealed,
                 sealed_revision,
-            } = machine.value(disclosed.secret, disclosed.version)?;
-            disclosed.value = sealed;
-            disclosed.sealed_revision = sealed_revision;
-            StepResult::Disclosed(disclosed)
+            } = machine.value(read.secret, read.version)?;
+            read.value = sealed;
+            read.sealed_revision = sealed_revision;
+            StepResult::Disclosed(read)
         }
-        StepResult::Fetched(mut fetched) => {
-            let version = machine.version(fetched.secret, fetched.version.version)?;
-            fetched.version.metadata = version.and_then(|version| version.metadata);
-            fetched.metadata = machine.secret(fetched.secret)?.and_then(|secret| secret.metadata);
-            if let Some(value) = &mut fetched.value {
-                let stored = machine.value(fetched.secret, fetched.version.version)?;
-                value.sealed = stored.sealed;
-                value.sealed_revision = stored.sealed_revision;
+        StepResult::Fetched(mut fetch_result) => {
+            let version = machine.version(fetch_result.secret, fetch_result.version.version)?;
+            fetch_result.version.metadata = version.and_then(|version| version.metadata);
+            fetch_result.metadata = machine
+                .secret(fetch_result.secret)?
+                .and_then(|secret| secret.metadata);
+            if let Some(value) = &mut fetch_result.value {
+                let stored_value = machine.value(fetch_result.secret, fetch_result.version.version)?;
+                value.sealed = stored_value.sealed;
+                value.sealed_revision = stored_value.sealed_revision;
             }
-            StepResult::Fetched(fetched)
+            StepResult::Fetched(fetch_result)
         }
-        StepResult::Secret(seen) => match machine.secret(seen.secret)? {
-            Some(secret) if secret.place == seen.place => {
-                StepResult::Secret(Box::new(metadata_read::view(machine, seen.secret, secret)?))
-            }
-            _ => StepResult::Secret(Box::new(removed_secret_view(*seen))),
+        StepResult::Secret(secret_view) => match machine.secret(secret_view.secret)? {
+            Some(secret) if secret.place == secret_view.place => StepResult::Secret(Box::new(
+                metadata_read::view(machine, secret_view.secret, secret)?,
+            )),
+            _ => StepResult::Secret(Box::new(removed_secret_view(*secret_view))),
         },
         StepResult::Lease(mut view) => {
-            let again = leases::reload_content(machine, view.lease)?;
+            let reloaded_content = leases::reload_content(machine, view.lease)?;
             // Only a restore or recovery removes a lease this early, and that revokes it.
-            let (content, revision) = again.ok_or(StepRejection::LeaseEnded { lease: view.lease })?;
+            let (content, revision) =
+                reloaded_content.ok_or(StepRejection::LeaseEnded { lease: view.lease })?;
             view.content = content;
             view.revision = revision;
             StepResult::Lease(view)
@@ -181,11 +189,11 @@ fn rehydrate(machine: &Machine<'_, '_>, answer: StepResult) -> Result<StepResult
 }
 
 /// The response to a repeated metadata read of a secret that has since left its name key or was destroyed.
-fn removed_secret_view(seen: SecretView) -> SecretView {
+fn removed_secret_view(secret_view: SecretView) -> SecretView {
     SecretView {
         place: None,
         active: None,
-        ..seen
+        ..secret_view
     }
 }
 
@@ -205,27 +213,27 @@ fn strip_reloadable(outcome: &Outcome) -> Cow<'_, Outcome> {
         return Cow::Borrowed(outcome);
     }
     let mut outcome = outcome.clone();
-    if let Outcome::Done(answers) = &mut outcome {
-        for answer in answers {
-            match answer {
-                StepResult::Disclosed(disclosed) => {
-                    let nothing = StoredValue::placeholder();
-                    disclosed.value = nothing.sealed;
-                    disclosed.sealed_revision = nothing.sealed_revision;
+    if let Outcome::Done(results) = &mut outcome {
+        for result in results {
+            match result {
+                StepResult::Disclosed(read) => {
+                    let placeholder = StoredValue::placeholder();
+                    read.value = placeholder.sealed;
+                    read.sealed_revision = placeholder.sealed_revision;
                 }
-                StepResult::Fetched(fetched) => {
-                    fetched.metadata = None;
-                    fetched.version.metadata = None;
-                    if let Some(value) = &mut fetched.value {
-                        let nothing = StoredValue::placeholder();
-                        value.sealed = nothing.sealed;
-                        value.sealed_revision = nothing.sealed_revision;
+                StepResult::Fetched(fetch_result) => {
+                    fetch_result.metadata = None;
+                    fetch_result.version.metadata = None;
+                    if let Some(value) = &mut fetch_result.value {
+                        let placeholder = StoredValue::placeholder();
+                        value.sealed = placeholder.sealed;
+                        value.sealed_revision = placeholder.sealed_revision;
                     }
                 }
                 StepResult::Lease(view) => view.content = Ciphertext::nothing(),
-                StepResult::Secret(seen) => {
-                    seen.versions = Vec::new();
-                    seen.used = NumberRanges::default();
+                StepResult::Secret(secret_view) => {
+                    secret_view.versions = Vec::new();
+                    secret_view.used = NumberRanges::default();
                 }
                 _ => {}
             }
@@ -239,22 +247,22 @@ fn stored_outcome(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Optio
     let Some(index) = machine.rows.entry_of(id) else {
         return Ok(None);
     };
-    let of_id = |outcomes: &[WindowOutcome]| {
-        let found = outcomes.iter().find(|remembered| remembered.proposal == id);
-        found.map(|remembered| remembered.outcome.clone())
+    let find_outcome = |outcomes: &[WindowOutcome]| {
+        let entry = outcomes.iter().find(|entry| entry.proposal == id);
+        entry.map(|entry| entry.outcome.clone())
     };
-    let mut found = None;
+    let mut outcome = None;
     if index == machine.position.index {
-        found = of_id(&machine.outcomes.outcomes);
+        outcome = find_outcome(&machine.outcomes.outcomes);
     }
-    if found.is_none() {
+    if outcome.is_none() {
         let rows = KeyRange::prefix(&index.to_be_bytes());
         machine
             .rows
             .scan(Table::Window, &rows, Direction::Ascending, |_, row| {
                 let row: WindowRow = machine.rows.decode(Table::Window, row)?;
-                found = of_id(&row.outcomes);
-                Ok(match found {
+                outcome = find_outcome(&row.outcomes);
+                Ok(match outcome {
                     Some(_) => ControlFlow::Break(()),
                     None => ControlFlow::Continue(()),
                 })
@@ -265,7 +273,7 @@ fn stored_outcome(machine: &Machine<'_, '_>, id: ProposalId) -> io::Result<Optio
             .rows
             .corruption_error(Table::Window, "an outcome in the retry window is missing")
     };
-    found.map(Some).ok_or_else(missing)
+    outcome.map(Some).ok_or_else(missing)
 }
 
 fn store_outcome(machine: &mut Machine<'_, '_>, position: u32, id: ProposalId, outcome: Bytes) {
@@ -314,13 +322,13 @@ fn is_tick(command: &Command) -> bool {
 fn evict_outcomes(machine: &mut Machine<'_, '_>) {
     let now_ms = machine.now_ms();
     let window = &mut machine.meta.window;
-    let mut forgotten = 0;
+    let mut evicted_count = 0;
     while let Some(oldest) = machine.rows.oldest_outcomes() {
         // Drop the outcomes of a Raft entry together, so that the floor index alone tells which are gone.
         if oldest.index != window.floor_index {
             let is_old = oldest.time_ms.saturating_add(WINDOW_MS) <= now_ms;
             let is_full = window.outcomes > WINDOW_OUTCOMES || window.bytes > WINDOW_BYTES;
-            if !(is_old || is_full) || forgotten >= EXPIRED_PER_ENTRY {
+            if !(is_old || is_full) || evicted_count >= EXPIRED_PER_ENTRY {
                 machine.remembered_from = oldest.index;
                 return;
             }
@@ -328,7 +336,7 @@ fn evict_outcomes(machine: &mut Machine<'_, '_>) {
         window.floor_index = oldest.index;
         window.outcomes -= oldest.outcomes as u64;
         window.bytes -= oldest.size_bytes;
-        forgotten += oldest.outcomes;
+        evicted_count += oldest.outcomes;
         machine.rows.evict_oldest_outcomes();
     }
 }

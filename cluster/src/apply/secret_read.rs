@@ -16,25 +16,28 @@ use crate::{
 /// and skip loading the value.
 pub(super) fn read_secret(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
-    which: VersionRef,
+    secret_ref: SecretRef,
+    version_ref: VersionRef,
     unless_active_is: Option<Version>,
     value_is_needed: bool,
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
-    let (id, secret) = resolve::undeleted_secret(machine, at)?;
-    if let Some(known) = unless_active_is.filter(|&known| secret.active == Some(known))
+    let (id, secret) = resolve::undeleted_secret(machine, secret_ref)?;
+    if let Some(client_version) =
+        unless_active_is.filter(|&client_version| secret.active == Some(client_version))
         && machine
-            .version(id, known)?
+            .version(id, client_version)?
             .is_some_and(|version| version.is_available(machine.now_ms()))
     {
         subject.is_recorded = false;
-        return Ok(StepResult::NotModified { version: known });
+        return Ok(StepResult::NotModified {
+            version: client_version,
+        });
     }
     if audit_log::rejects_secret_reads(machine)? {
         return Err(StepRejection::AuditFull.into());
     }
-    let (number, version) = resolve::available_version(machine, (id, &secret), which)?;
+    let (number, version) = resolve::available_version(machine, (id, &secret), version_ref)?;
     subject.version = Some(number);
     let result = build_result(machine, (id, &secret), (number, &version), value_is_needed)?;
     count_read(machine, (id, secret), (number, version))?;
@@ -85,7 +88,7 @@ pub(super) fn load_value(
 
 /// The reads that a version has left after this one.
 pub(super) fn reads_left_after(version: &VersionRecord) -> Option<u32> {
-    version.disclosures_left.map(|left| left.saturating_sub(1))
+    version.disclosures_left.map(|reads| reads.saturating_sub(1))
 }
 
 /// Counts a read of a version that has a read limit. Only the last read, which triggers the end action,

@@ -15,15 +15,15 @@ use crate::{
 /// Creates a secret without a version.
 pub(super) fn create(
     machine: &mut Machine<'_, '_>,
-    place: NameKey,
+    name_key: NameKey,
     id: SecretId,
     create: &Create,
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
-    if machine.name_key_record(place)?.secret.is_some() || machine.is_known(id)? {
+    if machine.name_key_record(name_key)?.secret.is_some() || machine.is_known(id)? {
         return Err(StepRejection::AlreadyExists.into());
     }
-    let mut secret = new_secret_record(machine, place, id, create)?;
+    let mut secret = new_secret_record(machine, name_key, id, create)?;
     secret.sealed_revision = 1;
     machine.put_changed_secret(id, &mut secret)?;
     subject.secret = Some(id);
@@ -36,18 +36,18 @@ pub(super) fn create(
 /// Rejected if the ID was ever used: the secret that the value was encrypted for has been moved or deleted.
 pub(super) fn new_secret_record(
     machine: &mut Machine<'_, '_>,
-    place: NameKey,
+    name_key: NameKey,
     id: SecretId,
     create: &Create,
 ) -> Result<SecretRecord, StepError> {
     if machine.is_known(id)? {
         return Err(StepRejection::NotFound.into());
     }
-    let mut record = machine.name_key_record(place)?;
+    let mut record = machine.name_key_record(name_key)?;
     version_numbers::attach(&mut record, id);
-    machine.put_name_key_record(place, record)?;
+    machine.put_name_key_record(name_key, record)?;
     Ok(SecretRecord {
-        place: Some(place),
+        place: Some(name_key),
         name: create.name.clone(),
         metadata: create.metadata.clone(),
         settings: create.settings.clone(),
@@ -64,10 +64,10 @@ pub(super) fn new_secret_record(
 /// Destroys a secret, or soft-deletes it for `recoverable_ms`.
 pub(super) fn delete(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
     recoverable_ms: Option<u64>,
 ) -> Result<StepResult, StepError> {
-    let (id, secret) = resolve::secret(machine, at)?;
+    let (id, secret) = resolve::secret(machine, secret_ref)?;
     if secret.settings.protected {
         return Err(StepRejection::Protected.into());
     }
@@ -82,12 +82,12 @@ pub(super) fn delete(
 pub(super) fn restore(
     machine: &mut Machine<'_, '_>,
     id: SecretId,
-    place: NameKey,
+    name_key: NameKey,
 ) -> Result<StepResult, StepError> {
     let mut secret = machine.secret(id)?.ok_or(StepRejection::NotFound)?;
     let deletion = secret.deleted.ok_or(StepRejection::AlreadyExists)?;
-    let mut record = machine.name_key_record(place)?;
-    if deletion.place != place || deletion.until_ms <= machine.now_ms() {
+    let mut record = machine.name_key_record(name_key)?;
+    if deletion.place != name_key || deletion.until_ms <= machine.now_ms() {
         return Err(StepRejection::NotRestorable.into());
     }
     if record.secret.is_some() {
@@ -97,8 +97,8 @@ pub(super) fn restore(
         return Err(StepRejection::NumbersOverlap.into());
     }
     version_numbers::attach(&mut record, id);
-    machine.put_name_key_record(place, record)?;
-    secret.place = Some(place);
+    machine.put_name_key_record(name_key, record)?;
+    secret.place = Some(name_key);
     secret.deleted = None;
     machine.put_changed_secret(id, &mut secret)?;
     Ok(StepResult::Done)
@@ -107,11 +107,11 @@ pub(super) fn restore(
 /// Moves a secret to the name key `to`, which may be its current one, and replaces its encrypted name.
 pub(super) fn move_secret(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
     to: NameKey,
     name: &Ciphertext,
 ) -> Result<StepResult, StepError> {
-    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
+    let (id, mut secret) = resolve::undeleted_secret(machine, secret_ref)?;
     if let Some(from) = secret.place.filter(|&from| from != to) {
         let mut target = machine.name_key_record(to)?;
         if target.secret.is_some() {
@@ -139,11 +139,11 @@ pub(super) fn move_secret(
 /// Replaces a secret's metadata and settings; `None` leaves one unchanged.
 pub(super) fn configure(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
     metadata: Option<&Ciphertext>,
     settings: Option<&SecretSettings>,
 ) -> Result<StepResult, StepError> {
-    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
+    let (id, mut secret) = resolve::undeleted_secret(machine, secret_ref)?;
     if let Some(metadata) = metadata {
         secret.metadata = Some(metadata.clone());
         secret.sealed_revision += 1;
@@ -167,11 +167,11 @@ fn destroy(machine: &mut Machine<'_, '_>, id: SecretId, secret: &SecretRecord) -
     }
     version_count::delete_count(machine, id, secret)?;
     version_limit::clear_trimmed_mark(machine, id)?;
-    let place = secret.place.or(secret.deleted.map(|deletion| deletion.place));
-    if let Some(place) = place {
-        let mut record = machine.name_key_record(place)?;
+    let name_key = secret.place.or(secret.deleted.map(|deletion| deletion.place));
+    if let Some(name_key) = name_key {
+        let mut record = machine.name_key_record(name_key)?;
         version_numbers::add_tombstone(&mut record, id, secret);
-        machine.put_name_key_record(place, record)?;
+        machine.put_name_key_record(name_key, record)?;
     }
     machine.delete_secret(id);
     machine.rows.put_key(Table::SpentSecret, &id.0);
@@ -185,14 +185,14 @@ fn soft_delete(
     recoverable_ms: u64,
 ) -> Result<(), StepError> {
     // A secret without a name key is already soft-deleted.
-    let place = secret.place.ok_or(StepRejection::NotFound)?;
+    let name_key = secret.place.ok_or(StepRejection::NotFound)?;
     let now_ms = machine.now_ms();
-    let mut record = machine.name_key_record(place)?;
+    let mut record = machine.name_key_record(name_key)?;
     version_numbers::detach(&mut record, id, &secret);
-    machine.put_name_key_record(place, record)?;
+    machine.put_name_key_record(name_key, record)?;
     secret.place = None;
     secret.deleted = Some(Deletion {
-        place,
+        place: name_key,
         deleted_ms: now_ms,
         until_ms: now_ms.saturating_add(recoverable_ms),
     });

@@ -63,15 +63,15 @@ impl SmallOutcome {
     }
 
     pub(super) fn encode(self) -> Bytes {
-        let mut encoded = [TAG; 21];
-        encoded[1..17].copy_from_slice(&self.secret.0);
-        encoded[17..].copy_from_slice(&self.version.get().to_be_bytes());
-        Bytes::copy_from_slice(&encoded)
+        let mut bytes = [TAG; 21];
+        bytes[1..17].copy_from_slice(&self.secret.0);
+        bytes[17..].copy_from_slice(&self.version.get().to_be_bytes());
+        Bytes::copy_from_slice(&bytes)
     }
 
     /// Returns `None` for anything but the short form.
-    pub(super) fn decode(encoded: &[u8]) -> Option<Self> {
-        let (secret, number) = encoded.strip_prefix(&[TAG])?.split_first_chunk()?;
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        let (secret, number) = bytes.strip_prefix(&[TAG])?.split_first_chunk()?;
         Some(Self {
             secret: SecretId(*secret),
             version: Version::new(u32::from_be_bytes(number.try_into().ok()?))?,

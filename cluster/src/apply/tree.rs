@@ -59,14 +59,14 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     }
     // Before the tree, the per-name chains used a different hash, so they are rebuilt.
     let mut last_leaves: BTreeMap<NameKey, [u8; HASH_BYTES]> = BTreeMap::new();
-    for records in records.chunk_by_mut(|(one, _), (next, _)| one.index == next.index) {
+    for records in records.chunk_by_mut(|(current, _), (next, _)| current.index == next.index) {
         let mut leaves = Vec::with_capacity(records.len());
         for (key, record) in &mut *records {
-            if let Some(place) = record.place {
-                record.previous_leaf = last_leaves.get(&place).copied().unwrap_or_default();
+            if let Some(name_key) = record.place {
+                record.previous_leaf = last_leaves.get(&name_key).copied().unwrap_or_default();
             }
             let leaf = leaf_hash(&preimage(*key, record));
-            last_leaves.extend(record.place.map(|place| (place, leaf)));
+            last_leaves.extend(record.place.map(|name_key| (name_key, leaf)));
             machine.rows.put(Table::Audit, &key.to_key(), record);
             leaves.push(leaf);
         }
@@ -79,13 +79,13 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
         }
     }
     machine.rows.put(Table::Meta, AUDIT_TREE_KEY, &tree);
-    for (place, last_leaf) in last_leaves {
+    for (name_key, last_leaf) in last_leaves {
         let record = NameKeyRecord {
             last_leaf,
-            ..machine.name_key_record(place)?
+            ..machine.name_key_record(name_key)?
         };
-        machine.put_name_key_record(place, record)?;
-        mark_outdated(machine, place)?;
+        machine.put_name_key_record(name_key, record)?;
+        mark_outdated(machine, name_key)?;
     }
     Ok(())
 }
@@ -94,10 +94,10 @@ pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {
 pub(super) fn add(
     machine: &mut Machine<'_, '_>,
     leaf: [u8; HASH_BYTES],
-    place: Option<NameKey>,
+    name_key: Option<NameKey>,
 ) -> io::Result<()> {
     machine.growth.leaves.push(leaf);
-    place.map_or(Ok(()), |place| mark_outdated(machine, place))
+    name_key.map_or(Ok(()), |name_key| mark_outdated(machine, name_key))
 }
 
 /// The tree's counters, without the current Raft entry's pending leaves.
@@ -159,8 +159,8 @@ pub(super) fn freeze_map(machine: &mut Machine<'_, '_>) -> io::Result<u64> {
 /// Like [`apply_pending`], up to and including the Raft entry that raises the version to 12.
 pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let growth = std::mem::take(&mut machine.growth);
-    let is_asked = growth.keep_roots || growth.map_places > 0;
-    if growth.leaves.is_empty() && growth.changed_places == 0 && !is_asked {
+    let is_requested = growth.keep_roots || growth.map_places > 0;
+    if growth.leaves.is_empty() && growth.changed_places == 0 && !is_requested {
         return Ok(());
     }
     let mut tree = stored_meta(machine)?;
@@ -168,16 +168,16 @@ pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io
     add_leaves(machine, &mut tree, entry, &growth.leaves)?;
     tree.changed_places += growth.changed_places;
     let is_in_force = |(rules, _): &&(u32, u64)| machine.meta.rules_version >= *rules;
-    let most = OUTDATED_NAME_KEYS_MAX
+    let limit = OUTDATED_NAME_KEYS_MAX
         .iter()
         .find(is_in_force)
-        .map_or(0, |(_, most)| *most);
+        .map_or(0, |(_, limit)| *limit);
     let due = if growth.keep_roots {
         tree.changed_places
     } else {
-        let excess = tree.changed_places.saturating_sub(most);
-        let asked = requested_map_updates(machine, growth.map_places);
-        excess.max(asked).min(tree.changed_places)
+        let excess = tree.changed_places.saturating_sub(limit);
+        let requested_updates = requested_map_updates(machine, growth.map_places);
+        excess.max(requested_updates).min(tree.changed_places)
     };
     // Start at a pseudorandom path, so that hot name keys are not always the ones updated.
     let from = growth.leaves.last().copied().unwrap_or_default();
@@ -200,10 +200,10 @@ fn requested_map_updates(machine: &Machine<'_, '_>, steps: u64) -> u64 {
     (steps * portion).min(MAPPED_PER_ENTRY_MAX)
 }
 
-fn mark_outdated(machine: &mut Machine<'_, '_>, place: NameKey) -> io::Result<()> {
-    let path = NameKeyPath::of(place);
+fn mark_outdated(machine: &mut Machine<'_, '_>, name_key: NameKey) -> io::Result<()> {
+    let path = NameKeyPath::of(name_key);
     if !machine.rows.contains(Table::ChangedPlace, &path.0)? {
-        machine.rows.put(Table::ChangedPlace, &path.0, &place);
+        machine.rows.put(Table::ChangedPlace, &path.0, &name_key);
         machine.growth.changed_places += 1;
     }
     Ok(())
@@ -243,38 +243,38 @@ fn add_leaves(
     Ok(())
 }
 
-/// Updates up to `most` outdated name keys in the map, starting at the path `from`.
+/// Updates up to `limit` outdated name keys in the map, starting at the path `from`.
 fn update_name_keys(
     machine: &mut Machine<'_, '_>,
     tree: &mut AuditTreeMeta,
-    most: u64,
+    limit: u64,
     from: [u8; HASH_BYTES],
 ) -> io::Result<()> {
-    let mut changed: Vec<(NameKeyPath, NameKey)> = Vec::new();
+    let mut outdated_keys: Vec<(NameKeyPath, NameKey)> = Vec::new();
     let before = KeyRange {
         start: Vec::new(),
         end: Some(from.to_vec()),
     };
     for range in [KeyRange::from(from.to_vec()), before] {
-        if changed.len() as u64 >= most {
+        if outdated_keys.len() as u64 >= limit {
             break;
         }
         let rows = &machine.rows;
         rows.scan(Table::ChangedPlace, &range, Direction::Ascending, |path, row| {
             let path = path.try_into().map(NameKeyPath);
             let path = path.map_err(|_| rows.corruption_error(Table::ChangedPlace, "a key is malformed"))?;
-            changed.push((path, rows.decode(Table::ChangedPlace, row)?));
-            Ok(if (changed.len() as u64) < most {
+            outdated_keys.push((path, rows.decode(Table::ChangedPlace, row)?));
+            Ok(if (outdated_keys.len() as u64) < limit {
                 ControlFlow::Continue(())
             } else {
                 ControlFlow::Break(())
             })
         })?;
     }
-    changed.sort_unstable();
-    let mut leaves = Vec::with_capacity(changed.len());
-    for (path, place) in changed {
-        let record = machine.name_key_record(place)?;
+    outdated_keys.sort_unstable();
+    let mut leaves = Vec::with_capacity(outdated_keys.len());
+    for (path, name_key) in outdated_keys {
+        let record = machine.name_key_record(name_key)?;
         leaves.push(NameKeyLeaf::new(path, record.audit_count, &record.last_leaf));
         machine.rows.delete(Table::ChangedPlace, &path.0);
     }
@@ -288,13 +288,13 @@ fn save_roots(
     map_root: [u8; HASH_BYTES],
 ) -> io::Result<()> {
     let rows = &machine.rows;
-    let stored = AuditTree::new(&**rows, tree);
-    let root = stored.root(tree.size)?;
+    let stored_tree = AuditTree::new(&**rows, tree);
+    let root = stored_tree.root(tree.size)?;
     let first = match machine.meta.audit.pruned_through {
-        Some(pruned) => stored.first_leaf_after(pruned.index)?,
+        Some(last_pruned) => stored_tree.first_leaf_after(last_pruned.index)?,
         None => 0,
     };
-    let kept = SavedRoots {
+    let roots = SavedRoots {
         time_ms: machine.now_ms(),
         size: tree.size,
         first,
@@ -303,7 +303,7 @@ fn save_roots(
         places: map_root,
     };
     let key = machine.position.index.to_be_bytes();
-    machine.rows.put_new(Table::AuditRoots, &key, &kept);
+    machine.rows.put_new(Table::AuditRoots, &key, &roots);
     tree.roots += 1;
     if tree.roots > SAVED_ROOTS_MAX {
         evict_roots(machine, tree)?;
@@ -314,17 +314,17 @@ fn save_roots(
 /// Deletes one saved pair of roots, and the tile that only it needed. The last pair of each day stays
 /// longest, so that a flood of requests cannot evict the checkpoints that auditors hold.
 fn evict_roots(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<()> {
-    let kept = saved_roots(machine, 0, u64::MAX)?;
-    let day = |position: usize| kept[position].1.time_ms / DAY_MS;
-    let tile = |position: usize| kept[position].1.size / TILE_HASHES;
-    let last = kept.len() - 1;
-    let gone = (0..last).find(|&position| day(position) == day(position + 1));
-    let gone = gone.unwrap_or(0);
-    machine.rows.delete(Table::AuditRoots, &kept[gone].0);
+    let all_roots = saved_roots(machine, 0, u64::MAX)?;
+    let day = |position: usize| all_roots[position].1.time_ms / DAY_MS;
+    let tile = |position: usize| all_roots[position].1.size / TILE_HASHES;
+    let last = all_roots.len() - 1;
+    let victim = (0..last).find(|&position| day(position) == day(position + 1));
+    let victim = victim.unwrap_or(0);
+    machine.rows.delete(Table::AuditRoots, &all_roots[victim].0);
     tree.roots -= 1;
-    let is_alone = (0..=last).all(|other| other == gone || tile(other) != tile(gone));
+    let is_alone = (0..=last).all(|other| other == victim || tile(other) != tile(victim));
     if is_alone {
-        let key = keys::tree_key(RETAINED_TILE, tile(gone));
+        let key = keys::tree_key(RETAINED_TILE, tile(victim));
         machine.rows.delete(Table::AuditTree, &key);
     }
     Ok(())
@@ -335,8 +335,8 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
     let Some(pruned_through) = machine.meta.audit.pruned_through else {
         return Ok(());
     };
-    let stored = AuditTree::new(&*machine.rows, tree);
-    let first_left = stored.first_leaf_after(pruned_through.index)? / TILE_HASHES * TILE_HASHES;
+    let stored_tree = AuditTree::new(&*machine.rows, tree);
+    let first_left = stored_tree.first_leaf_after(pruned_through.index)? / TILE_HASHES * TILE_HASHES;
     if first_left < tree.first_leaf + PRUNED_LEAVES {
         return Ok(());
     }
@@ -352,21 +352,21 @@ fn prune(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta) -> io::Result<
 /// Deletes the leaves before `first_left`, which starts a tile. A tile in which a saved tree ends stays, for
 /// consistency proofs.
 fn delete_leaves(machine: &mut Machine<'_, '_>, tree: &mut AuditTreeMeta, first_left: u64) -> io::Result<()> {
-    let stored = AuditTree::new(&*machine.rows, tree);
-    let gone = stored.entries_before(first_left)?;
-    let mut kept = BTreeMap::new();
+    let stored_tree = AuditTree::new(&*machine.rows, tree);
+    let pruned_entries = stored_tree.entries_before(first_left)?;
+    let mut retained_tiles = BTreeMap::new();
     for (_, roots) in saved_roots(machine, tree.first_entry, first_left)? {
         let ends_within_a_tile = !roots.size.is_multiple_of(TILE_HASHES);
         if ends_within_a_tile && (tree.first_leaf..first_left).contains(&roots.size) {
             let number = roots.size / TILE_HASHES;
-            kept.extend(stored.tile(0, number)?.map(|tile| (number, tile)));
+            retained_tiles.extend(stored_tree.tile(0, number)?.map(|tile| (number, tile)));
         }
     }
-    for entry in gone {
+    for entry in pruned_entries {
         machine.rows.delete(Table::AuditTree, &keys::tree_key(0, entry));
         tree.first_entry = entry + 1;
     }
-    for (number, tile) in kept {
+    for (number, tile) in retained_tiles {
         let key = keys::tree_key(RETAINED_TILE, number);
         machine.rows.put_new_bytes(Table::AuditTree, &key, &tile);
     }
@@ -381,7 +381,7 @@ fn saved_roots(
     first_entry: u64,
     end_size: u64,
 ) -> io::Result<Vec<(Vec<u8>, SavedRoots)>> {
-    let (rows, mut kept) = (&machine.rows, Vec::new());
+    let (rows, mut all_roots) = (&machine.rows, Vec::new());
     rows.scan(
         Table::AuditRoots,
         &KeyRange::from(first_entry.to_be_bytes().to_vec()),
@@ -391,11 +391,11 @@ fn saved_roots(
             if roots.size >= end_size {
                 return Ok(ControlFlow::Break(()));
             }
-            kept.push((key.to_vec(), roots));
+            all_roots.push((key.to_vec(), roots));
             Ok(ControlFlow::Continue(()))
         },
     )?;
-    Ok(kept)
+    Ok(all_roots)
 }
 
 /// Number of full tiles at `level - 1` in a tree of this size.

@@ -34,17 +34,17 @@ pub(super) fn execute(
 ) -> io::Result<Option<SmallOutcome>> {
     let Some(SingleRead {
         step,
-        at: SecretRef::At(place),
-        which: which @ (VersionRef::Active | VersionRef::Number(_)),
+        at: SecretRef::At(name_key),
+        which: version_ref @ (VersionRef::Active | VersionRef::Number(_)),
     }) = SingleRead::of(machine, command).filter(|_| !machine.is_answered)
     else {
         return Ok(None);
     };
-    let Some((secret, version)) = machine.rows.active_versions().latest(&place) else {
+    let Some((secret, version)) = machine.rows.active_versions().latest(&name_key) else {
         preload(machine)?;
         return Ok(None);
     };
-    let is_other_version = matches!(which, VersionRef::Number(number) if number != version);
+    let is_other_version = matches!(version_ref, VersionRef::Number(number) if number != version);
     let is_unchanged_poll = match step.operation {
         Operation::Disclose { unless_active_is, .. } => unless_active_is == Some(version),
         _ => false,
@@ -53,7 +53,7 @@ pub(super) fn execute(
         return Ok(None);
     }
     let subject = AuditTarget {
-        place: Some(place),
+        place: Some(name_key),
         secret: Some(secret),
         version: Some(version),
         attempts: 1,
@@ -72,20 +72,20 @@ pub(super) fn cache_targets(machine: &Machine<'_, '_>, command: &Command) -> io:
         return Ok(());
     }
     for step in &command.steps {
-        let at = match &step.operation {
+        let secret_ref = match &step.operation {
             Operation::Put(put) => SecretRef::At(put.place),
             Operation::Activate { at, .. } | Operation::Disclose { at, .. } | Operation::Fetch { at, .. } => {
                 *at
             }
             _ => continue,
         };
-        if let SecretRef::At(place) = at
-            && let Some(id) = machine.secret_at(place)?
+        if let SecretRef::At(name_key) = secret_ref
+            && let Some(id) = machine.secret_at(name_key)?
             && let Some(number) = machine.active_number(id)?
             && let Some(version) = machine.version(id, number)?
         {
             let cache = machine.rows.active_versions();
-            cache.insert_latest(&place, id, (number, &version));
+            cache.insert_latest(&name_key, id, (number, &version));
         }
     }
     Ok(())
@@ -101,21 +101,21 @@ fn preload(machine: &Machine<'_, '_>) -> io::Result<()> {
         return Ok(());
     }
     let range = KeyRange::from(mem::take(&mut cursor.next_key));
-    let (mut loaded, mut next_key) = (0, None);
+    let (mut row_count, mut next_key) = (0, None);
     rows.scan(Table::Place, &range, Direction::Ascending, |key, row| {
-        if loaded == PRELOADED_ROWS_PER_ENTRY {
+        if row_count == PRELOADED_ROWS_PER_ENTRY {
             next_key = Some(key.to_vec());
             return Ok(ControlFlow::Break(()));
         }
-        loaded += 1;
-        let corrupt = |what: &str| rows.corruption_error(Table::Place, what);
-        let place = NameKey::from_key(key.try_into().map_err(|_| corrupt("a key is malformed"))?);
+        row_count += 1;
+        let corrupt = |reason: &str| rows.corruption_error(Table::Place, reason);
+        let name_key = NameKey::from_key(key.try_into().map_err(|_| corrupt("a key is malformed"))?);
         let row = NameKeyRow::decode(row).map_err(|error| corrupt(&error.to_string()))?;
         if let (Some(id), Some(inline)) = (row.record.secret, row.inline_secret(rows)?)
             && let Some(number) = inline.active
             && let Some(version) = inline.version(number)
         {
-            cache.insert_latest(&place, id, (number, version));
+            cache.insert_latest(&name_key, id, (number, version));
         }
         Ok(ControlFlow::Continue(()))
     })?;

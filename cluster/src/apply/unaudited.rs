@@ -79,11 +79,11 @@ pub(super) fn effective_stub<'s>(
     if let Some(stub) = stub_of(step) {
         return Some(Cow::Borrowed(stub));
     }
-    let sets_what_is_kept = matches!(
+    let sets_retention = matches!(
         step.operation,
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. }
     );
-    let is_by_the_core = sets_what_is_kept || rules >= FETCH && subject.place.is_some_and(is_revocation);
+    let is_by_the_core = sets_retention || rules >= FETCH && subject.place.is_some_and(is_revocation);
     is_by_the_core.then(|| Cow::Owned(internal_stub()))
 }
 
@@ -129,10 +129,10 @@ fn may_run_unaudited(
         | Operation::SetExpiry { at, .. }
         | Operation::ChangeKnownVersions { at, .. }
         | Operation::Look(MetadataRead::Secret(at)) => {
-            let (place, _) = audit_target::locate_secret(machine, *at)?;
-            place.is_some_and(|place| needs_no_stub(rules, place))
+            let (name_key, _) = audit_target::locate_secret(machine, *at)?;
+            name_key.is_some_and(|name_key| needs_no_stub(rules, name_key))
         }
-        Operation::Look(MetadataRead::Store(place)) => needs_no_stub(rules, *place),
+        Operation::Look(MetadataRead::Store(name_key)) => needs_no_stub(rules, *name_key),
         Operation::Restore { .. } | Operation::Move { .. } | Operation::NoteArchived { .. } => false,
         Operation::Look(MetadataRead::Other | MetadataRead::Several { .. }) | Operation::Refuse(_) => false,
         Operation::Grant(Grant { lease, .. })
@@ -144,16 +144,17 @@ fn may_run_unaudited(
 
 /// Whether steps on this name key need no stub. The rest of the system namespace holds permissions and
 /// settings for clients' secrets, so changes to it are audited.
-fn needs_no_stub(rules: u32, place: NameKey) -> bool {
-    let is_excepted =
-        place == NameKey::KEYRING || place.store == NameHmac::AUDIT_SIGNATURES || is_revocation(place);
-    is_system_namespace(place) && (is_excepted || rules < FETCH)
+fn needs_no_stub(rules: u32, name_key: NameKey) -> bool {
+    let is_excepted = name_key == NameKey::KEYRING
+        || name_key.store == NameHmac::AUDIT_SIGNATURES
+        || is_revocation(name_key);
+    is_system_namespace(name_key) && (is_excepted || rules < FETCH)
 }
 
-fn is_revocation(place: NameKey) -> bool {
-    is_system_namespace(place) && place.store == NameHmac::REVOKED_CERTIFICATES
+fn is_revocation(name_key: NameKey) -> bool {
+    is_system_namespace(name_key) && name_key.store == NameHmac::REVOKED_CERTIFICATES
 }
 
-fn is_system_namespace(place: NameKey) -> bool {
-    place.namespace == NameHmac::SYSTEM_NAMESPACE
+fn is_system_namespace(name_key: NameKey) -> bool {
+    name_key.namespace == NameHmac::SYSTEM_NAMESPACE
 }

@@ -35,8 +35,8 @@ pub(super) fn including_new_version(
         VERSIONS_MAX
     };
     // From state machine version 7, `version_limit` enforces the version limit.
-    let is_trimmed_here = secret.settings.keep_versions.is_some() && machine.meta.rules_version < FETCH;
-    if !is_trimmed_here && secret.used.count() <= u64::from(few) {
+    let is_trimmed_by_count = secret.settings.keep_versions.is_some() && machine.meta.rules_version < FETCH;
+    if !is_trimmed_by_count && secret.used.count() <= u64::from(few) {
         return Ok(None);
     }
     let count = match machine.version_count(id)? {

@@ -38,34 +38,34 @@ pub(super) fn trim(
     let Some(highest_gone) = secret.used.nth_highest(keep + 1) else {
         return version_count::delete_count(machine, id, secret);
     };
-    let stays = |number| number > highest_gone || secret.active == Some(number);
-    let gone: Vec<(Version, bool)> = if is_trimmed(machine, id)? {
-        let mut gone = Vec::new();
+    let is_retained = |number| number > highest_gone || secret.active == Some(number);
+    let excess_versions: Vec<(Version, bool)> = if is_trimmed(machine, id)? {
+        let mut excess_versions = Vec::new();
         for number in [
             Some(highest_gone),
-            formerly_active.filter(|&former| former != highest_gone),
+            formerly_active.filter(|&number| number != highest_gone),
         ] {
-            if let Some(number) = number.filter(|&number| !stays(number) && number != new)
+            if let Some(number) = number.filter(|&number| !is_retained(number) && number != new)
                 && let Some(has_value) = has_value(machine, id, number)?
             {
-                gone.push((number, has_value));
+                excess_versions.push((number, has_value));
             }
         }
-        gone
+        excess_versions
     } else {
         let mut versions = machine.versions(id)?;
-        versions.retain(|&(number, _)| !stays(number) && number != new);
+        versions.retain(|&(number, _)| !is_retained(number) && number != new);
         version_count::delete_count(machine, id, secret)?;
         machine.rows.put_key(Table::Trimmed, &id.0);
         versions
     };
-    for (number, has_value) in gone {
+    for (number, has_value) in excess_versions {
         if has_value {
             deferred_delete::schedule_deletion(machine, id, number)?;
         }
         machine.delete_version(id, number)?;
     }
-    if !stays(new) {
+    if !is_retained(new) {
         clear_trimmed_mark(machine, id)?;
     }
     Ok(())

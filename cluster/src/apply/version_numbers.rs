@@ -26,15 +26,15 @@ pub(super) fn lowest_automatic(machine: &Machine<'_, '_>) -> io::Result<Version>
     }
     let foundings: Option<Vec<RestorePoint>> = machine.rows.get(Table::Meta, RESTORE_POINTS_KEY)?;
     let last = foundings.and_then(|foundings| foundings.last().copied());
-    let time_s = last.map_or(0, |founded| founded.time_us / 1_000_000);
+    let time_s = last.map_or(0, |restore_point| restore_point.time_us / 1_000_000);
     // Unix time fits in a `u32` until 2106.
     let least = u32::try_from(time_s + 1).ok().and_then(Version::new);
     Ok(least.unwrap_or(Version::LAST))
 }
 
 /// The highest number ever used under the name key, by its current secret or a former one.
-pub(super) fn highest_used(place: &NameKeyRecord, secret: Option<&SecretRecord>) -> Option<Version> {
-    let earlier = place
+pub(super) fn highest_used(record: &NameKeyRecord, secret: Option<&SecretRecord>) -> Option<Version> {
+    let earlier = record
         .tombstones
         .iter()
         .filter_map(|tombstone| tombstone.used.highest());
@@ -44,8 +44,8 @@ pub(super) fn highest_used(place: &NameKeyRecord, secret: Option<&SecretRecord>)
 }
 
 /// Whether a number was ever used under the name key.
-pub(super) fn is_used(place: &NameKeyRecord, secret: Option<&SecretRecord>, number: Version) -> bool {
-    place
+pub(super) fn is_used(record: &NameKeyRecord, secret: Option<&SecretRecord>, number: Version) -> bool {
+    record
         .tombstones
         .iter()
         .any(|tombstone| tombstone.used.contains(number))
@@ -53,8 +53,8 @@ pub(super) fn is_used(place: &NameKeyRecord, secret: Option<&SecretRecord>, numb
 }
 
 /// Whether a secret may take the name key: no other secret used any of its numbers there.
-pub(super) fn may_attach(place: &NameKeyRecord, id: SecretId, secret: &SecretRecord) -> bool {
-    let mut others = place
+pub(super) fn may_attach(record: &NameKeyRecord, id: SecretId, secret: &SecretRecord) -> bool {
+    let mut others = record
         .tombstones
         .iter()
         .filter(|tombstone| tombstone.secret != Some(id));
@@ -62,63 +62,66 @@ pub(super) fn may_attach(place: &NameKeyRecord, id: SecretId, secret: &SecretRec
 }
 
 /// Assigns the name key to a secret. Drops the secret's own tombstone, because its record has those numbers.
-pub(super) fn attach(place: &mut NameKeyRecord, id: SecretId) {
-    place.tombstones.retain(|tombstone| tombstone.secret != Some(id));
-    place.secret = Some(id);
+pub(super) fn attach(record: &mut NameKeyRecord, id: SecretId) {
+    record.tombstones.retain(|tombstone| tombstone.secret != Some(id));
+    record.secret = Some(id);
 }
 
 /// Detaches a secret that may come back from the name key, leaving an owned tombstone.
-pub(super) fn detach(place: &mut NameKeyRecord, id: SecretId, secret: &SecretRecord) {
-    place.secret = None;
-    place.tombstones.push(Tombstone {
+pub(super) fn detach(record: &mut NameKeyRecord, id: SecretId, secret: &SecretRecord) {
+    record.secret = None;
+    record.tombstones.push(Tombstone {
         secret: Some(id),
         used: secret.used.clone(),
     });
-    let owned = |tombstone: &Tombstone| tombstone.secret.is_some();
-    if place
+    let has_owner = |tombstone: &Tombstone| tombstone.secret.is_some();
+    if record
         .tombstones
         .iter()
-        .filter(|tombstone| owned(tombstone))
+        .filter(|tombstone| has_owner(tombstone))
         .count()
         > OWNED_TOMBSTONES_MAX
-        && let Some(oldest) = place.tombstones.iter_mut().find(|tombstone| owned(tombstone))
+        && let Some(oldest) = record
+            .tombstones
+            .iter_mut()
+            .find(|tombstone| has_owner(tombstone))
     {
         // That secret can never return to this name key.
         oldest.secret = None;
-        merge_tombstones(place);
+        merge_tombstones(record);
     }
 }
 
 /// Leaves an unowned tombstone for a destroyed secret that had the name key or owned a tombstone under it.
-pub(super) fn add_tombstone(place: &mut NameKeyRecord, id: SecretId, secret: &SecretRecord) {
-    if place.secret == Some(id) {
-        place.secret = None;
+pub(super) fn add_tombstone(record: &mut NameKeyRecord, id: SecretId, secret: &SecretRecord) {
+    if record.secret == Some(id) {
+        record.secret = None;
     }
-    place.tombstones.retain(|tombstone| tombstone.secret != Some(id));
-    place.tombstones.push(Tombstone {
+    record.tombstones.retain(|tombstone| tombstone.secret != Some(id));
+    record.tombstones.push(Tombstone {
         secret: None,
         used: secret.used.clone(),
     });
-    merge_tombstones(place);
+    merge_tombstones(record);
 }
 
-fn merge_tombstones(place: &mut NameKeyRecord) {
-    let mut merged = NumberRanges::default();
-    place.tombstones.retain(|tombstone| {
+fn merge_tombstones(record: &mut NameKeyRecord) {
+    let mut merged_ranges = NumberRanges::default();
+    record.tombstones.retain(|tombstone| {
         if tombstone.secret.is_none() {
-            merged.extend(&tombstone.used);
+            merged_ranges.extend(&tombstone.used);
         }
         tombstone.secret.is_some()
     });
-    if merged.ranges().len() > RANGES_MAX {
-        merged.fill();
+    if merged_ranges.ranges().len() > RANGES_MAX {
+        merged_ranges.fill();
     }
-    if !merged.is_empty() {
-        place.tombstones.insert(
+    if !merged_ranges.is_empty() {
+        record.tombstones.insert(
             0,
             Tombstone {
                 secret: None,
-                used: merged,
+                used: merged_ranges,
             },
         );
     }

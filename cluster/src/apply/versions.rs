@@ -23,10 +23,10 @@ pub const CHANGED_VERSIONS_MAX: usize = 4096;
 /// Makes an available version the active one.
 pub(super) fn activate(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
     version: Version,
 ) -> Result<StepResult, StepError> {
-    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
+    let (id, mut secret) = resolve::undeleted_secret(machine, secret_ref)?;
     resolve::available_version(machine, (id, &secret), VersionRef::Number(version))?;
     if secret.active != Some(version) {
         version_limit::before_active_changes(machine, id, &secret)?;
@@ -49,19 +49,19 @@ pub(super) struct RejectPolicy {
 /// Changes the state of versions. Those already in the target state are left alone.
 pub(super) fn change(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
     versions: &[Version],
     change: VersionChange,
-    refused: RejectPolicy,
+    policy: RejectPolicy,
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
     // A secret that is scheduled for deletion still holds values, and a restore would bring them back.
     let reaches_deleted = change == VersionChange::Destroy && machine.meta.rules_version >= CHECKED_RETENTION;
     let (id, mut secret) = match reaches_deleted {
-        true => resolve::secret(machine, at)?,
-        false => resolve::undeleted_secret(machine, at)?,
+        true => resolve::secret(machine, secret_ref)?,
+        false => resolve::undeleted_secret(machine, secret_ref)?,
     };
-    if refused.active
+    if policy.active
         && let Some(version) = resolve::effective_active_version(machine, (id, &secret))?
         && versions.contains(&version)
     {
@@ -71,23 +71,23 @@ pub(super) fn change(
         true => protected_availability(machine, id)?,
         false => None,
     };
-    let mut changed = 0;
-    let mut unchanged = OutcomeKind::NotFound;
+    let mut changed_count = 0;
+    let mut unchanged_outcome = OutcomeKind::NotFound;
     for &number in versions {
-        match change_one(machine, (id, &mut secret), number, change, refused.destroyed) {
-            Ok(true) => changed += 1,
-            Ok(false) => unchanged = OutcomeKind::Refused,
-            Err(StepError::Refused(refusal)) if !refused.unfit => {
-                if outcome_kind(&refusal, machine.meta.rules_version) == OutcomeKind::Refused {
-                    unchanged = OutcomeKind::Refused;
+        match change_one(machine, (id, &mut secret), number, change, policy.destroyed) {
+            Ok(true) => changed_count += 1,
+            Ok(false) => unchanged_outcome = OutcomeKind::Refused,
+            Err(StepError::Refused(rejection)) if !policy.unfit => {
+                if outcome_kind(&rejection, machine.meta.rules_version) == OutcomeKind::Refused {
+                    unchanged_outcome = OutcomeKind::Refused;
                 }
             }
             Err(stop) => return Err(stop),
         }
     }
-    if changed > 0 {
+    if changed_count > 0 {
         if matches!(change, VersionChange::Destroy) {
-            version_count::subtract_values(machine, id, changed)?;
+            version_count::subtract_values(machine, id, changed_count)?;
         }
         if let Some(availability) = must_keep
             && !has_version(machine, id, availability)?
@@ -101,9 +101,9 @@ pub(super) fn change(
         } else {
             machine.put_changed_secret(id, &mut secret)?;
         }
-    } else if !refused.unfit {
+    } else if !policy.unfit {
         // Nothing changed, so the audit entry must not report a change.
-        subject.outcome = unchanged;
+        subject.outcome = unchanged_outcome;
     }
     Ok(StepResult::Done)
 }
@@ -126,12 +126,12 @@ fn change_one(
         }
         Err(stop) => return Err(stop),
     };
-    let refusal = |version: &VersionRecord| StepRejection::NotAvailable {
+    let unavailable_error = |version: &VersionRecord| StepRejection::NotAvailable {
         version: number,
         state: version.state,
     };
     if refuse_destroyed && version.state == VersionState::Destroyed {
-        return Err(refusal(&version).into());
+        return Err(unavailable_error(&version).into());
     }
     let (now_ms, expiry_is_permanent) = (machine.now_ms(), expiry_is_permanent(machine));
     let (was_enabled, expires_ms) = (version.state == VersionState::Enabled, version.expires_ms);
@@ -143,7 +143,7 @@ fn change_one(
     };
     store_effective_state(machine, &mut version);
     let Ok(mut state) = state_after(version.state, change, now_ms, expiry_is_permanent) else {
-        return Err(refusal(&version).into());
+        return Err(unavailable_error(&version).into());
     };
     if let VersionChange::UndeleteFor { lifetime_ms } = change
         && (state.is_some() || was_enabled)
@@ -162,7 +162,7 @@ fn change_one(
         return Ok(false);
     };
     if state == VersionState::Enabled && expiry_is_permanent && version.has_ended(now_ms) {
-        return Err(refusal(&version).into());
+        return Err(unavailable_error(&version).into());
     }
     if state == VersionState::Destroyed {
         destroy(machine, (id, secret), number, &mut version)?;
@@ -184,12 +184,12 @@ pub(super) struct Limits {
 /// Replaces a version's metadata and limits; `None` leaves one unchanged.
 pub(super) fn configure(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
+    secret_ref: SecretRef,
     number: Version,
     metadata: Option<&Ciphertext>,
     limits: Limits,
 ) -> Result<StepResult, StepError> {
-    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
+    let (id, mut secret) = resolve::undeleted_secret(machine, secret_ref)?;
     let mut version = resolve::version_with_value(machine, (id, &secret), number)?;
     let now_ms = machine.now_ms();
     store_effective_state(machine, &mut version);
@@ -215,13 +215,13 @@ pub(super) fn configure(
 /// Sets a version's expiry time.
 pub(super) fn set_expiry(
     machine: &mut Machine<'_, '_>,
-    at: SecretRef,
-    which: VersionRef,
+    secret_ref: SecretRef,
+    version_ref: VersionRef,
     expires_ms: u64,
     subject: &mut AuditTarget,
 ) -> Result<StepResult, StepError> {
-    let (id, mut secret) = resolve::undeleted_secret(machine, at)?;
-    let (number, _) = resolve::requested_version(machine, (id, &secret), which)?;
+    let (id, mut secret) = resolve::undeleted_secret(machine, secret_ref)?;
+    let (number, _) = resolve::requested_version(machine, (id, &secret), version_ref)?;
     subject.version = Some(number);
     let mut version = resolve::version_with_value(machine, (id, &secret), number)?;
     store_effective_state(machine, &mut version);
@@ -314,12 +314,12 @@ impl Availability {
 /// version, so the guard covers recoverable versions too.
 fn protected_availability(machine: &Machine<'_, '_>, id: SecretId) -> io::Result<Option<Availability>> {
     use Availability::{Present, Recoverable, RecoverableForNow};
-    let guarded: &[Availability] = match machine.meta.rules_version {
+    let protected_levels: &[Availability] = match machine.meta.rules_version {
         rules if rules >= CHECKED_RETENTION => &[Present, Recoverable, RecoverableForNow],
         rules if rules >= FETCH => &[Present],
         _ => &[],
     };
-    for &availability in guarded {
+    for &availability in protected_levels {
         if has_version(machine, id, availability)? {
             return Ok(Some(availability));
         }
@@ -327,8 +327,8 @@ fn protected_availability(machine: &Machine<'_, '_>, id: SecretId) -> io::Result
     Ok(None)
 }
 
-fn has_version(machine: &Machine<'_, '_>, id: SecretId, at_least: Availability) -> io::Result<bool> {
-    let qualifies = |version: &VersionRecord| Availability::of(version, machine.now_ms()) >= at_least;
+fn has_version(machine: &Machine<'_, '_>, id: SecretId, minimum: Availability) -> io::Result<bool> {
+    let qualifies = |version: &VersionRecord| Availability::of(version, machine.now_ms()) >= minimum;
     Ok(machine.highest_version(id, qualifies)?.is_some())
 }
 

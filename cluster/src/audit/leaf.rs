@@ -47,12 +47,12 @@ const HAS_VERSION: u8 = 4;
 /// | 32 | commitment to the encrypted details |
 pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
     let mut presence = 0;
-    for (is_there, bit) in [
+    for (is_present, bit) in [
         (record.place.is_some(), HAS_NAME_KEY),
         (record.secret.is_some(), HAS_SECRET),
         (record.version.is_some(), HAS_VERSION),
     ] {
-        presence |= if is_there { bit } else { 0 };
+        presence |= if is_present { bit } else { 0 };
     }
     let fields: [&[u8]; 15] = [
         &[1],
@@ -61,7 +61,7 @@ pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
         &[record.action as u8],
         &[record.outcome as u8],
         &[presence],
-        &record.place.map_or([0; 48], |place| place.to_key()),
+        &record.place.map_or([0; 48], |name_key| name_key.to_key()),
         &record.secret.map_or([0; 16], |secret| secret.0),
         &record.version.map_or(0, |version| version.get()).to_be_bytes(),
         &record.node.0.to_be_bytes(),
@@ -74,8 +74,8 @@ pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
     let mut preimage = [0; PREIMAGE_BYTES];
     let mut rest = &mut preimage[..];
     for field in fields {
-        let (here, after) = rest.split_at_mut(field.len());
-        here.copy_from_slice(field);
+        let (slot, after) = rest.split_at_mut(field.len());
+        slot.copy_from_slice(field);
         rest = after;
     }
     preimage
@@ -88,14 +88,14 @@ pub fn parse_preimage(bytes: &[u8]) -> Option<(AuditKey, AuditRecord)> {
     let key = AuditKey::from_key(&take::<14>(&mut rest)?)?;
     let time_ms = u64::from_be_bytes(take(&mut rest)?);
     let [action, outcome, presence] = take(&mut rest)?;
-    let place = NameKey::from_key(take(&mut rest)?);
+    let name_key = NameKey::from_key(take(&mut rest)?);
     let secret = SecretId(take(&mut rest)?);
     let version = Version::new(u32::from_be_bytes(take(&mut rest)?));
     let record = AuditRecord {
         time_ms,
         action: *Action::ALL.get(usize::from(action))?,
         outcome: *OutcomeKind::ALL.get(usize::from(outcome))?,
-        place: Some(place).filter(|_| presence & HAS_NAME_KEY != 0),
+        place: Some(name_key).filter(|_| presence & HAS_NAME_KEY != 0),
         secret: Some(secret).filter(|_| presence & HAS_SECRET != 0),
         version: version.filter(|_| presence & HAS_VERSION != 0),
         node: RaftId(u64::from_be_bytes(take(&mut rest)?)),
@@ -110,9 +110,9 @@ pub fn parse_preimage(bytes: &[u8]) -> Option<(AuditKey, AuditRecord)> {
 }
 
 fn take<const BYTES: usize>(rest: &mut &[u8]) -> Option<[u8; BYTES]> {
-    let (taken, after) = rest.split_first_chunk()?;
+    let (chunk, after) = rest.split_first_chunk()?;
     *rest = after;
-    Some(*taken)
+    Some(*chunk)
 }
 
 /// The hash of a leaf (RFC 9162, section 2.1.1).

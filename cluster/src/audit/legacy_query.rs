@@ -32,9 +32,9 @@ pub(super) fn fill_page(
         Direction::Ascending => from.map_or(first, |from| from.max(first)),
         Direction::Descending => from.map_or(last, |from| from.min(last)),
     };
-    let mut about_place = filter
+    let mut name_key_cursor = filter
         .place
-        .map(|place| NameKeyCursor::of(view, place))
+        .map(|name_key| NameKeyCursor::of(view, name_key))
         .transpose()?;
     while let Some(index) = next_entry(&mut orders, target.index, page)? {
         if index != target.index {
@@ -44,19 +44,19 @@ pub(super) fn fill_page(
             return Ok(Some(target));
         }
         // Scan this Raft entry's audit entries: those of the identities, the name key or the lease, or all.
-        let mut of_entry = match &mut about_place {
+        let mut entry_cursor = match &mut name_key_cursor {
             _ if !filter.identities.is_empty() => {
                 let keys = identity_index::audit_keys(view, &orders[0].prefixes_at(index), index)?;
                 EntryCursor::listed(keys, target, direction)
             }
-            Some(about_place) => EntryCursor::Named {
-                records: about_place,
+            Some(name_key_cursor) => EntryCursor::Named {
+                records: name_key_cursor,
                 next: Some(target),
                 direction,
             },
             None => EntryCursor::rows(view, filter.lease, target, direction),
         };
-        while let Some((key, record)) = of_entry.next(view)? {
+        while let Some((key, record)) = entry_cursor.next(view)? {
             if key < first || key > last {
                 return Ok(None);
             }
@@ -74,12 +74,12 @@ pub(super) fn fill_page(
                 return Ok(Some(key));
             }
         }
-        let beyond = match direction {
+        let next_index = match direction {
             Direction::Ascending => index.checked_add(1),
             Direction::Descending => index.checked_sub(1),
         };
-        match beyond {
-            Some(beyond) => target = first_key_of_entry(beyond, direction),
+        match next_index {
+            Some(next_index) => target = first_key_of_entry(next_index, direction),
             None => break,
         }
     }
@@ -125,11 +125,11 @@ impl<'v> EntryCursor<'_, 'v> {
             Some(lease) => (Table::AuditByLease, keys::audit_lease_prefix(lease)),
             None => (Table::Audit, Vec::new()),
         };
-        let of_entry = [&prefix[..], &from.index.to_be_bytes()].concat();
+        let entry_prefix = [&prefix[..], &from.index.to_be_bytes()].concat();
         Self::Rows {
             table,
             prefix_bytes: prefix.len(),
-            cursor: view.cursor(table, &KeyRange::prefix(&of_entry), direction),
+            cursor: view.cursor(table, &KeyRange::prefix(&entry_prefix), direction),
             from: Some([&prefix[..], &from.to_key()].concat()),
         }
     }
@@ -146,12 +146,12 @@ impl<'v> EntryCursor<'_, 'v> {
                 let Some(from) = next.take() else {
                     return Ok(None);
                 };
-                let found = records.seek(from, *direction)?;
-                let found = found.filter(|key| key.index == from.index);
+                let audit_key = records.seek(from, *direction)?;
+                let audit_key = audit_key.filter(|key| key.index == from.index);
                 // Stop at the boundary of the Raft entry; the caller visits the next one.
-                let beyond = found.and_then(|key| neighbour(key, *direction));
-                *next = beyond.filter(|key| key.index == from.index);
-                return Ok(found.map(|key| (key, None)));
+                let next_key = audit_key.and_then(|key| neighbour(key, *direction));
+                *next = next_key.filter(|key| key.index == from.index);
+                return Ok(audit_key.map(|key| (key, None)));
             }
             Self::Rows {
                 table,
@@ -160,11 +160,11 @@ impl<'v> EntryCursor<'_, 'v> {
                 from,
             } => (*table, *prefix_bytes, cursor, from),
         };
-        let found = match from.take() {
+        let pair = match from.take() {
             Some(from) => cursor.seek(&from)?,
             None => cursor.next()?,
         };
-        let Some((key, row)) = found else {
+        let Some((key, row)) = pair else {
             return Ok(None);
         };
         let key = AuditKey::from_key(&key[prefix_bytes..])
@@ -184,17 +184,17 @@ fn next_entry(
     mut target: u64,
     page: &mut PageBuilder,
 ) -> io::Result<Option<u64>> {
-    let all = orders.len();
-    let mut agreed = 0;
+    let cursor_count = orders.len();
+    let mut match_count = 0;
     loop {
         for order in &mut *orders {
             page.count_reads(1);
-            let Some(found) = order.seek(target)? else {
+            let Some(index) = order.seek(target)? else {
                 return Ok(None);
             };
-            agreed = if found == target { agreed + 1 } else { 1 };
-            target = found;
-            if agreed >= all || page.is_over_budget() {
+            match_count = if index == target { match_count + 1 } else { 1 };
+            target = index;
+            if match_count >= cursor_count || page.is_over_budget() {
                 return Ok(Some(target));
             }
         }
@@ -275,21 +275,21 @@ impl<'v> IndexCursor<'v> {
 
 impl IndexStream<'_> {
     fn advance(&mut self, view: &StateView, target: u64, direction: Direction) -> io::Result<()> {
-        let is_there = |head: u64| match direction {
+        let has_reached_target = |head: u64| match direction {
             Direction::Ascending => head >= target,
             Direction::Descending => head <= target,
         };
-        let found = match self.head {
+        let new_head = match self.head {
             Some(None) => return Ok(()),
-            Some(Some(head)) if is_there(head) => return Ok(()),
+            Some(Some(head)) if has_reached_target(head) => return Ok(()),
             // The next key usually matches, and is cheaper than a seek.
             Some(Some(_)) => match self.keys.next(view)? {
-                Some(next) if is_there(next) => Some(next),
+                Some(next) if has_reached_target(next) => Some(next),
                 _ => self.keys.seek_entry(view, target, direction)?,
             },
             None => self.keys.seek_entry(view, target, direction)?,
         };
-        self.head = Some(found);
+        self.head = Some(new_head);
         Ok(())
     }
 }
@@ -332,9 +332,9 @@ fn entry_of(
     view: &StateView,
     table: Table,
     prefix: &[u8],
-    found: Option<(&[u8], &[u8])>,
+    pair: Option<(&[u8], &[u8])>,
 ) -> io::Result<Option<u64>> {
-    let Some((key, _)) = found else {
+    let Some((key, _)) = pair else {
         return Ok(None);
     };
     let entry = keys::index_at_start(&key[prefix.len()..]);
@@ -350,34 +350,34 @@ fn index_cursors<'v>(
     direction: Direction,
 ) -> io::Result<Vec<IndexCursor<'v>>> {
     let mut orders = Vec::new();
-    let of_rows = |table, prefixes| IndexCursor::of_rows(view, direction, table, prefixes);
+    let row_cursor = |table, prefixes| IndexCursor::of_rows(view, direction, table, prefixes);
     if !filter.identities.is_empty() {
         let prefixes = identity_index::prefixes(&filter.identities);
-        orders.push(of_rows(Table::AuditByIdentity, prefixes));
+        orders.push(row_cursor(Table::AuditByIdentity, prefixes));
     }
-    if let Some(place) = filter.place {
-        let keys = IndexKeys::OfPlace(NameKeyCursor::of(view, place)?);
+    if let Some(name_key) = filter.place {
+        let keys = IndexKeys::OfPlace(NameKeyCursor::of(view, name_key)?);
         orders.push(IndexCursor::new(view, direction, vec![keys]));
     }
     if let Some(lease) = filter.lease {
-        orders.push(of_rows(
+        orders.push(row_cursor(
             Table::AuditByLease,
             vec![keys::audit_lease_prefix(lease)],
         ));
     }
     if let Some(principal) = filter.principal {
         let prefix = keys::audit_principal_prefix(principal);
-        orders.push(of_rows(Table::AuditByPrincipal, vec![prefix]));
+        orders.push(row_cursor(Table::AuditByPrincipal, vec![prefix]));
     }
     if filter.restricts_kind() {
         let prefixes = filter
             .kinds()
             .map(|(action, outcome)| keys::audit_kind_prefix(action, outcome))
             .collect();
-        orders.push(of_rows(Table::AuditByKind, prefixes));
+        orders.push(row_cursor(Table::AuditByKind, prefixes));
     }
     if orders.is_empty() {
-        orders.push(of_rows(Table::Audit, vec![Vec::new()]));
+        orders.push(row_cursor(Table::Audit, vec![Vec::new()]));
     }
     Ok(orders)
 }
@@ -419,7 +419,7 @@ fn first_at(
     time_ms: u64,
 ) -> io::Result<Option<AuditKey>> {
     let mut cursor = view.cursor(Table::Audit, &KeyRange::default(), Direction::Ascending);
-    let mut at_index = |index: u64| -> io::Result<Option<(AuditKey, u64)>> {
+    let mut seek_entry = |index: u64| -> io::Result<Option<(AuditKey, u64)>> {
         match cursor.seek(&index.to_be_bytes())? {
             Some((key, row)) => {
                 let record: AuditRecord = view.decode(Table::Audit, row)?;
@@ -435,12 +435,12 @@ fn first_at(
     let (mut low, mut high) = (oldest.index, newest.index + 1);
     while low < high {
         let middle = low + (high - low) / 2;
-        match at_index(middle)? {
-            Some((_, found_ms)) if found_ms < time_ms => low = middle + 1,
+        match seek_entry(middle)? {
+            Some((_, entry_ms)) if entry_ms < time_ms => low = middle + 1,
             _ => high = middle,
         }
     }
-    Ok(at_index(low)?.map(|(key, _)| key.max(oldest)))
+    Ok(seek_entry(low)?.map(|(key, _)| key.max(oldest)))
 }
 
 fn first_key(view: &StateView, mut cursor: Cursor<'_>) -> io::Result<Option<AuditKey>> {

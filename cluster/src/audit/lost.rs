@@ -36,12 +36,12 @@ impl LostRange {
     /// Sorts ranges, and joins those that overlap or touch.
     pub(crate) fn join(mut ranges: Vec<Self>) -> Vec<Self> {
         ranges.sort_unstable();
-        ranges.dedup_by(|next, joined| {
-            let touches = next.first_leaf <= joined.end_leaf;
+        ranges.dedup_by(|next, previous| {
+            let touches = next.first_leaf <= previous.end_leaf;
             if touches {
-                joined.end_leaf = joined.end_leaf.max(next.end_leaf);
-                joined.first_ms = joined.first_ms.min(next.first_ms);
-                joined.last_ms = joined.last_ms.max(next.last_ms);
+                previous.end_leaf = previous.end_leaf.max(next.end_leaf);
+                previous.first_ms = previous.first_ms.min(next.first_ms);
+                previous.last_ms = previous.last_ms.max(next.last_ms);
             }
             touches
         });

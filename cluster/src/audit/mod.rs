@@ -69,7 +69,7 @@ pub struct AuditFilter {
 impl AuditFilter {
     /// Whether an audit entry matches, ignoring the time range and the identities.
     fn matches(&self, record: &AuditRecord) -> bool {
-        self.place.is_none_or(|place| record.place == Some(place))
+        self.place.is_none_or(|name_key| record.place == Some(name_key))
             && self.lease.is_none_or(|lease| record.lease() == Some(lease))
             && self
                 .principal
@@ -89,7 +89,7 @@ impl AuditFilter {
         let actions = actions.filter(move |action| self.actions.is_empty() || self.actions.contains(action));
         actions
             .flat_map(|action| OutcomeKind::ALL.map(|outcome| (action, outcome)))
-            .filter(move |(_, outcome)| self.outcome.is_none_or(|wanted| wanted == *outcome))
+            .filter(move |(_, outcome)| self.outcome.is_none_or(|expected| expected == *outcome))
     }
 }
 

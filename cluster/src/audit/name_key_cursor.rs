@@ -21,14 +21,14 @@ pub(super) struct NameKeyCursor<'v> {
 }
 
 impl<'v> NameKeyCursor<'v> {
-    pub(super) fn of(view: &'v StateView, place: NameKey) -> io::Result<Self> {
-        let prefix = keys::audit_name_key_prefix(&place);
+    pub(super) fn of(view: &'v StateView, name_key: NameKey) -> io::Result<Self> {
+        let prefix = keys::audit_name_key_prefix(&name_key);
         let cursor = |direction| view.cursor(Table::AuditByPlace, &KeyRange::prefix(&prefix), direction);
         Ok(Self {
             view,
             forwards: cursor(Direction::Ascending),
             backwards: cursor(Direction::Descending),
-            last: read_all(view, Table::Place, NameKeyRow::load(view, place)?.audit_keys())?,
+            last: read_all(view, Table::Place, NameKeyRow::load(view, name_key)?.audit_keys())?,
             prefix,
         })
     }
@@ -55,7 +55,7 @@ impl<'v> NameKeyCursor<'v> {
                     Some((key, _)) => Some(read(self.view, Table::AuditByPlace, &key[self.prefix.len()..])?),
                     None => None,
                 },
-                found => found,
+                nearest_key => nearest_key,
             },
         })
     }
@@ -63,8 +63,8 @@ impl<'v> NameKeyCursor<'v> {
 
 /// The audit entries that an index row lists.
 fn listed_keys(view: &StateView, key: &[u8], row: &[u8]) -> io::Result<Vec<AuditKey>> {
-    let all = if row.is_empty() { key } else { row };
-    read_all(view, Table::AuditByPlace, all)
+    let key_bytes = if row.is_empty() { key } else { row };
+    read_all(view, Table::AuditByPlace, key_bytes)
 }
 
 fn read_all(view: &StateView, table: Table, keys: &[u8]) -> io::Result<Vec<AuditKey>> {

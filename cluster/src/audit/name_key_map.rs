@@ -66,8 +66,8 @@ pub(crate) enum Subtree {
 
 impl NameKeyPath {
     /// The path of a name key.
-    pub fn of(place: NameKey) -> Self {
-        Self(Sha256::digest(place.to_key()).into())
+    pub fn of(name_key: NameKey) -> Self {
+        Self(Sha256::digest(name_key.to_key()).into())
     }
 
     /// The index of this path's subtree in the branch at `depth`.
@@ -119,9 +119,9 @@ impl NameKeyProof {
         if depth > 8 * HASH_BYTES || !self.found.as_ref().is_none_or(is_below) {
             return None;
         }
-        let found = self.found.map_or(EMPTY_HASH, |leaf| leaf.hash);
+        let leaf_hash = self.found.map_or(EMPTY_HASH, |leaf| leaf.hash);
         let up = self.siblings.iter().enumerate().rev();
-        Some(up.fold(found, |hash, (bit, sibling)| {
+        Some(up.fold(leaf_hash, |hash, (bit, sibling)| {
             if path.bit(bit) {
                 hash_children(sibling, &hash)
             } else {
@@ -142,8 +142,8 @@ impl Subtree {
 
     /// Combines adjacent subtrees, whose number must be a power of two.
     fn join(subtrees: &[Self]) -> Self {
-        if let [one] = subtrees {
-            return *one;
+        if let [subtree] = subtrees {
+            return *subtree;
         }
         let (left, right) = subtrees.split_at(subtrees.len() / 2);
         match (Self::join(left), Self::join(right)) {
@@ -183,8 +183,11 @@ pub(super) fn extend_proof(
         siblings.push(subtree_hash(other, depth + 1));
         leaves = this;
     }
-    let found = leaves.first().copied();
-    NameKeyProof { siblings, found }
+    let leaf = leaves.first().copied();
+    NameKeyProof {
+        siblings,
+        found: leaf,
+    }
 }
 
 fn halves(leaves: &[NameKeyLeaf], depth: usize) -> (&[NameKeyLeaf], &[NameKeyLeaf]) {
@@ -199,31 +202,34 @@ pub(crate) fn root<R: Rows>(rows: &R) -> io::Result<[u8; HASH_BYTES]> {
 /// Builds the proof for a path from the stored map.
 pub(crate) fn prove<R: Rows>(rows: &R, path: NameKeyPath) -> io::Result<NameKeyProof> {
     let mut siblings = Vec::new();
-    let mut here = subtrees(rows, path, 0)?;
+    let mut level = subtrees(rows, path, 0)?;
     loop {
-        let found = match Subtree::join(&here) {
+        let leaf = match Subtree::join(&level) {
             Subtree::Nothing => None,
             Subtree::One(leaf) => Some(leaf),
-            Subtree::Several(_) if here.len() == 1 => {
-                here = subtrees(rows, path, siblings.len() / BRANCH_BITS)?;
-                if here.iter().all(|subtree| *subtree == Subtree::Nothing) {
+            Subtree::Several(_) if level.len() == 1 => {
+                level = subtrees(rows, path, siblings.len() / BRANCH_BITS)?;
+                if level.iter().all(|subtree| *subtree == Subtree::Nothing) {
                     return Err(rows.corruption_error(Table::PlaceTree, "a branch is missing"));
                 }
                 continue;
             }
             Subtree::Several(_) => {
-                let right = here.split_off(here.len() / 2);
+                let right = level.split_off(level.len() / 2);
                 let (other, this) = if path.bit(siblings.len()) {
-                    (here, right)
+                    (level, right)
                 } else {
-                    (right, here)
+                    (right, level)
                 };
                 siblings.push(Subtree::join(&other).hash());
-                here = this;
+                level = this;
                 continue;
             }
         };
-        return Ok(NameKeyProof { siblings, found });
+        return Ok(NameKeyProof {
+            siblings,
+            found: leaf,
+        });
     }
 }
 
@@ -237,24 +243,26 @@ pub(crate) fn write(rows: &mut Transaction<'_>, leaves: &[NameKeyLeaf]) -> io::R
 
 /// Writes leaves below their common branch at `depth`. Each branch is read, hashed and written once.
 fn write_below(rows: &mut Transaction<'_>, depth: usize, leaves: &[NameKeyLeaf]) -> io::Result<Subtree> {
-    let way = leaves[0].path;
-    let mut branch = Branch(subtrees(rows, way, depth)?);
-    for leaves in leaves.chunk_by(|one, next| one.path.child_index(depth) == next.path.child_index(depth)) {
+    let path = leaves[0].path;
+    let mut branch = Branch(subtrees(rows, path, depth)?);
+    for leaves in
+        leaves.chunk_by(|current, next| current.path.child_index(depth) == next.path.child_index(depth))
+    {
         let subtree = &mut branch.0[leaves[0].path.child_index(depth)];
         *subtree = match (*subtree, leaves) {
             (Subtree::Nothing, [leaf]) => Subtree::One(*leaf),
             (Subtree::One(before), [leaf]) if before.path == leaf.path => Subtree::One(*leaf),
             (Subtree::One(before), leaves) => {
-                let mut all = leaves.to_vec();
-                if let Err(position) = all.binary_search_by_key(&before.path, |leaf| leaf.path) {
-                    all.insert(position, before);
+                let mut merged_leaves = leaves.to_vec();
+                if let Err(position) = merged_leaves.binary_search_by_key(&before.path, |leaf| leaf.path) {
+                    merged_leaves.insert(position, before);
                 }
-                write_below(rows, depth + 1, &all)?
+                write_below(rows, depth + 1, &merged_leaves)?
             }
             (Subtree::Nothing | Subtree::Several(_), leaves) => write_below(rows, depth + 1, leaves)?,
         };
     }
-    rows.put(Table::PlaceTree, &way.branch_key(depth), &branch);
+    rows.put(Table::PlaceTree, &path.branch_key(depth), &branch);
     Ok(Subtree::join(&branch.0))
 }
 

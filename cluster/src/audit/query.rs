@@ -12,15 +12,15 @@ use std::io;
 const READS_PER_PAGE: usize = 200_000;
 
 impl StateView {
-    /// Up to `limit` matching audit entries, starting at `from`. Newest first if `descending`.
+    /// Up to `limit` matching audit entries, starting at `from`. Newest first if `is_descending`.
     pub fn audit(
         &self,
         filter: &AuditFilter,
         from: Option<AuditKey>,
         limit: usize,
-        descending: bool,
+        is_descending: bool,
     ) -> io::Result<AuditPage> {
-        let direction = if descending {
+        let direction = if is_descending {
             Direction::Descending
         } else {
             Direction::Ascending

@@ -99,14 +99,17 @@ impl<'r, R: Rows> AuditTree<'r, R> {
     /// number`.
     pub fn tile(&self, level: u8, number: u64) -> io::Result<Option<Rc<[u8]>>> {
         let levels = u32::from(level) * u32::from(TILE_HEIGHT);
-        let all = self.size.checked_shr(levels).unwrap_or(0);
-        let Some(first) = number.checked_mul(TILE_HASHES).filter(|&first| first < all) else {
+        let level_hashes = self.size.checked_shr(levels).unwrap_or(0);
+        let Some(first) = number
+            .checked_mul(TILE_HASHES)
+            .filter(|&first| first < level_hashes)
+        else {
             return Ok(None);
         };
         if let Some(tile) = self.tiles.borrow_mut().get(&(level, number)) {
             return Ok(Some(tile.clone()));
         }
-        let end = all.min(first + TILE_HASHES);
+        let end = level_hashes.min(first + TILE_HASHES);
         let hashes = match level {
             0 => self
                 .leaves(first, end)?
@@ -134,8 +137,8 @@ impl<'r, R: Rows> AuditTree<'r, R> {
             return Ok(None);
         };
         let records = self.audit_keys_of(record.index)?;
-        let following = records.iter().filter(|key| **key >= record).count() as u64;
-        let leaf = leaves.end.checked_sub(following);
+        let entries_to_end = records.iter().filter(|key| **key >= record).count() as u64;
+        let leaf = leaves.end.checked_sub(entries_to_end);
         Ok(leaf.filter(|leaf| (leaves.first..leaves.end).contains(leaf)))
     }
 
@@ -212,7 +215,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
         }
         match (question(self), self.damage.take()) {
             (_, Some(damage)) => Err(damage),
-            (answer, None) => Ok(answer.ok()),
+            (result, None) => Ok(result.ok()),
         }
     }
 
@@ -239,14 +242,14 @@ impl<'r, R: Rows> AuditTree<'r, R> {
             &leaves_from(row.entry),
             Direction::Ascending,
             |key, row| {
-                let (leaves, of_entry) = self.read_row(key, row)?;
-                let here = next.checked_sub(leaves.first);
-                let here = here.and_then(|before| of_entry.get(before as usize * HASH_BYTES..));
-                let here =
-                    here.ok_or_else(|| self.rows.corruption_error(Table::AuditTree, "leaves are missing"))?;
-                let wanted = here.len().min((end - next) as usize * HASH_BYTES);
-                hashes.extend_from_slice(&here[..wanted]);
-                next += (wanted / HASH_BYTES) as u64;
+                let (leaves, entry_hashes) = self.read_row(key, row)?;
+                let skip_count = next.checked_sub(leaves.first);
+                let tail = skip_count.and_then(|before| entry_hashes.get(before as usize * HASH_BYTES..));
+                let tail =
+                    tail.ok_or_else(|| self.rows.corruption_error(Table::AuditTree, "leaves are missing"))?;
+                let length_bytes = tail.len().min((end - next) as usize * HASH_BYTES);
+                hashes.extend_from_slice(&tail[..length_bytes]);
+                next += (length_bytes / HASH_BYTES) as u64;
                 Ok(continue_if(next < end))
             },
         )?;
@@ -314,7 +317,7 @@ impl<'r, R: Rows> AuditTree<'r, R> {
     /// over the log index.
     fn row_of(&self, leaf: u64) -> io::Result<Option<LeafRange>> {
         // Apply reads only the last leaves, so try those first.
-        let (mut passed, mut oldest) = (0, None);
+        let (mut row_count, mut oldest) = (0, None);
         self.rows.scan(
             Table::AuditTree,
             &leaves_from(self.first_entry),
@@ -322,8 +325,8 @@ impl<'r, R: Rows> AuditTree<'r, R> {
             |key, row| {
                 let (row, _) = self.read_row(key, row)?;
                 oldest = Some(row);
-                passed += 1;
-                Ok(continue_if(leaf < row.first && passed < LAST_ROWS))
+                row_count += 1;
+                Ok(continue_if(leaf < row.first && row_count < LAST_ROWS))
             },
         )?;
         let oldest = match oldest {
@@ -346,26 +349,26 @@ impl<'r, R: Rows> AuditTree<'r, R> {
     /// The first row of this entry or a later one.
     fn row_from(&self, entry: u64) -> io::Result<Option<LeafRange>> {
         let range = leaves_from(entry);
-        let mut found = None;
+        let mut leaf_range = None;
         self.rows
             .scan(Table::AuditTree, &range, Direction::Ascending, |key, row| {
-                found = Some(self.read_row(key, row)?.0);
+                leaf_range = Some(self.read_row(key, row)?.0);
                 Ok(ControlFlow::Break(()))
             })?;
-        Ok(found)
+        Ok(leaf_range)
     }
 
     /// Decodes a row into its range of leaves and their hashes.
     fn read_row<'b>(&self, key: &[u8], row: &'b [u8]) -> io::Result<(LeafRange, &'b [u8])> {
-        let malformed = || {
+        let malformed_error = || {
             self.rows
                 .corruption_error(Table::AuditTree, "a row of leaves is malformed")
         };
         let entry = key
             .get(1..)
             .and_then(keys::index_at_start)
-            .ok_or_else(malformed)?;
-        let first = keys::index_at_start(row).ok_or_else(malformed)?;
+            .ok_or_else(malformed_error)?;
+        let first = keys::index_at_start(row).ok_or_else(malformed_error)?;
         let hashes = &row[8..];
         let end = first + (hashes.len() / HASH_BYTES) as u64;
         Ok((LeafRange { entry, first, end }, hashes))
@@ -394,8 +397,8 @@ fn leaves_from(entry: u64) -> KeyRange {
     }
 }
 
-fn continue_if(go_on: bool) -> ControlFlow<()> {
-    if go_on {
+fn continue_if(should_continue: bool) -> ControlFlow<()> {
+    if should_continue {
         ControlFlow::Continue(())
     } else {
         ControlFlow::Break(())
@@ -478,8 +481,8 @@ mod tests {
         };
         let tree = AuditTree::new(&rows, &meta);
         for (size, root) in (1..).zip(ROOTS) {
-            let found = tree.root(size).unwrap().unwrap();
-            assert_eq!(hex(&found), root, "{size}");
+            let actual = tree.root(size).unwrap().unwrap();
+            assert_eq!(hex(&actual), root, "{size}");
         }
         let [one, four, two_three, four_to_seven, six_seven, four_five] = [
             "96a296d224f285c67bee93c30f8a309157f0daa35dc5b87e410b78630a09cfc7",
@@ -497,8 +500,8 @@ mod tests {
             (2, 3, &[ROOTS[1]]),
             (1, 5, &[ROOTS[0], two_three, four]),
         ] {
-            let found = tree.prove_inclusion(leaf, size).unwrap().unwrap();
-            assert_eq!(found.iter().map(|hash| hex(hash)).collect::<Vec<_>>(), path);
+            let actual = tree.prove_inclusion(leaf, size).unwrap().unwrap();
+            assert_eq!(actual.iter().map(|hash| hex(hash)).collect::<Vec<_>>(), path);
         }
         for (old_size, size, proof) in [
             (1, 1, &[][..]),
@@ -506,8 +509,8 @@ mod tests {
             (6, 8, &[four_five, six_seven, first_four]),
             (2, 5, &[two_three, four]),
         ] {
-            let found = tree.prove_consistency(old_size, size).unwrap().unwrap();
-            assert_eq!(found.iter().map(|hash| hex(hash)).collect::<Vec<_>>(), proof);
+            let actual = tree.prove_consistency(old_size, size).unwrap().unwrap();
+            assert_eq!(actual.iter().map(|hash| hex(hash)).collect::<Vec<_>>(), proof);
         }
     }
 

@@ -44,7 +44,7 @@ impl FileSplitter {
         let mut bytes = vec![0; (record.size_bytes - offset).min(PART_BYTES as u64) as usize];
         file.read_exact_at(&mut bytes, offset)?;
         let is_complete = self.progress.advance(&record, &bytes);
-        let is_complete = is_complete.map_err(|what| file.corruption_error(what))?;
+        let is_complete = is_complete.map_err(|reason| file.corruption_error(reason))?;
         if is_complete {
             self.files.pop_front();
         }
@@ -76,7 +76,7 @@ impl FileValidator {
             return Err(format!("it has an unexpected part of the audit file {name}"));
         };
         let is_complete = self.progress.advance(file, &part.bytes);
-        if is_complete.map_err(|what| format!("its audit file {name} is corrupt: {what}"))? {
+        if is_complete.map_err(|reason| format!("its audit file {name} is corrupt: {reason}"))? {
             self.files.pop_front();
         }
         Ok(())

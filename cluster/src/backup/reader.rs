@@ -63,26 +63,28 @@ pub fn parse_header(bytes: &[u8]) -> Option<Header> {
     PartReader::begin(bytes).ok().map(|(_, header)| header)
 }
 
-/// Reads and verifies a whole backup. Calls `tell` periodically with the header and the number of bytes read.
+/// Reads and verifies a whole backup. Calls `on_progress` periodically with the header and the number of
+/// bytes read.
 ///
 /// # Errors
 /// See [`BackupError`].
-pub fn verify(source: impl Read, tell: impl FnMut(&Header, u64)) -> Result<Contents, BackupError> {
-    read(source, |_| Ok(()), tell)
+pub fn verify(source: impl Read, on_progress: impl FnMut(&Header, u64)) -> Result<Contents, BackupError> {
+    read(source, |_| Ok(()), on_progress)
 }
 
-/// Like [`verify`], and also fills `rows` from the secret at `place`. Discard them if this returns an error.
+/// Like [`verify`], and also fills `rows` from the secret at `name_key`. Discard them if this returns an
+/// error.
 pub fn extract(
     source: impl Read,
-    (place, rows): (NameKey, &mut SecretRows),
-    tell: impl FnMut(&Header, u64),
+    (name_key, rows): (NameKey, &mut SecretRows),
+    on_progress: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
-    let mut observe = |pair: &Pair| rows.observe(place, pair).map_err(io::Error::other);
+    let mut observe = |pair: &Pair| rows.observe(name_key, pair).map_err(io::Error::other);
     let take = |part: &Part| match part {
         Part::Pairs(pairs) => pairs.iter().try_for_each(&mut observe),
         _ => Ok(()),
     };
-    read(source, take, tell)
+    read(source, take, on_progress)
 }
 
 /// Like [`verify`], but passes the parts with pairs and files to `take`. The caller must discard them if this
@@ -90,7 +92,7 @@ pub fn extract(
 pub(crate) fn read(
     source: impl Read,
     mut take: impl FnMut(&Part) -> io::Result<()>,
-    mut tell: impl FnMut(&Header, u64),
+    mut on_progress: impl FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
     let (mut parts, header) = PartReader::begin(source)?;
     if header.rules_version > NEWEST_STATE_MACHINE_VERSION {
@@ -100,38 +102,40 @@ pub(crate) fn read(
             header.rules_version
         )));
     }
-    let mut seen = PairValidator::default();
+    let mut validator = PairValidator::default();
     // `None` until the pairs have ended.
     let mut files: Option<FileValidator> = None;
     loop {
-        tell(&header, parts.bytes);
+        on_progress(&header, parts.bytes);
         let sha256 = parts.read.clone().finalize().into();
         let part = parts.next()?;
         match part {
             Part::Pairs(_) if files.is_some() => {
                 return Err(corruption_error("it has data after its audit files"));
             }
-            Part::Pairs(ref pairs) => pairs.iter().try_for_each(|pair| seen.observe(&header, pair))?,
+            Part::Pairs(ref pairs) => pairs
+                .iter()
+                .try_for_each(|pair| validator.observe(&header, pair))?,
             Part::File(ref file) => {
                 let files = match &mut files {
                     Some(files) => files,
-                    none => none.insert(seen.finish(&header)?),
+                    none => none.insert(validator.finish(&header)?),
                 };
                 files.observe(file).map_err(corruption_error)?;
             }
             Part::End { statement } => {
                 parts.expect_end()?;
-                let files = files.map_or_else(|| seen.finish(&header), Ok)?;
+                let files = files.map_or_else(|| validator.finish(&header), Ok)?;
                 files.check_complete().map_err(corruption_error)?;
                 return Ok(Contents {
                     header,
-                    pairs: seen.pairs,
+                    pairs: validator.pairs,
                     bytes: parts.bytes,
-                    roots: seen.roots,
+                    roots: validator.roots,
                     sha256,
                     statement,
-                    keyring: seen.keyring.value,
-                    digest: seen.digest,
+                    keyring: validator.keyring.value,
+                    digest: validator.digest,
                 });
             }
             Part::Header(_) => return Err(corruption_error("it has a second header")),
@@ -243,15 +247,15 @@ impl<R: Read> PartReader<R> {
     }
 
     fn next(&mut self) -> Result<Part, BackupError> {
-        let at = self.bytes;
-        let length: [u8; 4] = decode_part(&self.take(LENGTH_BYTES)?, at)?;
+        let offset = self.bytes;
+        let length: [u8; 4] = decode_part(&self.take(LENGTH_BYTES)?, offset)?;
         let length = u32::from_be_bytes(length) as usize;
         if length > RECORD_LIMIT_BYTES {
             return Err(corruption_error(format!(
-                "the part at byte {at} exceeds the size limit"
+                "the part at byte {offset} exceeds the size limit"
             )));
         }
-        decode_part(&self.take(length)?, at)
+        decode_part(&self.take(length)?, offset)
     }
 
     /// Reads exactly `length` bytes, allocating only as they arrive.
@@ -280,11 +284,11 @@ impl<R: Read> PartReader<R> {
     }
 }
 
-fn decode_part<T: DeserializeOwned>(bytes: &[u8], at: u64) -> Result<T, BackupError> {
-    record::decode_checksummed(bytes, "the backup", &format!("the part at byte {at}"))
+fn decode_part<T: DeserializeOwned>(bytes: &[u8], offset: u64) -> Result<T, BackupError> {
+    record::decode_checksummed(bytes, "the backup", &format!("the part at byte {offset}"))
         .map_err(|error| corruption_error(error.to_string()))
 }
 
-fn corruption_error(what: impl Into<String>) -> BackupError {
-    BackupError::Unsound(what.into())
+fn corruption_error(reason: impl Into<String>) -> BackupError {
+    BackupError::Unsound(reason.into())
 }

@@ -21,12 +21,13 @@ pub struct SecretRows {
 
 impl SecretRows {
     /// Follows a name key to its secret, and then to the version and its value. The tables come in this order.
-    pub(super) fn observe(&mut self, place: NameKey, pair: &Pair) -> Result<(), CodecError> {
-        let wanted = self.version;
-        let is_of_version =
-            |secret: SecretId| pair.key.starts_with(&secret.0) && keys::version_of_key(&pair.key) == wanted;
+    pub(super) fn observe(&mut self, name_key: NameKey, pair: &Pair) -> Result<(), CodecError> {
+        let target_version = self.version;
+        let is_of_version = |secret: SecretId| {
+            pair.key.starts_with(&secret.0) && keys::version_of_key(&pair.key) == target_version
+        };
         match (pair.table, self.secret) {
-            (Table::Place, _) if pair.key[..] == place.to_key()[..] => {
+            (Table::Place, _) if pair.key[..] == name_key.to_key()[..] => {
                 self.secret = NameKeyRow::decode(&pair.value)?.record.secret;
             }
             (Table::Secret, Some(secret)) if pair.key[..] == secret.0[..] => {

@@ -124,10 +124,10 @@ fn a_backup_is_a_snapshot_that_names_its_position() {
     assert_ne!(digest, digest_before);
     bench.put(put(1, 99));
 
-    let mut told = Vec::new();
+    let mut progress = Vec::new();
     let contents = verify(&parts.concat()[..], |header, bytes| {
         assert_eq!(header.position.index, index);
-        told.push(bytes);
+        progress.push(bytes);
     });
     let contents = contents.unwrap();
     assert_eq!(contents.header.digest, digest);
@@ -138,7 +138,10 @@ fn a_backup_is_a_snapshot_that_names_its_position() {
     assert!(contents.roots.is_some());
     assert_eq!(contents.statement, format!("{:?}", contents.sha256));
     assert_eq!(contents.bytes, parts.concat().len() as u64);
-    assert!(told.is_sorted() && told.len() == parts.len() - 1, "{told:?}");
+    assert!(
+        progress.is_sorted() && progress.len() == parts.len() - 1,
+        "{progress:?}"
+    );
 }
 
 #[test]
@@ -246,8 +249,8 @@ fn missing_extra_reordered_and_altered_audit_files_are_rejected() {
     let rejected = |change: &dyn Fn(&mut Vec<Bytes>), reason: &str| {
         let mut parts = parts.clone();
         change(&mut parts);
-        let found = verified(&parts.concat()).unwrap_err();
-        assert!(found.contains(reason), "{found}");
+        let error = verified(&parts.concat()).unwrap_err();
+        assert!(error.contains(reason), "{error}");
     };
     let first = parts.iter().position(|part| file_part(part).is_some()).unwrap();
     let last = parts.len() - 2;

@@ -79,13 +79,13 @@ impl RecoveryNode {
     /// The directory is in use, or cannot be read or written.
     pub fn finish_interrupted(&self) -> io::Result<Option<ClusterId>> {
         let directory = DirectoryLock::take(&self.data_dir)?;
-        Ok(finish_staged_cluster(&directory)?.map(|founded| founded.cluster_id))
+        Ok(finish_staged_cluster(&directory)?.map(|cluster| cluster.cluster_id))
     }
 
-    /// Bootstraps a cluster from the state in the staging directory of `founding`.
+    /// Bootstraps a cluster from the state in the staging directory of `staged_cluster`.
     fn bootstrap(
         &self,
-        founding: StagedCluster<'_>,
+        staged_cluster: StagedCluster<'_>,
         store: Store,
         leases: &LeaseSelection,
         dev: bool,
@@ -111,9 +111,9 @@ impl RecoveryNode {
             answered: false,
         };
         store.apply(vec![founding_entry])?;
-        let mut revoked = 0_u64;
-        leases.preview(&store.view(), time_ms, |_, _, survives| {
-            revoked += u64::from(!survives);
+        let mut revoked_count = 0_u64;
+        leases.preview(&store.view(), time_ms, |_, _, is_survivor| {
+            revoked_count += u64::from(!is_survivor);
             Ok(())
         })?;
         let living_leases = store.keep_selected_leases(&*leases.0)?;
@@ -122,11 +122,13 @@ impl RecoveryNode {
         store.flush()?;
         drop(store);
         // Surviving leases may include credentials that were revoked later, so the audit entry reports them.
-        let revived = match (revoked, living_leases) {
+        let lease_note = match (revoked_count, living_leases) {
             (0, 0) => String::new(),
-            _ => format!("; leases revoked: {revoked}; leases that live as they did then: {living_leases}"),
+            _ => format!(
+                "; leases revoked: {revoked_count}; leases that live as they did then: {living_leases}"
+            ),
         };
-        note::write_note(founding.folder(), &format!("{note}{revived}"))?;
+        note::write_note(staged_cluster.folder(), &format!("{note}{lease_note}"))?;
         let formation = Formation {
             cluster_id,
             cluster_name: self.cluster_name.clone(),
@@ -137,14 +139,14 @@ impl RecoveryNode {
             proposer: false,
             initialised: true,
         };
-        let committed = founding.commit(formation, position.term)?;
+        let cluster = staged_cluster.commit(formation, position.term)?;
         Ok(RestoreReport {
-            cluster_id: committed.cluster_id,
+            cluster_id: cluster.cluster_id,
             entry: last.index,
             time_ms,
             digest,
             living_leases,
-            set_aside: committed.set_aside,
+            set_aside: cluster.set_aside,
         })
     }
 

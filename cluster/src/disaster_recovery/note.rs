@@ -8,8 +8,8 @@ use std::{fs, io, path::Path};
 const NOTE_FILE: &str = "founded";
 
 /// Writes the note.
-pub(super) fn write_note(folder: &Path, words: &str) -> io::Result<()> {
-    replace_file(folder, NOTE_FILE, &record::encode_checksummed(&words))
+pub(super) fn write_note(directory: &Path, words: &str) -> io::Result<()> {
+    replace_file(directory, NOTE_FILE, &record::encode_checksummed(&words))
 }
 
 /// Reads the note of a restore or recovery that is not audited yet, if there is one.

@@ -38,52 +38,53 @@ impl Survivor {
     ///
     /// # Errors
     /// The node is running or was never a member, or its data is marked as untrustworthy or is corrupt.
-    pub fn find(founder: RecoveryNode) -> io::Result<Self> {
-        let directory = DirectoryLock::take(&founder.data_dir)?;
+    pub fn find(node: RecoveryNode) -> io::Result<Self> {
+        let directory = DirectoryLock::take(&node.data_dir)?;
         finish_staged_cluster(&directory)?;
-        let refused = |reason: &str| {
-            let reason = format!("{}: {reason}", founder.data_dir.display());
+        let invalid_data = |reason: &str| {
+            let reason = format!("{}: {reason}", node.data_dir.display());
             io::Error::new(io::ErrorKind::InvalidData, reason)
         };
-        let disk = SegmentDisk::within(&founder.data_dir);
+        let disk = SegmentDisk::within(&node.data_dir);
         if !disk.exists() {
-            return Err(refused("the directory has no node data"));
+            return Err(invalid_data("the directory has no node data"));
         }
         let engine = disk.open_to_read()?;
         let identity = IdentityStore::new(engine.clone(), OnFatal::new(|_| {}))
-            .load_for(&founder.cluster_name, &founder.node_name)?;
-        let was = match identity {
-            Identity::Member(was) => was,
+            .load_for(&node.cluster_name, &node.node_name)?;
+        let old_formation = match identity {
+            Identity::Member(old_formation) => old_formation,
             Identity::Empty | Identity::Accepted(_) => {
-                return Err(refused(
+                return Err(invalid_data(
                     "this node never finished joining a cluster; recover another node, or restore a backup",
                 ));
             }
             Identity::Reverted { reason, .. } | Identity::Disproved { reason, .. } => {
-                return Err(refused(&format!(
+                return Err(invalid_data(&format!(
                     "this node's data cannot be trusted ({reason}); recover another node, or restore a \
                      backup"
                 )));
             }
         };
         let log = OfflineLog::read(engine)?;
-        if log.committed().is_none() && read_note(&founder.data_dir)?.is_some() {
-            let cluster_id = was.cluster_id;
-            return Err(refused(&format!(
+        if log.committed().is_none() && read_note(&node.data_dir)?.is_some() {
+            let cluster_id = old_formation.cluster_id;
+            return Err(invalid_data(&format!(
                 "this node was already restored or recovered as cluster {cluster_id} and has not run \
                  since: start it"
             )));
         }
         // After a snapshot was installed the state may be ahead of the log.
-        let applied = state::applied(&founder.data_dir.join(state::DIRECTORY))?;
-        let last = log.last().max(applied);
+        let last_applied = state::applied(&node.data_dir.join(state::DIRECTORY))?;
+        let last = log.last().max(last_applied);
         Ok(Self {
-            last: last
-                .ok_or_else(|| refused("this node has no data from its cluster; recover another node"))?,
+            last: last.ok_or_else(|| {
+                invalid_data("this node has no data from its cluster; recover another node")
+            })?,
             log,
-            founder,
+            founder: node,
             directory,
-            was,
+            was: old_formation,
             lost_files: Vec::new(),
         })
     }
@@ -106,7 +107,7 @@ impl Survivor {
 
     /// The last log index that the node knew to be committed.
     pub fn last_known_committed(&self) -> u64 {
-        self.log.committed().map_or(0, |committed| committed.index)
+        self.log.committed().map_or(0, |position| position.index)
     }
 
     /// Bootstraps a new cluster from the node's state and whole log, and sets the old data aside. Only leases
@@ -135,8 +136,8 @@ impl Survivor {
             last,
             lost_files,
         } = self;
-        let founding = StagedCluster::begin(&directory)?;
-        let state = founding.folder().join(state::DIRECTORY);
+        let staged_cluster = StagedCluster::begin(&directory)?;
+        let state = staged_cluster.folder().join(state::DIRECTORY);
         state::copy(&founder.data_dir.join(state::DIRECTORY), &state)?;
         let loss = state::record_loss(&state, &lost_files)?;
         let mut store = Store::open(&state)?;
@@ -149,13 +150,16 @@ impl Survivor {
             state::skip_unknown_heads(&state, leaf)?;
             store = Store::open(&state)?;
         }
-        let lost = loss.ranges;
+        let lost_ranges = loss.ranges;
         let mut note = format!(
             "recovery of cluster {} up to entry {}",
             was.cluster_id, last.index
         );
-        if let (Some(first), Some(last)) = (lost.first(), lost.last()) {
-            let entries: u64 = lost.iter().map(|range| range.end_leaf - range.first_leaf).sum();
+        if let (Some(first), Some(last)) = (lost_ranges.first(), lost_ranges.last()) {
+            let entries: u64 = lost_ranges
+                .iter()
+                .map(|range| range.end_leaf - range.first_leaf)
+                .sum();
             let (first_leaf, last_leaf) = (first.first_leaf, last.end_leaf - 1);
             note += &format!(
                 "; {entries} audit entries from leaf {first_leaf} to leaf {last_leaf} recorded as lost"
@@ -165,6 +169,6 @@ impl Survivor {
             note = format!("{before}, then {note}");
         }
         let leases = review(&store.view())?;
-        Ok(founder.bootstrap(founding, store, &leases, was.dev, &note)?)
+        Ok(founder.bootstrap(staged_cluster, store, &leases, was.dev, &note)?)
     }
 }

@@ -21,8 +21,8 @@ use std::{
 };
 
 impl RecoveryNode {
-    /// Bootstraps a new cluster from a backup. `tell` receives progress, as in [`backup::verify`]. `accept`
-    /// can reject the verified backup before it takes effect. Only leases without an expiry survive.
+    /// Bootstraps a new cluster from a backup. `on_progress` receives progress, as in [`backup::verify`].
+    /// `accept` can reject the verified backup before it takes effect. Only leases without an expiry survive.
     ///
     /// # Errors
     /// The backup is corrupt or not accepted, or the directory belongs to a cluster or cannot be written. The
@@ -30,12 +30,12 @@ impl RecoveryNode {
     pub fn restore(
         &self,
         source: impl Read,
-        tell: impl FnMut(&Header, u64),
+        on_progress: impl FnMut(&Header, u64),
         accept: impl FnOnce(&Contents) -> Result<(), String>,
     ) -> Result<RestoreReport, BackupError> {
         let review = |_: &StateView| Ok::<_, Infallible>(LeaseSelection::without_expiry());
-        let Ok(founded) = self.restore_reviewed(source, tell, accept, review)?;
-        Ok(founded)
+        let Ok(report) = self.restore_reviewed(source, on_progress, accept, review)?;
+        Ok(report)
     }
 
     /// Like [`Self::restore`], but `review` sees the restored state before it takes effect, and selects the leases that
@@ -46,27 +46,27 @@ impl RecoveryNode {
     pub fn restore_reviewed<E>(
         &self,
         source: impl Read,
-        tell: impl FnMut(&Header, u64),
+        on_progress: impl FnMut(&Header, u64),
         accept: impl FnOnce(&Contents) -> Result<(), String>,
         review: impl FnOnce(&StateView) -> Result<LeaseSelection, E>,
     ) -> Result<Result<RestoreReport, E>, BackupError> {
         let directory = DirectoryLock::take(&self.data_dir)?;
         finish_staged_cluster(&directory)?;
         self.check_directory_is_unused()?;
-        let founding = StagedCluster::begin(&directory)?;
-        let state = founding.folder().join(state::DIRECTORY);
-        let mut filling = StateBuilder::begin(&state)?;
+        let staged_cluster = StagedCluster::begin(&directory)?;
+        let state = staged_cluster.folder().join(state::DIRECTORY);
+        let mut builder = StateBuilder::begin(&state)?;
         let add = |part: &Part| match part {
             Part::Pairs(pairs) => {
                 let pairs = pairs.iter();
-                filling.add(pairs.map(|pair| (pair.table, &pair.key[..], &pair.value[..])))
+                builder.add(pairs.map(|pair| (pair.table, &pair.key[..], &pair.value[..])))
             }
-            Part::File(part) => filling.append_to_file(part.file, &part.bytes),
+            Part::File(part) => builder.append_to_file(part.file, &part.bytes),
             Part::Header(_) | Part::End { .. } => Ok(()),
         };
-        let contents = backup::read(source, add, tell)?;
+        let contents = backup::read(source, add, on_progress)?;
         accept(&contents).map_err(BackupError::Unsound)?;
-        filling.finish(&contents.digest)?;
+        builder.finish(&contents.digest)?;
         let Header {
             cluster_id,
             dev,
@@ -76,9 +76,9 @@ impl RecoveryNode {
         let note = format!("restore of cluster {cluster_id} up to entry {}", position.index);
         // Audit files that are pending in the backup are written when the node starts.
         let store = Store::open_with_inline_jobs(&state)?;
-        let reviewed = review(&store.view());
-        match reviewed {
-            Ok(leases) => Ok(Ok(self.bootstrap(founding, store, &leases, *dev, &note)?)),
+        let review_result = review(&store.view());
+        match review_result {
+            Ok(leases) => Ok(Ok(self.bootstrap(staged_cluster, store, &leases, *dev, &note)?)),
             Err(error) => Ok(Err(error)),
         }
     }

@@ -34,12 +34,13 @@ impl LeaseSelection {
         mut visit: impl FnMut(LeaseId, &LeaseRecord, bool) -> io::Result<()>,
     ) -> io::Result<()> {
         let now_ms = now_ms.max(view.time_ms());
-        let all = KeyRange::default();
-        Rows::scan(view, Table::Lease, &all, Direction::Ascending, |key, row| {
+        let range = KeyRange::default();
+        Rows::scan(view, Table::Lease, &range, Direction::Ascending, |key, row| {
             let lease = key.try_into().map(LeaseId);
             let lease = lease.map_err(|_| view.corruption_error(Table::Lease, "a key is malformed"))?;
             let record: LeaseRecord = view.decode(Table::Lease, row)?;
-            if record.is_valid_at(now_ms) && all_ancestors(view, &record, |above| above.is_valid_at(now_ms))?
+            if record.is_valid_at(now_ms)
+                && all_ancestors(view, &record, |ancestor| ancestor.is_valid_at(now_ms))?
             {
                 visit(lease, &record, apply::survives(view, &record, &*self.0)?)?;
             }

@@ -339,8 +339,11 @@ fn selected_leases_survive_as_previewed_and_still_expire() {
     bench.store = check_bootstrapped(directory.path(), &founded, last);
     bench.index = last.index + 2;
     for (lease, survives) in expected {
-        let found = bench.store.view().lease(lease, 0).unwrap();
-        assert_eq!(found.map(|found| found.is_living), survives.then_some(true));
+        let lease_view = bench.store.view().lease(lease, 0).unwrap();
+        assert_eq!(
+            lease_view.map(|lease_view| lease_view.is_living),
+            survives.then_some(true)
+        );
     }
     bench.time_ms += HOUR_MS;
     for _ in 0..3 {

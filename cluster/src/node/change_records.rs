@@ -44,14 +44,14 @@ impl ChangeAuthorizations {
         &self,
         key: AuditKey,
         record: &AuditRecord,
-        asker: RaftId,
+        requester: RaftId,
         operation: &MemberOperation,
         now_ms: u64,
     ) -> Result<(), &'static str> {
         if (record.action, record.outcome) != (Action::Operate, OutcomeKind::Done) {
             return Err("the audit entry for this change is not a successful operator action");
         }
-        if record.node != asker {
+        if record.node != requester {
             return Err("the audit entry for this change was written by another node");
         }
         let is_fresh = |time_ms: u64| time_ms.saturating_add(AUDIT_ENTRY_AGE_MS_MAX) > now_ms;
@@ -60,18 +60,18 @@ impl ChangeAuthorizations {
                 "the audit entry for this change is too old for the current leader; repeat the request",
             );
         }
-        let mut used = self.used.lock().unwrap_or_else(PoisonError::into_inner);
-        used.retain(|_, used| is_fresh(used.time_ms));
-        match used.get(&key) {
-            Some(used) if used.operation == *operation => Ok(()),
+        let mut used_entries = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        used_entries.retain(|_, entry| is_fresh(entry.time_ms));
+        match used_entries.get(&key) {
+            Some(entry) if entry.operation == *operation => Ok(()),
             Some(_) => Err("the audit entry for this change was already used for a different change"),
-            None if used.len() >= USED_MAX => {
+            None if used_entries.len() >= USED_MAX => {
                 Err("too many membership changes were requested recently; retry in two minutes")
             }
             None => {
                 let operation = operation.clone();
                 let time_ms = record.time_ms;
-                used.insert(key, UsedAuditEntry { operation, time_ms });
+                used_entries.insert(key, UsedAuditEntry { operation, time_ms });
                 Ok(())
             }
         }
@@ -79,17 +79,17 @@ impl ChangeAuthorizations {
 }
 
 impl Inner {
-    /// Succeeds only if `asker` wrote an audit entry for this operation. Returns `NoLeader` if this node is
-    /// not the leader or is behind.
+    /// Succeeds only if `requester` wrote an audit entry for this operation. Returns `NoLeader` if this node
+    /// is not the leader or is behind.
     pub(super) async fn require_audit_entry(
         &self,
-        asker: RaftId,
+        requester: RaftId,
         key: AuditKey,
         operation: &MemberOperation,
         deadline: Instant,
     ) -> Result<(), OperateError> {
-        let applied_by = deadline.min(Instant::now() + APPLY_TIMEOUT);
-        if !self.raft.wait_applied(key.index, applied_by).await {
+        let apply_deadline = deadline.min(Instant::now() + APPLY_TIMEOUT);
+        if !self.raft.wait_applied(key.index, apply_deadline).await {
             return Err(OperateError::NoLeader);
         }
         let now_ms = self.leaders_time_ms().ok_or(OperateError::NoLeader)?;
@@ -102,20 +102,25 @@ impl Inner {
                 return Err(OperateError::NoLeader);
             }
         };
-        let claimed = match record {
-            Some(record) => self.change_records.claim(key, &record, asker, operation, now_ms),
+        let claim_result = match record {
+            Some(record) => self
+                .change_records
+                .claim(key, &record, requester, operation, now_ms),
             None => Err("the leader found no audit entry for this change"),
         };
-        claimed.map_err(|reason| {
-            tracing::warn!(%asker, reason, "rejected a membership change or leadership transfer");
+        claim_result.map_err(|reason| {
+            tracing::warn!(asker = %requester, reason, "rejected a membership change or leadership transfer");
             OperateError::Refused(reason.to_owned())
         })
     }
 
     /// The leader's time, if this node is the leader and its clock is set.
     pub(super) fn leaders_time_ms(&self) -> Option<u64> {
-        let seen = self.leadership.borrow().clone();
-        let stamp = self.clock.stamp(seen.term).filter(|_| seen.is_leader())?;
+        let leadership = self.leadership.borrow().clone();
+        let stamp = self
+            .clock
+            .stamp(leadership.term)
+            .filter(|_| leadership.is_leader())?;
         Some(stamp.time_ms.max(self.store.view().time_ms()))
     }
 }

@@ -63,9 +63,9 @@ fn unwritten_bytes(segments: &SegmentSet) -> u64 {
     let Some(meta) = segments.meta() else {
         return 0;
     };
-    let unadopted = meta.closed.map(|(extent, _)| extent).into_iter().chain(meta.open);
+    let unadopted_extents = meta.closed.map(|(extent, _)| extent).into_iter().chain(meta.open);
     // A segment's indexes are smaller than its entries.
-    let segment_bytes: u64 = unadopted.map(|extent| 2 * extent.entry_bytes).sum();
+    let segment_bytes: u64 = unadopted_extents.map(|extent| 2 * extent.entry_bytes).sum();
     let (rows, heads_end_leaf) = match meta.heads {
         Some(heads) => (heads.rows, heads.file.id.end_leaf),
         None => (0, meta.first_leaf),

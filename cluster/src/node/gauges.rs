@@ -9,12 +9,14 @@ impl Inner {
     pub(super) fn show_metrics(&self) {
         self.raft.show_metrics();
         self.store.show_metrics();
-        let (committed, applied) = {
+        let (committed_index, applied_index) = {
             let status = self.raft.status();
             let status = status.borrow();
             (status.committed_index, status.applied_index)
         };
-        let lag_entries = committed.unwrap_or(0).saturating_sub(applied.unwrap_or(0));
+        let lag_entries = committed_index
+            .unwrap_or(0)
+            .saturating_sub(applied_index.unwrap_or(0));
         gauge!(metric::APPLY_LAG).set(lag_entries as f64);
         if let Some(staleness) = self.barriers.staleness() {
             gauge!(metric::STALENESS_SECONDS).set(staleness.as_secs_f64());

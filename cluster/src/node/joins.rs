@@ -96,19 +96,20 @@ impl Joins {
         } else {
             JOIN_INTERVAL
         };
-        let came = incarnations
+        let last_join_ms = incarnations
             .iter()
             .filter_map(|(raft_id, _)| now.joined.get(&raft_id.0))
             .max();
-        let ago = came.map(|came_ms| Duration::from_millis(now.time_ms.saturating_sub(*came_ms)));
-        let given_out = memory.given_out.get(name);
-        let given_out_ago = given_out.map(|at| now.instant.saturating_duration_since(*at));
-        for (ago, pause) in [(ago, pause), (given_out_ago, LOST_GRANT_INTERVAL)] {
-            if let Some(ago) = ago.filter(|ago| *ago < pause) {
+        let since_join =
+            last_join_ms.map(|came_ms| Duration::from_millis(now.time_ms.saturating_sub(*came_ms)));
+        let allocation_time = memory.given_out.get(name);
+        let since_allocation = allocation_time.map(|instant| now.instant.saturating_duration_since(*instant));
+        for (elapsed, pause) in [(since_join, pause), (since_allocation, LOST_GRANT_INTERVAL)] {
+            if let Some(elapsed) = elapsed.filter(|elapsed| *elapsed < pause) {
                 return Err(format!(
                     "{name} joined {} s ago and may rejoin automatically only every {} s; run \
                      `conclave cluster replace` to admit it now",
-                    ago.as_secs(),
+                    elapsed.as_secs(),
                     pause.as_secs(),
                 ));
             }
@@ -131,9 +132,11 @@ impl Inner {
     /// Handles the join request of a node with an empty directory, identified by its certificate. A follower
     /// redirects to the leader.
     pub(super) async fn join(&self, from: Peer) -> Result<JoinGrant, JoinRejection> {
-        let seen = self.leadership.borrow().clone();
-        if !seen.is_leader() {
-            let leader = seen.leader.ok_or("the cluster has no leader at the moment")?;
+        let leadership = self.leadership.borrow().clone();
+        if !leadership.is_leader() {
+            let leader = leadership
+                .leader
+                .ok_or("the cluster has no leader at the moment")?;
             let status = self.raft.status();
             let leader = status.borrow().members.get(&leader).cloned();
             let leader = leader.ok_or("leadership is changing")?;
@@ -155,7 +158,7 @@ impl Inner {
 
     /// Adds the node as a learner, if this node is the leader and the name may join now.
     async fn admit(&self, name: &str, address: &str) -> Result<RaftId, String> {
-        let _one = self.joins.one_at_a_time.lock().await;
+        let _guard = self.joins.one_at_a_time.lock().await;
         let status = self.raft.status().borrow().clone();
         let mut record = NodeRecord {
             name: name.to_owned(),
@@ -172,14 +175,14 @@ impl Inner {
 
     fn may_join_now(&self, name: &str, status: &RaftStatus) -> Result<bool, String> {
         let time_ms = self.leaders_time_ms().ok_or("leadership is changing")?;
-        let joined = self
+        let join_times = self
             .store
             .view()
             .join_times()
             .map_err(|error| error.to_string())?;
         let now = JoinContext {
             members: &status.members,
-            joined: &joined,
+            joined: &join_times,
             time_ms,
             instant: Instant::now(),
         };
@@ -219,12 +222,12 @@ impl Inner {
     }
 
     async fn allocate_raft_id(&self, deadline: Instant) -> Result<RaftId, ProposeError> {
-        let answer = self
+        let response = self
             .proposer
             .propose(&internal_command(Operation::AllocateRaftId), deadline)
             .await?;
-        match answer.outcome {
-            Outcome::Done(answers) => match answers.as_slice() {
+        match response.outcome {
+            Outcome::Done(results) => match results.as_slice() {
                 [StepResult::RaftId(raft_id)] => Ok(RaftId(*raft_id)),
                 _ => Err(ProposeError::OutcomeUnknown),
             },

@@ -35,15 +35,15 @@ pub(super) async fn publish_changes(
     loop {
         let now = {
             let status = status.borrow_and_update();
-            let leading = status.role == Role::Leader;
+            let is_leader = status.role == Role::Leader;
             Leadership {
                 term: status.term,
-                leader: if leading {
+                leader: if is_leader {
                     status.raft_id
                 } else {
                     status.leader.filter(|&leader| Some(leader) != status.raft_id)
                 },
-                leads: leading,
+                leads: is_leader,
                 stopped: status.halted.is_some(),
             }
         };
@@ -52,9 +52,9 @@ pub(super) async fn publish_changes(
                 stopped: now.stopped || before.stopped,
                 ..now
             };
-            let changed = *before != now;
+            let has_changed = *before != now;
             *before = now;
-            changed
+            has_changed
         });
         if status.changed().await.is_err() {
             return leadership.send_modify(|last| last.stopped = true);

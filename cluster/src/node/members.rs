@@ -23,22 +23,22 @@ impl Cluster {
     /// respond in time.
     pub async fn supported_versions(&self, deadline: Instant) -> Vec<(String, Option<u32>)> {
         let status = self.inner.raft.status().borrow().clone();
-        let own_id = status.raft_id;
-        let asked = status.members.into_iter().map(|(id, member)| async move {
-            let supported = if Some(id) == own_id {
+        let local_id = status.raft_id;
+        let requests = status.members.into_iter().map(|(id, member)| async move {
+            let version = if Some(id) == local_id {
                 Some(NEWEST_STATE_MACHINE_VERSION)
             } else {
                 self.version_supported_by(id, deadline).await
             };
-            (member.record.name, supported)
+            (member.record.name, version)
         });
-        join_all(asked).await
+        join_all(requests).await
     }
 
     /// Each standby's lag in milliseconds, as the leader sees it. Empty if no leader responds in time.
     pub async fn standby_lags(&self, deadline: Instant) -> BTreeMap<RaftId, u64> {
-        let seen = self.inner.leadership.borrow().clone();
-        let Some(leader) = seen.leader.filter(|_| !seen.is_leader()) else {
+        let leadership = self.inner.leadership.borrow().clone();
+        let Some(leader) = leadership.leader.filter(|_| !leadership.is_leader()) else {
             return self.inner.standby_lags_ms();
         };
         let request = Bytes::from(codec::encode(&PeerRequest::StandbyLags));
@@ -60,8 +60,8 @@ impl Cluster {
             return Some(self.inner.report.borrow().clone());
         }
         let request = Bytes::from(codec::encode(&PeerRequest::Report));
-        let answer = self.inner.raft.call(member, request, deadline).await.ok()?;
-        match codec::decode(&answer) {
+        let response = self.inner.raft.call(member, request, deadline).await.ok()?;
+        match codec::decode(&response) {
             Ok(PeerResponse::Report(report)) => Some(report),
             _ => Some(Bytes::new()),
         }
@@ -69,8 +69,8 @@ impl Cluster {
 
     async fn version_supported_by(&self, member: RaftId, deadline: Instant) -> Option<u32> {
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
-        let answer = self.inner.raft.call(member, request, deadline).await.ok()?;
-        match codec::decode(&answer).ok()? {
+        let response = self.inner.raft.call(member, request, deadline).await.ok()?;
+        match codec::decode(&response).ok()? {
             PeerResponse::Clock { rules_known, .. } => Some(rules_known),
             _ => None,
         }

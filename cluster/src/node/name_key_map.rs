@@ -33,14 +33,17 @@ impl CheckpointGate {
     /// Updates the map for a while. If this returns false, the next call continues.
     pub(super) async fn prepare(&mut self, node: &Inner, deadline: Instant) -> bool {
         node.update_name_key_map(deadline).await;
-        self.admits(node.outdated_items().map_or(0, |(outdated, _)| outdated))
+        self.admits(
+            node.outdated_items()
+                .map_or(0, |(outdated_count, _)| outdated_count),
+        )
     }
 
-    fn admits(&mut self, outdated: u64) -> bool {
-        let is_ready = outdated <= CHECKPOINT_OUTDATED_MAX || self.postponements == POSTPONEMENTS_MAX;
-        if is_ready && outdated > CHECKPOINT_OUTDATED_MAX {
+    fn admits(&mut self, outdated_count: u64) -> bool {
+        let is_ready = outdated_count <= CHECKPOINT_OUTDATED_MAX || self.postponements == POSTPONEMENTS_MAX;
+        if is_ready && outdated_count > CHECKPOINT_OUTDATED_MAX {
             tracing::warn!(
-                outdated,
+                outdated = outdated_count,
                 "an audit checkpoint is overdue; requests may wait for it"
             );
         }
@@ -57,29 +60,35 @@ impl Inner {
         while self.is_importing_many_heads() && Instant::now() + IMPORT_POLL_INTERVAL < until {
             tokio::time::sleep(IMPORT_POLL_INTERVAL).await;
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let (mut expected, mut round_trip) = (u64::MAX, Duration::ZERO);
         for entries in 1..=ENTRIES_MAX {
-            let Some((waiting, portion)) = self.outdated_items() else {
+            let Some((backlog, portion)) = self.outdated_items() else {
                 return;
             };
-            let arrived = waiting.saturating_sub(expected);
+            let new_items = backlog.saturating_sub(expected);
             let time_left = until.saturating_duration_since(Instant::now());
-            if waiting <= portion + arrived || time_left.is_zero() {
+            if backlog <= portion + new_items || time_left.is_zero() {
                 return;
             }
-            let items = items_per_entry(waiting, arrived, time_left, round_trip, ENTRIES_MAX + 1 - entries);
+            let items = items_per_entry(
+                backlog,
+                new_items,
+                time_left,
+                round_trip,
+                ENTRIES_MAX + 1 - entries,
+            );
             let portions = items.div_ceil(portion);
             let mut command = joins::internal_command(Operation::MapPlaces);
             command.steps = (0..portions).map(|_| command.steps[0].clone()).collect();
-            let Ok(answer) = self.proposer.propose(&command, deadline).await else {
+            let Ok(response) = self.proposer.propose(&command, deadline).await else {
                 return;
             };
-            if !self.raft.wait_applied(answer.index, deadline).await {
+            if !self.raft.wait_applied(response.index, deadline).await {
                 return;
             }
-            expected = waiting.saturating_sub(portions * portion);
-            round_trip = began.elapsed() / entries;
+            expected = backlog.saturating_sub(portions * portion);
+            round_trip = start.elapsed() / entries;
         }
     }
 
@@ -94,26 +103,27 @@ impl Inner {
     fn outdated_items(&self) -> Option<(u64, u64)> {
         let view = self.store.view();
         let rules = view.meta().rules_version;
-        let waiting = match view.audit_segments().meta() {
+        let backlog = match view.audit_segments().meta() {
             Some(_) => self.store.outdated_map_buckets(),
             None => view.outdated_name_keys().ok().filter(|_| rules >= FETCH)?,
         };
-        Some((waiting, MaintenanceLimits::for_version(rules).mapped))
+        Some((backlog, MaintenanceLimits::for_version(rules).mapped))
     }
 }
 
-/// The fewest items per entry that finish in time and within `entries_max`, although `arrived` more came during the last
-/// entry. Entries grow only where nodes are far apart or busy, so they stay short compared with a round trip.
+/// The fewest items per entry that finish in time and within `entries_max`, although `new_items` more came
+/// during the last entry. Entries grow only where nodes are far apart or busy, so they stay short compared
+/// with a round trip.
 fn items_per_entry(
-    waiting: u64,
-    arrived: u64,
+    backlog: u64,
+    new_items: u64,
     time_left: Duration,
     round_trip: Duration,
     entries_max: u32,
 ) -> u64 {
     let entries_left = time_left.as_micros() / round_trip.as_micros().max(1);
     let entries_left = entries_left.min(entries_max.into()).max(1) as u64;
-    (waiting.div_ceil(entries_left) + arrived).min(MAPPED_PER_ENTRY_MAX)
+    (backlog.div_ceil(entries_left) + new_items).min(MAPPED_PER_ENTRY_MAX)
 }
 
 #[cfg(test)]

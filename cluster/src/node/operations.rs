@@ -32,17 +32,17 @@ impl Inner {
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
         let mut leadership = self.leadership.subscribe();
-        let mut asked_before = false;
+        let mut is_retry = false;
         loop {
-            let seen = leadership.borrow_and_update().clone();
-            if seen.stopped {
+            let current_leadership = leadership.borrow_and_update().clone();
+            if current_leadership.stopped {
                 return Err(OperateError::Refused("this node is stopping".into()));
             }
-            let done = match seen.leader {
+            let result = match current_leadership.leader {
                 _ if Instant::now() >= deadline => return Err(OperateError::NoLeader),
-                _ if seen.is_leader() => {
-                    let own_id = self.raft.status().borrow().raft_id.unwrap_or_default();
-                    self.operate_as_leader(own_id, operation.clone(), record, deadline)
+                _ if current_leadership.is_leader() => {
+                    let local_id = self.raft.status().borrow().raft_id.unwrap_or_default();
+                    self.operate_as_leader(local_id, operation.clone(), record, deadline)
                         .await
                 }
                 Some(leader) => {
@@ -51,17 +51,17 @@ impl Inner {
                 }
                 None => Err(OperateError::NoLeader),
             };
-            match (done, &operation) {
+            match (result, &operation) {
                 (Err(OperateError::NoLeader), _) => {}
                 // An earlier attempt succeeded, but its response was lost.
                 (Err(OperateError::Refused(_)), &MemberOperation::Remove { raft_id })
-                    if asked_before && !self.members().contains_key(&raft_id) =>
+                    if is_retry && !self.members().contains_key(&raft_id) =>
                 {
                     return Ok(raft_id);
                 }
-                (done, _) => return done,
+                (result, _) => return result,
             }
-            asked_before = true;
+            is_retry = true;
             tokio::select! {
                 biased;
                 _ = leadership.changed() => leadership.mark_changed(),
@@ -77,15 +77,15 @@ impl Inner {
         record: AuditKey,
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
-        let left = deadline.saturating_duration_since(Instant::now());
-        let timeout_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let request = Bytes::from(codec::encode(&PeerRequest::Operate {
             operation,
             record,
             timeout_ms,
         }));
         match self.raft.call(leader, request, deadline).await {
-            Ok(answer) => match codec::decode(&answer) {
+            Ok(response) => match codec::decode(&response) {
                 Ok(PeerResponse::Operated(result)) => result,
                 _ => Err(OperateError::NoLeader),
             },
@@ -99,7 +99,7 @@ impl Inner {
     /// Runs the operation for the node that audited it. Returns `NoLeader` unless this node is the leader.
     pub(super) async fn operate_as_leader(
         self: &Arc<Self>,
-        asker: RaftId,
+        requester: RaftId,
         operation: MemberOperation,
         record: AuditKey,
         deadline: Instant,
@@ -107,7 +107,7 @@ impl Inner {
         if !self.leadership.borrow().is_leader() {
             return Err(OperateError::NoLeader);
         }
-        self.require_audit_entry(asker, record, &operation, deadline)
+        self.require_audit_entry(requester, record, &operation, deadline)
             .await?;
         match operation {
             MemberOperation::Add { name } => self.add(&name, false, deadline).await,
@@ -166,7 +166,7 @@ impl Inner {
         if !voter {
             return Ok(successor);
         }
-        let replaced = self
+        let result = self
             .change_once_caught_up(
                 MembershipChange::Replace {
                     predecessor,
@@ -175,10 +175,10 @@ impl Inner {
                 deadline,
             )
             .await;
-        match replaced {
+        match result {
             // The automatic replacement got there first.
             Err(OperateError::Refused(_)) if self.has_replaced(predecessor, successor) => Ok(successor),
-            replaced => replaced.map(|()| successor),
+            result => result.map(|()| successor),
         }
     }
 
@@ -262,31 +262,31 @@ impl Inner {
         let mut status = self.raft.status();
         if let Ok(fresh) = self.barriers.read(deadline).await {
             // The status is published shortly after the entry is applied.
-            let published = status.wait_for(|status| status.applied_index >= Some(fresh.index));
-            let _ = timeout_at(deadline, published).await.is_ok();
+            let publication = status.wait_for(|status| status.applied_index >= Some(fresh.index));
+            let _ = timeout_at(deadline, publication).await.is_ok();
         }
-        let present = status.borrow();
-        present.clone()
+        let current_status = status.borrow();
+        current_status.clone()
     }
 
     /// Each member's replication status, fetched from the leader.
     pub(super) async fn member_status(&self, deadline: Instant) -> Result<Vec<MemberStatus>, OperateError> {
         let mut leadership = self.leadership.subscribe();
         loop {
-            let seen = leadership.borrow_and_update().clone();
-            if let Some(standing) = self.local_member_status() {
-                return Ok(standing);
+            let current_leadership = leadership.borrow_and_update().clone();
+            if let Some(statuses) = self.local_member_status() {
+                return Ok(statuses);
             }
-            if let Some(leader) = seen.leader {
+            if let Some(leader) = current_leadership.leader {
                 let request = Bytes::from(codec::encode(&PeerRequest::Standing));
-                let answer = self.raft.call(leader, request, deadline).await;
-                if let Some(Ok(PeerResponse::Standing(standing))) =
-                    answer.ok().map(|answer| codec::decode(&answer))
+                let response = self.raft.call(leader, request, deadline).await;
+                if let Some(Ok(PeerResponse::Standing(statuses))) =
+                    response.ok().map(|response| codec::decode(&response))
                 {
-                    return Ok(standing);
+                    return Ok(statuses);
                 }
             }
-            if seen.stopped || Instant::now() >= deadline {
+            if current_leadership.stopped || Instant::now() >= deadline {
                 return Err(OperateError::NoLeader);
             }
             tokio::select! {
@@ -303,13 +303,13 @@ impl Inner {
             return None;
         }
         let disks = self.raft.disks();
-        let standing = |(raft_id, member): (RaftId, Member)| MemberStatus {
+        let member_status = |(raft_id, member): (RaftId, Member)| MemberStatus {
             raft_id,
             matched_index: member.matched_index,
             last_acknowledged_ms: member.last_acknowledged_ms,
             below_reserve: disks.get(&raft_id).and_then(|disk| disk.below_reserve),
         };
-        Some(self.members().into_iter().map(standing).collect())
+        Some(self.members().into_iter().map(member_status).collect())
     }
 
     async fn verify_member(&self, member: RaftId, deadline: Instant) -> Result<ScannedDigest, String> {
@@ -319,15 +319,15 @@ impl Inner {
                 Err(_) => Err("the scan did not finish in time".into()),
             };
         }
-        let left = deadline.saturating_duration_since(Instant::now());
-        let timeout_ms = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        let timeout = deadline.saturating_duration_since(Instant::now());
+        let timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
         let request = Bytes::from(codec::encode(&PeerRequest::Verify { timeout_ms }));
-        let answer = self
+        let response = self
             .raft
             .call(member, request, deadline)
             .await
             .map_err(|error| error.to_string())?;
-        match codec::decode(&answer) {
+        match codec::decode(&response) {
             Ok(PeerResponse::Verified(result)) => result,
             _ => Err("the node is not ready to verify its state; retry later".into()),
         }
@@ -342,13 +342,19 @@ impl Inner {
 fn flag_minority(nodes: &mut [NodeVerification]) {
     let scans: Vec<ScannedDigest> = nodes.iter().filter_map(|node| node.result.clone().ok()).collect();
     for node in nodes {
-        let Ok(mine) = node.result else { continue };
-        let there: Vec<_> = scans.iter().filter(|scan| scan.index == mine.index).collect();
-        let alike = there.iter().filter(|scan| scan.running == mine.running).count();
-        if alike * 2 < there.len() {
+        let Ok(node_scan) = node.result else { continue };
+        let comparable_scans: Vec<_> = scans
+            .iter()
+            .filter(|scan| scan.index == node_scan.index)
+            .collect();
+        let alike = comparable_scans
+            .iter()
+            .filter(|scan| scan.running == node_scan.running)
+            .count();
+        if alike * 2 < comparable_scans.len() {
             node.result = Err(format!(
                 "its state at index {} differs from that of most nodes",
-                mine.index
+                node_scan.index
             ));
         }
     }
@@ -358,7 +364,7 @@ impl From<MembershipError> for OperateError {
     fn from(error: MembershipError) -> Self {
         match error {
             MembershipError::NotLeader { .. } => Self::NoLeader,
-            MembershipError::Unfinished(why) => Self::Unfinished(why),
+            MembershipError::Unfinished(reason) => Self::Unfinished(reason),
             MembershipError::UnknownMember(_)
             | MembershipError::WouldLoseQuorum(_)
             | MembershipError::NoSpace
@@ -385,7 +391,7 @@ mod tests {
         };
         let mut nodes = vec![node(1, 9, 1), node(2, 9, 1), node(3, 9, 2), node(4, 8, 7)];
         flag_minority(&mut nodes);
-        let found: Vec<bool> = nodes.iter().map(|node| node.result.is_err()).collect();
-        assert_eq!(found, [false, false, true, false]);
+        let flags: Vec<bool> = nodes.iter().map(|node| node.result.is_err()).collect();
+        assert_eq!(flags, [false, false, true, false]);
     }
 }

@@ -53,11 +53,11 @@ impl PeerRpcHandler {
 impl PeerService for PeerRpcHandler {
     fn handle(self: Arc<Self>, from: Peer, request: Bytes) -> BoxFuture<'static, Bytes> {
         async move {
-            let answer = match self.node.get().and_then(Weak::upgrade) {
+            let response = match self.node.get().and_then(Weak::upgrade) {
                 Some(node) => node.handle_peer_request(from, &request).await,
                 None => PeerResponse::Unready,
             };
-            Bytes::from(codec::encode(&answer))
+            Bytes::from(codec::encode(&response))
         }
         .boxed()
     }
@@ -82,7 +82,7 @@ impl Inner {
                 return PeerResponse::Unready;
             }
         };
-        let Some(asker) = from.raft_id else {
+        let Some(requester) = from.raft_id else {
             return match request {
                 PeerRequest::AuditFile { file, offset } if self.has_member_named(&from.name) => {
                     serve_part(&self.store.view(), file, offset).await
@@ -93,18 +93,18 @@ impl Inner {
         let (member, knows_members) = {
             let status = self.raft.status();
             let members = &status.borrow().members;
-            (members.contains_key(&asker), !members.is_empty())
+            (members.contains_key(&requester), !members.is_empty())
         };
         if !member && !matches!(request, PeerRequest::Clock) {
-            tracing::debug!(node = from.name, %asker, "ignored a request from a node that is not a member");
+            tracing::debug!(node = from.name, asker = %requester, "ignored a request from a node that is not a member");
             return PeerResponse::Unready;
         }
         match request {
-            PeerRequest::Propose(proposals) => self.append_forwarded(asker, proposals).await,
+            PeerRequest::Propose(proposals) => self.append_forwarded(requester, proposals).await,
             PeerRequest::ReadIndex => match self.barriers.serve_read_index().await {
-                Some(confirmed) => PeerResponse::ReadIndex {
-                    index: confirmed.index,
-                    time_ms: confirmed.time_ms,
+                Some(read_index) => PeerResponse::ReadIndex {
+                    index: read_index.index,
+                    time_ms: read_index.time_ms,
                 },
                 None => PeerResponse::Unready,
             },
@@ -117,8 +117,9 @@ impl Inner {
             },
             PeerRequest::Digests { above_index } => {
                 match retry_on_corruption(|| self.store.view().kept_digests()) {
-                    Ok(kept) => PeerResponse::Digests(
-                        kept.into_iter()
+                    Ok(digests) => PeerResponse::Digests(
+                        digests
+                            .into_iter()
                             .filter(|&(index, _)| index > above_index)
                             .collect(),
                     ),
@@ -143,14 +144,17 @@ impl Inner {
                 timeout_ms,
             } => {
                 let deadline = Instant::now() + Duration::from_millis(timeout_ms).min(TIMEOUT_MAX);
-                match self.operate_as_leader(asker, operation, record, deadline).await {
+                match self
+                    .operate_as_leader(requester, operation, record, deadline)
+                    .await
+                {
                     Err(OperateError::NoLeader) => PeerResponse::Unready,
                     result => PeerResponse::Operated(result),
                 }
             }
             PeerRequest::Report => PeerResponse::Report(self.report.borrow().clone()),
             PeerRequest::Standing => match self.local_member_status() {
-                Some(standing) => PeerResponse::Standing(standing),
+                Some(statuses) => PeerResponse::Standing(statuses),
                 None => PeerResponse::Unready,
             },
             PeerRequest::StandbyLags => PeerResponse::StandbyLags(self.standby_lags_ms()),
@@ -164,9 +168,9 @@ impl Inner {
         status.members.values().any(|member| member.record.name == name)
     }
 
-    async fn append_forwarded(&self, asker: RaftId, proposals: Vec<ForwardedProposal>) -> PeerResponse {
-        let seen: Leadership = self.leadership.borrow().clone();
-        if !seen.is_leader() || proposals.len() > BATCH_COMMANDS {
+    async fn append_forwarded(&self, requester: RaftId, proposals: Vec<ForwardedProposal>) -> PeerResponse {
+        let leadership: Leadership = self.leadership.borrow().clone();
+        if !leadership.is_leader() || proposals.len() > BATCH_COMMANDS {
             return PeerResponse::Unready;
         }
         let tries = proposals.into_iter().map(
@@ -186,25 +190,25 @@ impl Inner {
                 let proposal = Proposal {
                     id,
                     made_at_index,
-                    node: asker,
+                    node: requester,
                     command,
                 };
                 self.proposer.entries.submit(proposal, admission).result().await
             },
         );
-        let mut tried = join_all(tries).await;
+        let mut results = join_all(tries).await;
         let mut bytes = 0;
-        for one in &mut tried {
-            let one_bytes = match one {
-                AttemptResult::Applied(answer) => answer.outcome.large_bytes(),
+        for result in &mut results {
+            let one_bytes = match result {
+                AttemptResult::Applied(response) => response.outcome.large_bytes(),
                 _ => 0,
             };
             if bytes > 0 && bytes + one_bytes > RESPONSE_BYTES_MAX {
-                *one = AttemptResult::Unknown;
+                *result = AttemptResult::Unknown;
             } else {
                 bytes += one_bytes;
             }
         }
-        PeerResponse::Proposed(tried)
+        PeerResponse::Proposed(results)
     }
 }

@@ -85,8 +85,8 @@ async fn open_and_spawn(
         command_limit_bytes: options.batch_bytes.saturating_sub(COMMAND_OVERHEAD_BYTES),
     };
 
-    let halting = raft.clone();
-    let mut tasks = Tasks::new(move |reason| halting.halt(reason));
+    let raft_handle = raft.clone();
+    let mut tasks = Tasks::new(move |reason| raft_handle.halt(reason));
     tasks.spawn(
         "tracks the leader",
         leadership::publish_changes(raft.status(), leadership.clone()),
@@ -115,10 +115,10 @@ async fn open_and_spawn(
         store: store.clone(),
     };
     tasks.spawn("exchanges digests", exchange.run());
-    let halting = raft.clone();
+    let raft_handle = raft.clone();
     let scrub = Scrubber::new(
         move |fault: Fault| {
-            let raft = halting.clone();
+            let raft = raft_handle.clone();
             async move { fault.halt(&raft).await }.boxed()
         },
         store.clone(),
@@ -153,10 +153,10 @@ async fn open_and_spawn(
         _directory: directory,
     });
     service.attach(&node);
-    let present = node
+    let status = node
         .current_status(node.raft.status().borrow().clone())
         .map_err(|error| StartError::Storage(error.to_string()))?;
-    node.status.send_replace(present);
+    node.status.send_replace(status);
     tasks.spawn("publishes the status", status_publisher::run(node.clone()));
     tasks.spawn("publishes a halt", status_publisher::publish_halt(node.clone()));
     tasks.spawn("runs the leader's maintenance", upkeep::run(node.clone()));
@@ -212,7 +212,7 @@ impl Inner {
 
 /// See [`super::Cluster::rescan`].
 pub(super) async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
-    let rescanned = Runtime::spawn_blocking(move || {
+    let task = Runtime::spawn_blocking(move || {
         if !data_dir.exists() {
             return Ok(());
         }
@@ -228,8 +228,8 @@ pub(super) async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
         }
         Ok(())
     });
-    match rescanned.await {
-        Ok(rescanned) => rescanned.map_err(|error: io::Error| StartError::Storage(error.to_string())),
+    match task.await {
+        Ok(result) => result.map_err(|error: io::Error| StartError::Storage(error.to_string())),
         Err(error) => Err(StartError::Storage(format!(
             "the scan of the state was interrupted: {error}"
         ))),
@@ -246,7 +246,7 @@ async fn open_store(
     } else {
         Store::open
     };
-    let opened = Runtime::spawn_blocking(move || {
+    let task = Runtime::spawn_blocking(move || {
         fs::create_dir_all(&data_dir)?;
         let lock = DirectoryLock::take(&data_dir)?;
         // This must run before anything in the directory is opened.
@@ -256,8 +256,8 @@ async fn open_store(
         fs::create_dir_all(&directory)?;
         Ok::<_, io::Error>((Arc::new(open(&directory)?), lock))
     });
-    match opened.await {
-        Ok(Ok(opened)) => Ok(opened),
+    match task.await {
+        Ok(Ok(store_and_lock)) => Ok(store_and_lock),
         Ok(Err(error)) => Err(StartError::Storage(error.to_string())),
         Err(error) => Err(StartError::Storage(format!(
             "opening the state was interrupted: {error}"

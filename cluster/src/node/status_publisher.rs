@@ -17,18 +17,18 @@ const PUBLISH_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// Runs until the node stops.
 pub(super) async fn run(node: Arc<Inner>) {
-    let (mut raft_status, mut standing) = (node.raft.status(), node.raft.status());
+    let (mut raft_status, mut role_watch) = (node.raft.status(), node.raft.status());
     let mut clock_report = node.clock_report.subscribe();
     loop {
         raft_status.mark_unchanged();
         clock_report.mark_unchanged();
         let raft = raft_status.borrow().clone();
         match retry_on_corruption(|| node.current_status(raft.clone())) {
-            Ok(present) => {
+            Ok(new_status) => {
                 node.status.send_if_modified(|before| {
-                    let changed = *before != present;
-                    *before = present;
-                    changed
+                    let has_changed = *before != new_status;
+                    *before = new_status;
+                    has_changed
                 });
             }
             Err(error) => {
@@ -36,9 +36,9 @@ pub(super) async fn run(node: Arc<Inner>) {
                 fault.halt(&node.raft).await;
             }
         }
-        let stands_otherwise = standing.wait_for(|now| !same_leader_and_members(now, &raft));
+        let role_change = role_watch.wait_for(|now| !same_leader_and_members(now, &raft));
         if matches!(
-            tokio::time::timeout(PUBLISH_INTERVAL_MIN, stands_otherwise).await,
+            tokio::time::timeout(PUBLISH_INTERVAL_MIN, role_change).await,
             Ok(Ok(_))
         ) {
             continue;
@@ -54,17 +54,17 @@ pub(super) async fn run(node: Arc<Inner>) {
 
 /// Whether the leader and the membership are the same. Their changes are published immediately, because a
 /// leader audits membership changes and may lead only briefly.
-fn same_leader_and_members(one: &RaftStatus, other: &RaftStatus) -> bool {
-    (one.role, one.leader, one.members_committed) == (other.role, other.leader, other.members_committed)
-        && one.voter_sets == other.voter_sets
-        && one.members.keys().eq(other.members.keys())
+fn same_leader_and_members(first: &RaftStatus, other: &RaftStatus) -> bool {
+    (first.role, first.leader, first.members_committed) == (other.role, other.leader, other.members_committed)
+        && first.voter_sets == other.voter_sets
+        && first.members.keys().eq(other.members.keys())
 }
 
 /// Publishes a halt immediately, even if [`run`] has failed. The process waits for this in order to exit.
 pub(super) async fn publish_halt(node: Arc<Inner>) {
     let mut raft_status = node.raft.status();
-    let halted = raft_status.wait_for(|raft| raft.halted.is_some()).await;
-    if let Ok(raft) = halted.map(|raft| raft.clone()) {
+    let halt_status = raft_status.wait_for(|raft| raft.halted.is_some()).await;
+    if let Ok(raft) = halt_status.map(|raft| raft.clone()) {
         node.status.send_modify(|status| status.raft = raft);
     }
     std::future::pending().await
@@ -84,14 +84,14 @@ impl Inner {
         }
         let meta = view.meta();
         let report = *self.clock_report.borrow();
-        let removed = report.removed_per_quorum
+        let is_removed = report.removed_per_quorum
             || raft
                 .raft_id
-                .is_some_and(|me| !raft.members.is_empty() && !raft.members.contains_key(&me));
+                .is_some_and(|local_id| !raft.members.is_empty() && !raft.members.contains_key(&local_id));
         let staleness = self.barriers.staleness();
         Ok(ClusterStatus {
             dev: self.raft.dev(),
-            removed,
+            removed: is_removed,
             rules_version: meta.rules_version,
             state_time_ms: meta.time_ms,
             digest: last_digest(&view)?,
@@ -110,8 +110,8 @@ impl Inner {
 
 /// The last saved digest. A point lookup comes first, because a busy node publishes twenty times a second.
 fn last_digest(view: &StateView) -> io::Result<Option<(u64, [u8; 32])>> {
-    let applied = view.applied_index().unwrap_or(0);
-    let index = applied - applied % DIGEST_INTERVAL;
+    let applied_index = view.applied_index().unwrap_or(0);
+    let index = applied_index - applied_index % DIGEST_INTERVAL;
     match view.kept_digest(index)? {
         Some(digest) => Ok(Some((index, digest))),
         // The state may have come from a snapshot.

@@ -20,15 +20,19 @@ impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
         }
     }
 
-    /// Runs a task until the node stops. `what` completes "the task that …".
-    pub(super) fn spawn(&mut self, what: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    /// Runs a task until the node stops. `description` completes "the task that …".
+    pub(super) fn spawn(
+        &mut self,
+        description: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         let halt = self.halt.clone();
         self.running.spawn(Runtime::inherited(async move {
-            let how = match AssertUnwindSafe(task).catch_unwind().await {
+            let exit_kind = match AssertUnwindSafe(task).catch_unwind().await {
                 Ok(()) => "ended",
                 Err(_) => "panicked",
             };
-            halt(format!("the task that {what} {how}"));
+            halt(format!("the task that {description} {exit_kind}"));
         }));
     }
 
@@ -45,14 +49,14 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_ends_or_panics_halts_the_node_and_a_stop_does_not() {
-        let (said, mut heard) = mpsc::unbounded_channel();
-        let mut tasks = Tasks::new(move |reason| said.send(reason).unwrap());
+        let (sender, mut receiver) = mpsc::unbounded_channel();
+        let mut tasks = Tasks::new(move |reason| sender.send(reason).unwrap());
         tasks.spawn("waits", std::future::pending());
         tasks.spawn("returns", async {});
-        assert_eq!(heard.recv().await.unwrap(), "the task that returns ended");
+        assert_eq!(receiver.recv().await.unwrap(), "the task that returns ended");
         tasks.spawn("fails", async { panic!("as a test wants") });
-        assert_eq!(heard.recv().await.unwrap(), "the task that fails panicked");
+        assert_eq!(receiver.recv().await.unwrap(), "the task that fails panicked");
         tasks.into_running().shutdown().await;
-        assert_eq!(heard.recv().await, None);
+        assert_eq!(receiver.recv().await, None);
     }
 }

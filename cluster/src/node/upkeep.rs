@@ -51,13 +51,13 @@ pub(super) async fn run(node: Arc<Inner>) {
     let mut checkpoints = CheckpointGate::default();
     loop {
         let rules_known = clock_report.borrow().min_supported_version;
-        let seen = leadership.borrow_and_update().clone();
+        let current_leadership = leadership.borrow_and_update().clone();
         let status = node.raft.status().borrow().clone();
         founds = node.initial_retention_deadline(founds, &status);
-        if seen.is_leader() {
+        if current_leadership.is_leader() {
             tokio::select! {
                 biased;
-                () = node.run_due_work(&seen, &status, founds > Some(Instant::now()), &mut checkpoints) => {}
+                () = node.run_due_work(&current_leadership, &status, founds > Some(Instant::now()), &mut checkpoints) => {}
                 _ = leadership.changed() => {
                     leadership.mark_changed();
                     continue;
@@ -96,11 +96,11 @@ impl Inner {
             );
             return Some(now);
         }
-        let waits_for_rules = unset
+        let needs_newer_version = unset
             .iter()
             .any(|operation| !may_be_set(operation, view.meta().rules_version));
         before
-            .filter(|_| !waits_for_rules)
+            .filter(|_| !needs_newer_version)
             .or(Some(now + INITIAL_RETENTION_TIMEOUT))
     }
 
@@ -108,27 +108,28 @@ impl Inner {
     /// cluster that was explicitly reset to the defaults looks the same, and gets the configured values
     /// again.
     fn retention_to_set(&self, view: &StateView) -> io::Result<Vec<Operation>> {
-        let (present, unset) = (view.meta().retention, Meta::default().retention);
-        let mut wanted = self.options.audit_retention;
-        wanted.limit_bytes = wanted.limit_bytes.max(AUDIT_LIMIT_BYTES_MIN);
-        let by_size = present == unset && wanted != unset;
+        let (current, unset) = (view.meta().retention, Meta::default().retention);
+        let mut configured_retention = self.options.audit_retention;
+        configured_retention.limit_bytes = configured_retention.limit_bytes.max(AUDIT_LIMIT_BYTES_MIN);
+        let needs_size_limit = current == unset && configured_retention != unset;
         let keep_ms = self.options.audit_keep_ms;
-        let by_age = keep_ms.is_some() && !view.audit_retention_state()?.unwrap_or_default().is_age_set();
+        let needs_age_limit =
+            keep_ms.is_some() && !view.audit_retention_state()?.unwrap_or_default().is_age_set();
         let operations = [
-            by_size.then_some(Operation::SetAuditRetention(wanted)),
-            by_age.then_some(Operation::SetAuditAge { keep_ms }),
+            needs_size_limit.then_some(Operation::SetAuditRetention(configured_retention)),
+            needs_age_limit.then_some(Operation::SetAuditAge { keep_ms }),
         ];
         Ok(operations.into_iter().flatten().collect())
     }
 
     async fn run_due_work(
         &self,
-        seen: &Leadership,
+        leadership: &Leadership,
         status: &RaftStatus,
         founds: bool,
         checkpoints: &mut CheckpointGate,
     ) {
-        let due = match retry_on_corruption(|| self.due_operations(seen, founds)) {
+        let due = match retry_on_corruption(|| self.due_operations(leadership, founds)) {
             Ok(due) => due,
             Err(error) => {
                 return Fault::from_read_error("the state's maintenance schedule", &error)
@@ -169,9 +170,9 @@ impl Inner {
     async fn work_off_backlog(&self) {
         let until = Instant::now() + BACKLOG_ROUND;
         while Instant::now() < until && has_backlog(&self.store.view()) {
-            let applied = self.store.view().applied_index();
+            let applied_index = self.store.view().applied_index();
             tokio::time::sleep(BACKLOG_PAUSE).await;
-            if self.store.view().applied_index() != applied {
+            if self.store.view().applied_index() != applied_index {
                 continue;
             }
             let tick = joins::internal_command(Operation::Tick);
@@ -182,7 +183,7 @@ impl Inner {
         }
     }
 
-    fn due_operations(&self, seen: &Leadership, founds: bool) -> io::Result<Vec<Operation>> {
+    fn due_operations(&self, leadership: &Leadership, founds: bool) -> io::Result<Vec<Operation>> {
         let view = self.store.view();
         let meta = view.meta();
         let mut due = Vec::new();
@@ -194,7 +195,7 @@ impl Inner {
             self.clock_report.borrow().min_supported_version,
             meta.rules_version,
         ));
-        let now_ms = self.clock.stamp(seen.term).map_or(0, |stamp| stamp.time_ms);
+        let now_ms = self.clock.stamp(leadership.term).map_or(0, |stamp| stamp.time_ms);
         if view.upkeep_due_ms()?.is_some_and(|due_ms| now_ms > due_ms) {
             due.push(Operation::Tick);
         }
@@ -257,8 +258,8 @@ fn may_be_set(retention: &Operation, rules: u32) -> bool {
 }
 
 /// The steps that raise the state machine version, one at a time, to the newest that every member supports.
-fn version_raise_steps(known_by_all: Option<u32>, in_force: u32) -> impl Iterator<Item = Operation> {
-    let versions = in_force.saturating_add(1)..=known_by_all.unwrap_or(0);
+fn version_raise_steps(known_by_all: Option<u32>, active_version: u32) -> impl Iterator<Item = Operation> {
+    let versions = active_version.saturating_add(1)..=known_by_all.unwrap_or(0);
     versions.map(|version| Operation::RaiseRules { version })
 }
 

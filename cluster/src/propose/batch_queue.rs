@@ -107,7 +107,7 @@ impl BatchQueue {
     /// Waits until the next batch may start. `before` is the number of commands in the previous one.
     pub(super) async fn acquire_batch_permit(&self, before: usize) -> BatchPermit {
         const NEVER_CLOSED: &str = "this semaphore is never closed";
-        let turn = self.under_way.clone().acquire_owned().await.expect(NEVER_CLOSED);
+        let permit = self.under_way.clone().acquire_owned().await.expect(NEVER_CLOSED);
         let is_busy = before >= BUSY_COMMANDS;
         let growth = match (self.queue().was_full, is_busy) {
             (true, _) => 0,
@@ -128,17 +128,17 @@ impl BatchQueue {
             () = others_ended => {}
             () = sleep(BATCH_DELAY) => {}
         }
-        turn
+        permit
     }
 
-    async fn wait_for_queued(&self, wanted: usize) {
+    async fn wait_for_queued(&self, min_length: usize) {
         loop {
             {
                 let mut queue = self.queue();
-                if queue.tickets.len() >= wanted {
+                if queue.tickets.len() >= min_length {
                     return;
                 }
-                queue.wanted = wanted;
+                queue.wanted = min_length;
             }
             self.arrived.notified().await;
         }
@@ -154,8 +154,8 @@ impl BatchQueue {
         let mut queue = self.queue();
         let tickets = &mut queue.tickets;
         let mut bytes = 0;
-        let most = tickets.len().min(limit_commands);
-        let mut batch = (Vec::with_capacity(most), Vec::with_capacity(most));
+        let capacity = tickets.len().min(limit_commands);
+        let mut batch = (Vec::with_capacity(capacity), Vec::with_capacity(capacity));
         while let Some(next) = tickets.front() {
             bytes += next.command_bytes() + COMMAND_OVERHEAD_BYTES;
             let full = bytes > limit_bytes || batch.0.len() >= limit_commands;
@@ -171,10 +171,12 @@ impl BatchQueue {
         batch
     }
 
-    /// Fails every queued attempt with `why`.
-    pub(super) fn reject_all(&self, why: &AttemptResult) {
+    /// Fails every queued attempt with `result`.
+    pub(super) fn reject_all(&self, result: &AttemptResult) {
         let tickets = std::mem::take(&mut self.queue().tickets);
-        tickets.into_iter().for_each(|ticket| ticket.reject(why.clone()));
+        tickets
+            .into_iter()
+            .for_each(|ticket| ticket.reject(result.clone()));
     }
 
     fn queue(&self) -> MutexGuard<'_, Queue> {
@@ -280,9 +282,9 @@ pub(super) mod tests {
     #[test]
     fn an_admission_permit_is_released_by_its_last_owner() {
         let bytes = Arc::new(Semaphore::new(1000));
-        let held = AdmissionPermit::try_acquire(&bytes, 900).unwrap();
+        let permit = AdmissionPermit::try_acquire(&bytes, 900).unwrap();
         assert!(AdmissionPermit::try_acquire(&bytes, 900).is_none());
-        drop(held);
+        drop(permit);
         assert!(AdmissionPermit::try_acquire(&bytes, 900).is_some());
     }
 }

@@ -65,25 +65,25 @@ impl AppendQueue {
         mut leadership: watch::Receiver<Leadership>,
     ) {
         let mut anchor = clock.anchor();
-        let mut entered = 0;
+        let mut last_batch_size = 0;
         loop {
             self.lane.wait_until_nonempty().await;
-            let seen = leadership.borrow_and_update().clone();
-            if !seen.is_leader() {
+            let current_leadership = leadership.borrow_and_update().clone();
+            if !current_leadership.is_leader() {
                 self.lane.reject_all(&AttemptResult::NotEntered);
                 continue;
             }
             // Get the permit first, so that proposals that arrive during the wait share the entry.
-            let turn = tokio::select! {
+            let permit = tokio::select! {
                 biased;
-                turn = self.lane.acquire_batch_permit(entered) => turn,
+                permit = self.lane.acquire_batch_permit(last_batch_size) => permit,
                 _ = leadership.changed() => continue,
             };
             anchor.mark_unchanged();
-            let Some(stamp) = clock.stamp(seen.term) else {
+            let Some(stamp) = clock.stamp(current_leadership.term) else {
                 // This node was just elected and is still comparing clocks, or must transfer leadership
                 // because of its skew.
-                drop(turn);
+                drop(permit);
                 tokio::select! {
                     biased;
                     _ = anchor.changed() => {}
@@ -102,16 +102,16 @@ impl AppendQueue {
             if proposals.is_empty() {
                 continue;
             }
-            entered = proposals.len();
+            last_batch_size = proposals.len();
             let payload = encode(&Entry { stamp, proposals });
             HANDLES.entry_commands.record(replies.len() as f64);
             HANDLES.entry_bytes.record(payload.len() as f64);
-            let entering = InFlightEntry {
+            let in_flight_entry = InFlightEntry {
                 raft: raft.clone(),
-                term: seen.term,
+                term: current_leadership.term,
                 answers: self.answers.clone(),
             };
-            Runtime::spawn(entering.append(payload, replies, turn));
+            Runtime::spawn(in_flight_entry.append(payload, replies, permit));
         }
     }
 }
@@ -130,13 +130,13 @@ struct InFlightEntry {
 }
 
 impl InFlightEntry {
-    async fn append(self, payload: Bytes, replies: Vec<Reply>, turn: BatchPermit) {
+    async fn append(self, payload: Bytes, replies: Vec<Reply>, permit: BatchPermit) {
         HANDLES.entries_in_flight.increment(1.0);
-        let proposed = self.raft.propose(self.term, payload).await;
+        let result = self.raft.propose(self.term, payload).await;
         HANDLES.entries_in_flight.decrement(1.0);
-        drop(turn);
-        match proposed {
-            Ok(applied) => self.distribute(applied, replies),
+        drop(permit);
+        match result {
+            Ok(proposal_result) => self.distribute(proposal_result, replies),
             Err(ProposeError::NotLeader { .. }) => reply_to_all(replies, &AttemptResult::NotEntered),
             // Not expected: batches are far below the log's size limit, and few are in flight.
             Err(ProposeError::TooLarge { .. } | ProposeError::Busy) => {
@@ -147,9 +147,9 @@ impl InFlightEntry {
         }
     }
 
-    fn distribute(&self, applied: ProposalResult, replies: Vec<Reply>) {
-        let index = applied.position.index;
-        let response: EntryResponse = match codec::decode(&applied.response) {
+    fn distribute(&self, proposal_result: ProposalResult, replies: Vec<Reply>) {
+        let index = proposal_result.position.index;
+        let response: EntryResponse = match codec::decode(&proposal_result.response) {
             Ok(response) => response,
             Err(error) => {
                 tracing::error!(index, %error, "cannot decode the outcomes of a Raft entry");
@@ -160,8 +160,9 @@ impl InFlightEntry {
             tracing::error!(index, "a Raft entry's outcomes and commands differ in number");
             return reply_to_all(replies, &AttemptResult::Unknown);
         }
-        let answered = response.outcomes.iter().flatten().count();
-        self.answers.observe(applied.response.len(), answered);
+        let outcome_count = response.outcomes.iter().flatten().count();
+        self.answers
+            .observe(proposal_result.response.len(), outcome_count);
         for (position, (reply, outcome)) in (0_u32..).zip(replies.into_iter().zip(response.outcomes)) {
             reply.send(match outcome {
                 Some(outcome) => AttemptResult::Applied(CommandResponse {
@@ -180,27 +181,29 @@ impl InFlightEntry {
 
 /// Rejects the proposals that need disk space, so that those that free space are not rejected with them.
 fn keep_space_freeing(proposals: Vec<Proposal>, replies: Vec<Reply>) -> (Vec<Proposal>, Vec<Reply>) {
-    let (relieving, ordinary): (Vec<_>, Vec<_>) = proposals
+    let (exempt_proposals, other_proposals): (Vec<_>, Vec<_>) = proposals
         .into_iter()
         .zip(replies)
         .partition(|(proposal, _)| low_disk_exemptions::is_exempt_command(&proposal.command));
-    for (_, reply) in ordinary {
+    for (_, reply) in other_proposals {
         conclave_raft::storage::space::count_rejection();
         reply.send(AttemptResult::NoSpace);
     }
-    relieving.into_iter().unzip()
+    exempt_proposals.into_iter().unzip()
 }
 
-fn reply_to_all(replies: Vec<Reply>, tried: &AttemptResult) {
-    replies.into_iter().for_each(|reply| reply.send(tried.clone()));
+fn reply_to_all(replies: Vec<Reply>, result: &AttemptResult) {
+    replies.into_iter().for_each(|reply| reply.send(result.clone()));
 }
 
 impl ResponseSizes {
     fn observe(&self, bytes: usize, commands: usize) {
-        let seen = bytes / commands.max(1);
-        let kept = self.bytes_per_command.load(Ordering::Relaxed);
-        self.bytes_per_command
-            .store(seen.max(kept - kept / 8), Ordering::Relaxed);
+        let sample_bytes = bytes / commands.max(1);
+        let estimate_bytes = self.bytes_per_command.load(Ordering::Relaxed);
+        self.bytes_per_command.store(
+            sample_bytes.max(estimate_bytes - estimate_bytes / 8),
+            Ordering::Relaxed,
+        );
     }
 
     fn commands_limit(&self) -> usize {

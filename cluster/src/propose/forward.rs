@@ -51,24 +51,24 @@ impl ForwardQueue {
 
     /// Drains the queue until the node stops.
     pub(crate) async fn run(self: Arc<Self>, raft: RaftNode, mut leadership: watch::Receiver<Leadership>) {
-        let mut sent = 0;
+        let mut last_batch_size = 0;
         loop {
             self.lane.wait_until_nonempty().await;
-            let seen = leadership.borrow_and_update().clone();
-            let (Some(leader), false) = (seen.leader, seen.is_leader()) else {
+            let current_leadership = leadership.borrow_and_update().clone();
+            let (Some(leader), false) = (current_leadership.leader, current_leadership.is_leader()) else {
                 self.lane.reject_all(&AttemptResult::NotEntered);
                 continue;
             };
-            let turn = tokio::select! {
+            let permit = tokio::select! {
                 biased;
-                turn = self.lane.acquire_batch_permit(sent) => turn,
+                permit = self.lane.acquire_batch_permit(last_batch_size) => permit,
                 _ = leadership.changed() => continue,
             };
             let (proposals, replies) = self.lane.take_batch(self.batch_bytes, BATCH_COMMANDS);
             if proposals.is_empty() {
                 continue;
             }
-            sent = proposals.len();
+            last_batch_size = proposals.len();
             metrics::counter!(metric_definitions::PROPOSALS_FORWARDED).increment(replies.len() as u64);
             Runtime::spawn(forward(
                 raft.clone(),
@@ -76,7 +76,7 @@ impl ForwardQueue {
                 leadership.clone(),
                 proposals,
                 replies,
-                turn,
+                permit,
             ));
         }
     }
@@ -88,7 +88,7 @@ async fn forward(
     mut leadership: watch::Receiver<Leadership>,
     proposals: Vec<Proposal>,
     replies: Vec<Reply>,
-    turn: BatchPermit,
+    permit: BatchPermit,
 ) {
     let mut request = buffer_for(&proposals);
     let proposals = proposals
@@ -101,14 +101,14 @@ async fn forward(
         .collect();
     codec::encode_into(&PeerRequest::Propose(proposals), &mut request);
     let request = Bytes::from(request);
-    let answered = tokio::select! {
+    let call_result = tokio::select! {
         biased;
-        answered = raft.call(leader, request, Instant::now() + MESSAGE_TIMEOUT) => answered,
+        result = raft.call(leader, request, Instant::now() + MESSAGE_TIMEOUT) => result,
         // The callers retry with the new leader.
         _ = leadership.wait_for(|now| now.leader != Some(leader)) => Err(CallError::TimedOut { to: leader.to_string() }),
     };
-    drop(turn);
-    let outcomes = match answered.map(|answer| codec::decode(&answer)) {
+    drop(permit);
+    let outcomes = match call_result.map(|response| codec::decode(&response)) {
         Ok(Ok(PeerResponse::Proposed(outcomes))) if outcomes.len() == replies.len() => outcomes,
         Ok(Ok(PeerResponse::Unready)) => vec![AttemptResult::NotEntered; replies.len()],
         Err(CallError::Busy { .. }) => vec![AttemptResult::Overloaded; replies.len()],

@@ -69,9 +69,9 @@ fn is_certificate_revocation(put: &Put) -> bool {
         return false;
     }
     let create = put.create.iter();
-    let described = create.flat_map(|create| [Some(&create.name), create.metadata.as_ref()]);
-    let sealed = described.chain([Some(&put.value), put.metadata.as_ref()]);
-    let bytes = sealed.flatten().map(|sealed| sealed.ciphertext.len());
+    let descriptions = create.flat_map(|create| [Some(&create.name), create.metadata.as_ref()]);
+    let ciphertexts = descriptions.chain([Some(&put.value), put.metadata.as_ref()]);
+    let bytes = ciphertexts.flatten().map(|part| part.ciphertext.len());
     bytes.sum::<usize>() <= REVOCATION_BYTES_MAX
 }
 

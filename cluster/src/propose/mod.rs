@@ -92,8 +92,8 @@ impl Proposer {
     ) -> BoxFuture<'a, Result<CommandResponse, ProposeError>> {
         Box::pin(async move {
             metric_definitions::HANDLES.proposals.increment(1);
-            let proposed = self.propose_within_limits(command, deadline).await;
-            proposed.inspect_err(|error| metric_definitions::failed_proposals(error).increment(1))
+            let result = self.propose_within_limits(command, deadline).await;
+            result.inspect_err(|error| metric_definitions::failed_proposals(error).increment(1))
         })
     }
 
@@ -102,9 +102,9 @@ impl Proposer {
         command: &Command,
         deadline: Instant,
     ) -> Result<CommandResponse, ProposeError> {
-        let mut encoded = Vec::with_capacity(INITIAL_COMMAND_BUFFER_BYTES);
-        codec::encode_into(command, &mut encoded);
-        let command = Bytes::from(encoded);
+        let mut buffer = Vec::with_capacity(INITIAL_COMMAND_BUFFER_BYTES);
+        codec::encode_into(command, &mut buffer);
+        let command = Bytes::from(buffer);
         if command.len() > self.command_limit_bytes {
             return Err(ProposeError::TooLarge {
                 size_bytes: command.len(),
@@ -115,22 +115,22 @@ impl Proposer {
             AdmissionPermit::try_acquire(&self.admission, command.len()).ok_or(ProposeError::Overloaded)?;
         loop {
             let mut retry = RetryState::new(self.new_proposal(command.clone()));
-            let answer = self
+            let response = self
                 .retry_until_deadline(&mut retry, &admission, deadline)
                 .await?;
             let too_late = matches!(
-                answer.outcome,
+                response.outcome,
                 Outcome::Refused {
                     refusal: StepRejection::TooLate,
                     ..
                 }
             );
             match (too_late, retry.maybe_appended) {
-                (false, _) => return Ok(answer),
+                (false, _) => return Ok(response),
                 // An earlier attempt may have been applied, and its outcome has left the retry window.
                 (true, true) => return Err(ProposeError::OutcomeUnknown),
                 // This node was too far behind when it created the proposal. Catch up and create a new one.
-                (true, false) => self.catch_up(answer.index, deadline).await?,
+                (true, false) => self.catch_up(response.index, deadline).await?,
             }
         }
     }
@@ -143,13 +143,13 @@ impl Proposer {
         deadline: Instant,
     ) -> Vec<Result<CommandResponse, ProposeError>> {
         let proposal = self.new_proposal(Bytes::from(codec::encode(command)));
-        let pursuits = (0..copies).map(|_| async {
+        let proposals = (0..copies).map(|_| async {
             let admission = AdmissionPermit::try_acquire(&self.admission, proposal.command.len());
             let admission = admission.ok_or(ProposeError::Overloaded)?;
             self.retry_until_deadline(&mut RetryState::new(proposal.clone()), &admission, deadline)
                 .await
         });
-        join_all(pursuits).await
+        join_all(proposals).await
     }
 
     fn new_proposal(&self, command: Bytes) -> Proposal {
@@ -182,30 +182,30 @@ impl Proposer {
     ) -> Result<CommandResponse, ProposeError> {
         let mut leadership = self.leadership.clone();
         loop {
-            let seen = leadership.borrow_and_update().clone();
-            if seen.stopped {
+            let current_leadership = leadership.borrow_and_update().clone();
+            if current_leadership.stopped {
                 return Err(retry.final_error(ProposeError::Stopping));
             }
             if Instant::now() >= deadline {
                 return Err(retry.final_error(ProposeError::NoLeader));
             }
-            let mut claim = if seen.is_leader() {
+            let mut claim = if current_leadership.is_leader() {
                 self.entries.submit(retry.proposal.clone(), admission.clone())
-            } else if seen.leader.is_some() {
+            } else if current_leadership.leader.is_some() {
                 self.forwards.submit(retry.proposal.clone(), admission.clone())
             } else {
                 // No leader is known; wait for one.
                 let _ = timeout_at(deadline, leadership.changed()).await;
                 continue;
             };
-            let tried = tokio::select! {
+            let result = tokio::select! {
                 biased;
-                tried = claim.result() => tried,
+                result = claim.result() => result,
                 _ = leadership.changed() => abandon_attempt(claim),
                 () = sleep_until(deadline) => abandon_attempt(claim),
             };
-            match tried {
-                AttemptResult::Applied(answer) => return Ok(answer),
+            match result {
+                AttemptResult::Applied(response) => return Ok(response),
                 AttemptResult::NotEntered => retry.set_rejection(None),
                 AttemptResult::Overloaded => retry.set_rejection(Some(ProposeError::Overloaded)),
                 AttemptResult::NoSpace => {
@@ -264,15 +264,15 @@ impl RetryState {
         }
     }
 
-    fn set_rejection(&mut self, why: Option<ProposeError>) {
-        self.refusal = why;
+    fn set_rejection(&mut self, rejection: Option<ProposeError>) {
+        self.refusal = rejection;
     }
 
-    fn final_error(&self, otherwise: ProposeError) -> ProposeError {
+    fn final_error(&self, fallback: ProposeError) -> ProposeError {
         if self.maybe_appended {
             ProposeError::OutcomeUnknown
         } else {
-            self.refusal.clone().unwrap_or(otherwise)
+            self.refusal.clone().unwrap_or(fallback)
         }
     }
 }
@@ -311,8 +311,8 @@ mod tests {
         let take = async || {
             forwards.lane.wait_until_nonempty().await;
             let (proposals, replies) = forwards.lane.take_batch(1 << 20, 1);
-            let taken = proposals.into_iter().zip(replies).next();
-            taken.expect("its caller waits")
+            let first = proposals.into_iter().zip(replies).next();
+            first.expect("its caller waits")
         };
         let (first, reply) = take().await;
         assert_eq!(first.made_at_index, 5);

@@ -74,7 +74,7 @@ impl AttemptHandle {
     /// Waits for the attempt's result.
     pub(crate) async fn result(&mut self) -> AttemptResult {
         match (&mut self.tried).await {
-            Ok(tried) => tried,
+            Ok(result) => result,
             Err(_) if self.state.load(Ordering::Acquire) == TAKEN => AttemptResult::Unknown,
             Err(_) => AttemptResult::NotEntered,
         }
@@ -107,15 +107,15 @@ impl Ticket {
     }
 
     /// Fails the attempt without sending it.
-    pub(super) fn reject(self, why: AttemptResult) {
-        self.reply.send(why);
+    pub(super) fn reject(self, result: AttemptResult) {
+        self.reply.send(result);
     }
 }
 
 impl Reply {
     /// Sends the result to the caller, if it is still waiting.
-    pub(super) fn send(self, tried: AttemptResult) {
-        let _ = self.tried.send(tried);
+    pub(super) fn send(self, result: AttemptResult) {
+        let _ = self.tried.send(result);
     }
 }
 
@@ -126,8 +126,8 @@ mod tests {
     #[tokio::test]
     async fn a_taken_ticket_cannot_be_abandoned() {
         let (ticket, claim) = issue(proposal_of(3), AdmissionPermit::unlimited());
-        let taken = ticket.take();
-        assert!(taken.is_some());
+        let contents = ticket.take();
+        assert!(contents.is_some());
         assert!(!claim.abandon());
     }
 

@@ -100,29 +100,33 @@ impl Barriers {
         let (raft, leadership) = (confirmations.raft.clone(), confirmations.leadership.clone());
         let clocks = confirmations.clocks.clone();
         let latest = Arc::new(Mutex::new(None));
-        let here = confirmations.clone();
-        let leading = Arc::new(SharedRounds::start(move || {
-            let here = here.clone();
-            async move { here.confirm_as_leader().await }
+        let source = confirmations.clone();
+        let leader_rounds = Arc::new(SharedRounds::start(move || {
+            let source = source.clone();
+            async move { source.confirm_as_leader().await }
         }));
-        let (shared, keep) = (leading.clone(), latest.clone());
-        let anywhere = SharedRounds::start(move || {
-            let (confirmations, shared, keep) = (confirmations.clone(), shared.clone(), keep.clone());
+        let (shared_rounds, keep) = (leader_rounds.clone(), latest.clone());
+        let node_rounds = SharedRounds::start(move || {
+            let (confirmations, shared_rounds, keep) =
+                (confirmations.clone(), shared_rounds.clone(), keep.clone());
             async move {
                 // Read the clocks before sending the request: the state will be at least this fresh.
-                let asked = confirmations.clocks.read_both();
-                let read_index = confirmations.request_read_index(&shared).await?;
-                let confirmed = Confirmation { read_index, asked };
-                *keep.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmed);
-                Some(confirmed)
+                let request_time = confirmations.clocks.read_both();
+                let read_index = confirmations.request_read_index(&shared_rounds).await?;
+                let confirmation = Confirmation {
+                    read_index,
+                    asked: request_time,
+                };
+                *keep.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmation);
+                Some(confirmation)
             }
         });
         Self {
             raft,
             clocks,
             leadership,
-            leading,
-            anywhere,
+            leading: leader_rounds,
+            anywhere: node_rounds,
             latest,
             changed: AtomicU64::new(0),
             bound,
@@ -135,24 +139,26 @@ impl Barriers {
     #[inline(never)]
     pub(crate) fn read(&self, deadline: Instant) -> BoxFuture<'_, Result<Freshness, ProposeError>> {
         Box::pin(async move {
-            let confirmed = self.confirm(deadline).await?;
-            self.wait_until_applied(confirmed, deadline).await
+            let confirmation = self.confirm(deadline).await?;
+            self.wait_until_applied(confirmation, deadline).await
         })
     }
 
     /// Bounded staleness: one confirmation serves every poll until it is older than the bound.
     pub(crate) async fn poll(&self, deadline: Instant) -> Result<Freshness, ProposeError> {
-        let mut confirmed = self.latest();
+        let mut confirmation = self.latest();
         loop {
-            if let Some(confirmed) = confirmed.filter(|confirmed| self.age(confirmed) <= self.bound) {
-                let freshness = self.wait_until_applied(confirmed, deadline).await?;
+            if let Some(confirmation) =
+                confirmation.filter(|confirmation| self.age(confirmation) <= self.bound)
+            {
+                let freshness = self.wait_until_applied(confirmation, deadline).await?;
                 // Check again: the wait took time, and the host may have been suspended.
-                if self.age(&confirmed) <= self.bound {
+                if self.age(&confirmation) <= self.bound {
                     metric_definitions::HANDLES.polls_served.increment(1);
                     return Ok(freshness);
                 }
             }
-            confirmed = Some(self.confirm(deadline).await?);
+            confirmation = Some(self.confirm(deadline).await?);
         }
     }
 
@@ -169,16 +175,16 @@ impl Barriers {
 
     /// Age of the last confirmation, if there was one.
     pub(crate) fn staleness(&self) -> Option<Duration> {
-        self.latest().map(|confirmed| self.age(&confirmed))
+        self.latest().map(|confirmation| self.age(&confirmation))
     }
 
     /// Confirms periodically, so that polls find a fresh confirmation and the status shows whether a quorum
     /// responds. Never returns.
     pub(crate) async fn keep_fresh(&self) {
         loop {
-            let started = Instant::now();
+            let start = Instant::now();
             let _ = self.anywhere.next().await;
-            tokio::time::sleep_until(started + self.bound / 2).await;
+            tokio::time::sleep_until(start + self.bound / 2).await;
         }
     }
 
@@ -192,23 +198,23 @@ impl Barriers {
         *self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn age(&self, confirmed: &Confirmation) -> Duration {
+    fn age(&self, confirmation: &Confirmation) -> Duration {
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return Duration::ZERO;
         }
-        self.clocks.elapsed_upper_bound(confirmed.asked)
+        self.clocks.elapsed_upper_bound(confirmation.asked)
     }
 
     async fn confirm(&self, deadline: Instant) -> Result<Confirmation, ProposeError> {
         let mut leadership = self.leadership.clone();
         loop {
-            let seen = leadership.borrow_and_update().clone();
-            if seen.stopped {
+            let current_leadership = leadership.borrow_and_update().clone();
+            if current_leadership.stopped {
                 return Err(ProposeError::Stopping);
             }
             match timeout_at(deadline, self.anywhere.next()).await {
-                Ok(Some(Some(confirmed))) => return Ok(confirmed),
+                Ok(Some(Some(confirmation))) => return Ok(confirmation),
                 Ok(None) => return Err(ProposeError::Stopping),
                 Err(_) => return Err(ProposeError::NoLeader),
                 Ok(Some(None)) if Instant::now() >= deadline => return Err(ProposeError::NoLeader),
@@ -224,15 +230,15 @@ impl Barriers {
 
     async fn wait_until_applied(
         &self,
-        confirmed: Confirmation,
+        confirmation: Confirmation,
         deadline: Instant,
     ) -> Result<Freshness, ProposeError> {
-        let ReadIndex { index, time_ms } = confirmed.read_index;
+        let ReadIndex { index, time_ms } = confirmation.read_index;
         let index = index.max(self.changed.load(Ordering::Acquire));
         if !self.raft.wait_applied(index, deadline).await {
             return Err(ProposeError::NoLeader);
         }
-        let age_ms = u64::try_from(self.age(&confirmed).as_millis()).unwrap_or(u64::MAX);
+        let age_ms = u64::try_from(self.age(&confirmation).as_millis()).unwrap_or(u64::MAX);
         Ok(Freshness {
             index,
             time_ms,
@@ -242,28 +248,28 @@ impl Barriers {
 }
 
 impl ReadIndexSource {
-    async fn request_read_index(&self, leading: &SharedRounds<Option<ReadIndex>>) -> Option<ReadIndex> {
+    async fn request_read_index(&self, leader_rounds: &SharedRounds<Option<ReadIndex>>) -> Option<ReadIndex> {
         let mut leadership = self.leadership.clone();
-        let seen = leadership.borrow_and_update().clone();
-        let leader = seen.leader?;
-        let asked = async {
-            if seen.is_leader() {
-                return leading.next().await.flatten();
+        let current_leadership = leadership.borrow_and_update().clone();
+        let leader = current_leadership.leader?;
+        let call = async {
+            if current_leadership.is_leader() {
+                return leader_rounds.next().await.flatten();
             }
             let request = Bytes::from(codec::encode(&PeerRequest::ReadIndex));
-            let answer = self
+            let response = self
                 .raft
                 .call(leader, request, self.round_deadline())
                 .await
                 .ok()?;
-            match codec::decode(&answer).ok()? {
+            match codec::decode(&response).ok()? {
                 PeerResponse::ReadIndex { index, time_ms } => Some(ReadIndex { index, time_ms }),
                 _ => None,
             }
         };
         tokio::select! {
             biased;
-            read_index = asked => read_index,
+            read_index = call => read_index,
             _ = leadership.changed() => None,
         }
     }
@@ -273,14 +279,14 @@ impl ReadIndexSource {
     }
 
     async fn confirm_as_leader(&self) -> Option<ReadIndex> {
-        let seen = self.leadership.borrow().clone();
-        if !seen.is_leader() {
+        let leadership = self.leadership.borrow().clone();
+        if !leadership.is_leader() {
             return None;
         }
         metrics::counter!(metric_definitions::READ_ROUNDS).increment(1);
         let index = self.raft.read_index(self.round_deadline()).await.ok()?;
         // Until this term's clock is set, the state time stands in for the leader's.
-        let time_ms = self.clock.stamp(seen.term).map_or(0, |stamp| stamp.time_ms);
+        let time_ms = self.clock.stamp(leadership.term).map_or(0, |stamp| stamp.time_ms);
         Some(ReadIndex {
             index,
             time_ms: time_ms.max(self.store.view().time_ms()),

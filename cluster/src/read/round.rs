@@ -27,27 +27,27 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
         F: Fn() -> R + Send + 'static,
         R: Future<Output = T> + Send,
     {
-        let (ask, mut asked) = mpsc::channel::<oneshot::Sender<T>>(WAITERS_MAX);
+        let (requests, mut request_receiver) = mpsc::channel::<oneshot::Sender<T>>(WAITERS_MAX);
         let task = Runtime::spawn(async move {
-            let mut waiting = Vec::new();
-            while asked.recv_many(&mut waiting, WAITERS_MAX).await > 0 {
-                let answer = round().await;
-                for waiter in waiting.drain(..) {
-                    let _ = waiter.send(answer.clone());
+            let mut waiters = Vec::new();
+            while request_receiver.recv_many(&mut waiters, WAITERS_MAX).await > 0 {
+                let result = round().await;
+                for waiter in waiters.drain(..) {
+                    let _ = waiter.send(result.clone());
                 }
             }
         });
         Self {
-            ask,
+            ask: requests,
             task: Mutex::new(Some(task)),
         }
     }
 
     /// The result of a round that starts after this call. `None` once the task has stopped.
     pub(crate) async fn next(&self) -> Option<T> {
-        let (answer, answered) = oneshot::channel();
-        self.ask.send(answer).await.ok()?;
-        answered.await.ok()
+        let (sender, receiver) = oneshot::channel();
+        self.ask.send(sender).await.ok()?;
+        receiver.await.ok()
     }
 
     /// Stops the task; waiting requests get `None`.

@@ -60,8 +60,8 @@ impl SegmentRepairer {
     }
 
     async fn repair_segment(&self, directory: &Path, file: &Arc<AuditFile>) -> io::Result<()> {
-        let hashed = Arc::clone(file);
-        if let Some(corruption) = run_blocking(move || find_corruption(&hashed)).await? {
+        let task_file = Arc::clone(file);
+        if let Some(corruption) = run_blocking(move || find_corruption(&task_file)).await? {
             let source = self.fetch(directory, file).await?;
             metrics::counter!(AUDIT_FILES_REPAIRED).increment(1);
             tracing::error!(

@@ -52,7 +52,7 @@ pub fn repair_before_start(
     options: ClusterOptions,
     rescan: bool,
 ) -> BoxFuture<'static, Result<(), StartError>> {
-    let repairing = async move {
+    let repair_task = async move {
         let listen = options.listen;
         match run_blocking(move || inspect_and_repair_locally(&options, rescan)).await? {
             Some(repair) if !repair.corrupt().is_empty() => fetch_or_wait(repair, listen).await,
@@ -60,7 +60,7 @@ pub fn repair_before_start(
         }
     };
     Box::pin(
-        repairing.map(|result| result.map_err(|error: io::Error| StartError::Storage(error.to_string()))),
+        repair_task.map(|result| result.map_err(|error: io::Error| StartError::Storage(error.to_string()))),
     )
 }
 
@@ -106,10 +106,10 @@ async fn fetch_or_wait(repair: StoppedNodeRepair, listen: SocketAddr) -> io::Res
     let unbound = |error| io::Error::other(format!("the cluster's listener cannot bind {listen}: {error}"));
     let socket = TcpListener::bind(listen).map_err(unbound)?;
     let (_, listener) = tls_network::over_tcp(repair.load_tls()?, socket)?;
-    let serving = repair.own_peer().serve(Box::new(listener), service);
+    let server = repair.own_peer().serve(Box::new(listener), service);
     tokio::select! {
         result = fetch_until_decided(repair) => result,
-        () = serving => unreachable!("it serves until it is dropped"),
+        () = server => unreachable!("it serves until it is dropped"),
     }
 }
 
@@ -177,8 +177,12 @@ impl PeerService for WaitingService {
             let request = codec::decode(&request).ok();
             let response = match request {
                 Some(PeerRequest::AuditFile { file, offset }) if self.names.contains(&from.name) => {
-                    let own = self.files.iter().find(|own| own.record() == file).cloned();
-                    respond(own, offset, false).await
+                    let local_file = self
+                        .files
+                        .iter()
+                        .find(|local_file| local_file.record() == file)
+                        .cloned();
+                    respond(local_file, offset, false).await
                 }
                 _ => PeerResponse::Unready,
             };

@@ -225,12 +225,12 @@ impl StoppedNodeRepair {
             return Ok(());
         }
         let network = TlsNetwork::without_listener(self.load_tls()?);
-        let own = self.own_peer();
+        let local_peer = self.own_peer();
         for (name, address) in others {
             if self.corrupt.is_empty() {
                 break;
             }
-            let reply = match own.connect(&network, &name, &address).await {
+            let reply = match local_peer.connect(&network, &name, &address).await {
                 Ok(mut connection) => self.fetch_from(&name, &mut connection).await?,
                 Err(error) => MemberReply::Unknown(error.to_string()),
             };
@@ -243,18 +243,18 @@ impl StoppedNodeRepair {
     ///
     /// # Errors
     /// Another node may have a copy or is running. Each must have replied that it has none, or be one of those that the
-    /// operator declared `gone`.
-    pub fn into_survivor(self, gone: &[String]) -> io::Result<Survivor> {
+    /// operator listed in `lost_nodes`.
+    pub fn into_survivor(self, lost_nodes: &[String]) -> io::Result<Survivor> {
         let others = self.other_nodes()?;
-        if let Some(name) = gone.iter().find(|name| !others.contains_key(*name)) {
+        if let Some(name) = lost_nodes.iter().find(|name| !others.contains_key(*name)) {
             return Err(io::Error::other(format!(
                 "{name:?} is not another node of this cluster"
             )));
         }
         for name in others.keys() {
-            let refusal = match self.replies.get(name) {
+            let message = match self.replies.get(name) {
                 Some(MemberReply::Waiting) => continue,
-                Some(MemberReply::Unknown(_)) if gone.contains(name) => continue,
+                Some(MemberReply::Unknown(_)) if lost_nodes.contains(name) => continue,
                 Some(MemberReply::Running) => format!(
                     "{name} is running and does not need these files, so nothing has to be recorded as lost: empty \
                      this node's data directory, and it rejoins"
@@ -265,11 +265,11 @@ impl StoppedNodeRepair {
                 ),
                 None => format!("{name} was not asked for a copy"),
             };
-            return Err(io::Error::other(refusal));
+            return Err(io::Error::other(message));
         }
-        let (node, lost) = (self.options.node.clone(), self.corrupt_records());
+        let (node, lost_records) = (self.options.node.clone(), self.corrupt_records());
         drop(self);
-        Ok(Survivor::find(node)?.with_lost_files(lost.iter().map(|record| record.id).collect()))
+        Ok(Survivor::find(node)?.with_lost_files(lost_records.iter().map(|record| record.id).collect()))
     }
 
     /// The files that the state names.
@@ -297,11 +297,11 @@ impl StoppedNodeRepair {
     }
 
     pub(super) fn load_tls(&self) -> io::Result<NodeTls> {
-        let own = CertifiedName {
+        let name = CertifiedName {
             cluster: self.options.node.cluster_name.clone(),
             node: self.options.node.node_name.clone(),
         };
-        NodeTls::load(self.options.tls.clone(), own).map_err(|error| io::Error::other(error.to_string()))
+        NodeTls::load(self.options.tls.clone(), name).map_err(|error| io::Error::other(error.to_string()))
     }
 
     fn passes_quick_check(&self) -> io::Result<bool> {

@@ -85,7 +85,7 @@ pub(super) fn find_corruption(file: &AuditFile) -> io::Result<Option<String>> {
     let directory = file.path().parent().unwrap_or(Path::new(""));
     match verify_file(directory, &file.record(), &mut |_| true) {
         Err(error) if is_corrupt_file_error(&error) => Ok(Some(error.to_string())),
-        verified => verified.map(|_| None),
+        result => result.map(|_| None),
     }
 }
 

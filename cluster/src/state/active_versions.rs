@@ -73,39 +73,39 @@ impl Default for ActiveVersions {
 }
 
 impl ActiveVersions {
-    /// For readers: the secret and the active version under a name key at the moment `at`, if they are
+    /// For readers: the secret and the active version under a name key at `moment`, if they are
     /// cached.
-    pub fn get(&self, place: &NameKey, at: Moment) -> Option<(SecretId, Version)> {
-        let (secret, version) = self.latest(place)?;
+    pub fn get(&self, name_key: &NameKey, moment: Moment) -> Option<(SecretId, Version)> {
+        let (secret, version) = self.latest(name_key)?;
         // Apply marks a secret before it inserts an item that reflects the write.
-        self.is_unwritten_since(&secret, at.entries())
+        self.is_unwritten_since(&secret, moment.entries())
             .then_some((secret, version))
     }
 
-    /// For readers: caches the version that was active at the moment `at`, unless it has limits or its secret
+    /// For readers: caches the version that was active at `moment`, unless it has limits or its secret
     /// was written since.
     pub fn insert_read(
         &self,
-        place: &NameKey,
+        name_key: &NameKey,
         secret: SecretId,
         active: (Version, &VersionRecord),
-        at: Moment,
+        moment: Moment,
     ) {
         let (version, record) = active;
         if !record.is_available_without_limits() {
             return;
         }
-        let (mut bucket, tag) = self.bucket(place);
+        let (mut bucket, tag) = self.bucket(name_key);
         // Apply marks a secret before it takes this lock. If the mark is not visible here, apply comes later
         // and removes the item.
-        if self.is_unwritten_since(&secret, at.entries()) {
+        if self.is_unwritten_since(&secret, moment.entries()) {
             insert(&mut bucket, Item { tag, version, secret });
         }
     }
 
     /// For apply: the secret and the active version under a name key, if they are cached.
-    pub fn latest(&self, place: &NameKey) -> Option<(SecretId, Version)> {
-        let (bucket, tag) = self.bucket(place);
+    pub fn latest(&self, name_key: &NameKey) -> Option<(SecretId, Version)> {
+        let (bucket, tag) = self.bucket(name_key);
         let item = bucket.iter().find(|item| item.tag == tag)?;
         Some((item.secret, item.version))
     }
@@ -114,24 +114,24 @@ impl ActiveVersions {
     /// would not remove the item.
     pub fn insert_latest(
         &self,
-        place: &NameKey,
+        name_key: &NameKey,
         secret: SecretId,
         (version, record): (Version, &VersionRecord),
     ) {
         if record.is_available_without_limits() {
-            let (mut bucket, tag) = self.bucket(place);
+            let (mut bucket, tag) = self.bucket(name_key);
             insert(&mut bucket, Item { tag, version, secret });
         }
     }
 
     /// For apply: notes that the Raft entry at `position` changes a secret or one of its versions, or gives
     /// the secret's name key to another.
-    pub fn invalidate(&self, secret: SecretId, place: Option<NameKey>, position: LogPosition) {
+    pub fn invalidate(&self, secret: SecretId, name_key: Option<NameKey>, position: LogPosition) {
         self.mark_secret(&secret.0, Moment::after(Some(position)));
-        if let Some(place) = place {
-            let (mut bucket, tag) = self.bucket(&place);
-            if let Some(found) = bucket.iter().position(|item| item.tag == tag) {
-                bucket.swap_remove(found);
+        if let Some(name_key) = name_key {
+            let (mut bucket, tag) = self.bucket(&name_key);
+            if let Some(position) = bucket.iter().position(|item| item.tag == tag) {
+                bucket.swap_remove(position);
             }
         }
     }
@@ -167,8 +167,8 @@ impl ActiveVersions {
         self.written[mark(secret)].store(from.entries(), Ordering::Release);
     }
 
-    fn bucket(&self, place: &NameKey) -> (MutexGuard<'_, Vec<Item>>, Tag) {
-        let hash = blake3::keyed_hash(&self.hash_key, &place.to_key());
+    fn bucket(&self, name_key: &NameKey) -> (MutexGuard<'_, Vec<Item>>, Tag) {
+        let hash = blake3::keyed_hash(&self.hash_key, &name_key.to_key());
         let [low, high, rest @ ..] = hash.as_bytes();
         let number = usize::from(u16::from_le_bytes([*low, *high])) % BUCKETS;
         let tag = *rest.first_chunk().expect("the hash is longer than a tag");

@@ -53,8 +53,8 @@ impl AuditFiles {
             (FileKind::Heads, "heads"),
             (FileKind::Pruned, "pruned"),
         ] {
-            let of_kind = files.iter().filter(|file| file.record().id.kind == kind);
-            let size_bytes: u64 = of_kind.map(|file| file.record().size_bytes).sum();
+            let matching_files = files.iter().filter(|file| file.record().id.kind == kind);
+            let size_bytes: u64 = matching_files.map(|file| file.record().size_bytes).sum();
             gauge!(AUDIT_FILE_BYTES, "kind" => label).set(size_bytes as f64);
             total_bytes += size_bytes;
         }
@@ -67,37 +67,46 @@ impl AuditFiles {
 
 /// Loads the segments of a database that is not being written, and checks the sizes of their files.
 pub fn load_segments(database: &Database, directory: &Arc<AuditDirectory>) -> io::Result<SegmentSet> {
-    let Some((meta, adopted)) = stored_records(database)? else {
+    let Some((meta, adopted_records)) = stored_records(database)? else {
         return Ok(SegmentSet::default());
     };
-    let in_memory = [meta.closed.map(|(extent, _)| extent), meta.open];
-    let extents = adopted.iter().map(|record| record.extent);
-    let extents: Vec<Extent> = extents.chain(in_memory.into_iter().flatten()).collect();
+    let unadopted_extents = [meta.closed.map(|(extent, _)| extent), meta.open];
+    let extents = adopted_records.iter().map(|record| record.extent);
+    let extents: Vec<Extent> = extents.chain(unadopted_extents.into_iter().flatten()).collect();
     if extents
         .windows(2)
         .any(|pair| pair[0].end_leaf != pair[1].first_leaf)
     {
         return Err(database.corruption_error(Table::AuditSegment, "a segment is missing"));
     }
-    let [closed, open] = in_memory.map(|extent| extent.map(|extent| load_blocks(database, extent)));
-    SegmentSet::load(directory, meta, &adopted, closed.transpose()?, open.transpose()?)
+    let [closed_segment, open] =
+        unadopted_extents.map(|extent| extent.map(|extent| load_blocks(database, extent)));
+    SegmentSet::load(
+        directory,
+        meta,
+        &adopted_records,
+        closed_segment.transpose()?,
+        open.transpose()?,
+    )
 }
 
 /// The files that a database names. It must not be written meanwhile.
 pub fn named_files(database: &Database) -> io::Result<Vec<FileId>> {
-    let Some((meta, adopted)) = stored_records(database)? else {
+    let Some((meta, adopted_records)) = stored_records(database)? else {
         return Ok(Vec::new());
     };
-    Ok(file_records(&meta, &adopted).map(|file| file.id).collect())
+    Ok(file_records(&meta, &adopted_records)
+        .map(|file| file.id)
+        .collect())
 }
 
 /// The files that these rows name: the segments in order, then the heads file, then the pruned file.
 pub(super) fn file_records(
     meta: &SegmentsMeta,
-    adopted: &[SegmentRecord],
+    adopted_records: &[SegmentRecord],
 ) -> impl Iterator<Item = FileRecord> {
     let tables = meta.heads.into_iter().chain(meta.pruned).map(|table| table.file);
-    adopted
+    adopted_records
         .iter()
         .filter_map(SegmentRecord::stored_file)
         .chain(tables)
@@ -151,16 +160,16 @@ pub(super) fn stored_records(database: &Database) -> io::Result<Option<(Segments
         return Err(database.corruption_error(Table::AuditSegment, "it is missing"));
     }
     let mut cursor = database.scan_uncached(Table::AuditSegment, &KeyRange::default());
-    let mut adopted = Vec::new();
+    let mut adopted_records = Vec::new();
     while let Some((_, row)) = cursor.next()? {
-        adopted.push(database.decode(Table::AuditSegment, row)?);
+        adopted_records.push(database.decode(Table::AuditSegment, row)?);
     }
-    Ok(Some((meta, adopted)))
+    Ok(Some((meta, adopted_records)))
 }
 
 /// Loads a segment that is not adopted from its block rows.
 pub(super) fn load_blocks(database: &Database, extent: Extent) -> io::Result<Segment> {
-    let corrupt = |what: &str| database.corruption_error(Table::AuditBlock, what);
+    let corrupt = |reason: &str| database.corruption_error(Table::AuditBlock, reason);
     if !database.has(Table::AuditBlock) {
         return Err(corrupt("it is missing"));
     }
@@ -184,18 +193,18 @@ pub(super) fn load_blocks(database: &Database, extent: Extent) -> io::Result<Seg
 
 /// Deletes retired files, and the output of jobs whose adoption was not flushed.
 fn delete_unnamed_files(directory: &Path, set: &SegmentSet) -> io::Result<()> {
-    let named: BTreeSet<String> = set.files().iter().map(|file| file.record().id.name()).collect();
+    let live_names: BTreeSet<String> = set.files().iter().map(|file| file.record().id.name()).collect();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
         if let Some(name) = entry.file_name().to_str()
             && is_audit_file_name(name)
-            && !named.contains(name)
+            && !live_names.contains(name)
             // A reader of the state that was open before may be deleting it too.
             && let Err(error) = fs::remove_file(entry.path())
             && error.kind() != io::ErrorKind::NotFound
         {
-            let what = format!("cannot delete {}: {error}", entry.path().display());
-            return Err(io::Error::new(error.kind(), what));
+            let message = format!("cannot delete {}: {error}", entry.path().display());
+            return Err(io::Error::new(error.kind(), message));
         }
     }
     Ok(())
@@ -203,7 +212,7 @@ fn delete_unnamed_files(directory: &Path, set: &SegmentSet) -> io::Result<()> {
 
 impl NameKeyRows for Database {
     fn visit(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord) -> io::Result<()>) -> io::Result<()> {
-        let corrupt = |what: &str| self.corruption_error(Table::Place, what);
+        let corrupt = |reason: &str| self.corruption_error(Table::Place, reason);
         let mut cursor = self.scan_uncached(Table::Place, &KeyRange::default());
         while let Some((key, row)) = cursor.next()? {
             let key = key.try_into().map_err(|_| corrupt("a key is malformed"))?;

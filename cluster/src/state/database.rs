@@ -221,8 +221,8 @@ impl Database {
         metrics::counter!(STATE_ROWS_READ).absolute(ROWS_READ.load(Ordering::Relaxed));
         self.figures.show(Table::ALL.map(|table| {
             let property = move |name: &str| {
-                let found = self.rocks.property_value_cf(self.family(table), name);
-                found.ok().flatten()
+                let property = self.rocks.property_value_cf(self.family(table), name);
+                property.ok().flatten()
             };
             (table.name(), property)
         }));
@@ -268,11 +268,11 @@ impl Database {
     }
 
     /// Builds the error for corruption in a table.
-    pub fn corruption_error(&self, table: Table, what: &str) -> io::Error {
+    pub fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
-                "state database {}: column family {}: {what}",
+                "state database {}: column family {}: {reason}",
                 self.directory().display(),
                 table.name()
             ),
@@ -408,39 +408,40 @@ fn database_options() -> Options {
 /// The column families on disk, including those from a newer build: RocksDB must open all of them.
 fn stored_families(directory: &Path) -> BTreeSet<String> {
     // There are none before the first start. Opening reports any other error.
-    let stored = DB::list_cf(&Options::default(), directory).unwrap_or_default();
-    stored.into_iter().collect()
+    let families = DB::list_cf(&Options::default(), directory).unwrap_or_default();
+    families.into_iter().collect()
 }
 
 /// Fails if a table file is missing or truncated. RocksDB checks only a few files when it opens, and the
 /// others when they are first read.
 fn check_tables(rocks: &DB, directory: &Path) -> io::Result<()> {
-    let failed = |error| rocks_error(directory, None, &error);
+    let map_error = |error| rocks_error(directory, None, &error);
     // Compaction starts on open, and files that it replaces during the check must not look lost.
-    rocks.disable_file_deletions().map_err(failed)?;
-    for table in rocks.live_files().map_err(failed)? {
+    rocks.disable_file_deletions().map_err(map_error)?;
+    for table in rocks.live_files().map_err(map_error)? {
         let path = directory.join(table.name.trim_start_matches('/'));
-        let found = fs::metadata(&path).map(|metadata| metadata.len());
-        if found.as_ref().ok() != Some(&(table.size as u64)) {
-            let found = found.map_or_else(|error| error.to_string(), |bytes| format!("it has {bytes} bytes"));
-            let what = format!(
-                "{}: {found}, and should have {} bytes",
+        let size = fs::metadata(&path).map(|metadata| metadata.len());
+        if size.as_ref().ok() != Some(&(table.size as u64)) {
+            let size_text =
+                size.map_or_else(|error| error.to_string(), |bytes| format!("it has {bytes} bytes"));
+            let message = format!(
+                "{}: {size_text}, and should have {} bytes",
                 path.display(),
                 table.size
             );
-            return Err(io::Error::new(io::ErrorKind::InvalidData, what));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         }
     }
-    rocks.enable_file_deletions().map_err(failed)
+    rocks.enable_file_deletions().map_err(map_error)
 }
 
 fn descriptors(families: BTreeSet<String>) -> Vec<ColumnFamilyDescriptor> {
     let cache = Cache::new_lru_cache(BLOCK_CACHE_BYTES);
-    let described = |name: String| {
+    let descriptor = |name: String| {
         let table = Table::ALL.into_iter().find(|table| table.name() == name);
         ColumnFamilyDescriptor::new(name, table_options(table, &cache))
     };
-    families.into_iter().map(described).collect()
+    families.into_iter().map(descriptor).collect()
 }
 
 /// `table` is `None` for a column family from a newer build.

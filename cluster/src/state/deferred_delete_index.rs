@@ -19,11 +19,11 @@ pub struct DeferredDeleteIndex {
 impl DeferredDeleteIndex {
     /// Loads the index from the database.
     pub fn load(database: &Database) -> io::Result<Self> {
-        let (all, order) = (KeyRange::default(), Direction::Ascending);
-        let cursor = |table| database.cursor(table, &all, order, ReadOptions::default());
+        let (range, order) = (KeyRange::default(), Direction::Ascending);
+        let cursor = |table| database.cursor(table, &range, order, ReadOptions::default());
         let mut rows = VecDeque::new();
-        let mut stored = cursor(Table::LingeringValues);
-        while let Some((key, _)) = stored.next()? {
+        let mut group_cursor = cursor(Table::LingeringValues);
+        while let Some((key, _)) = group_cursor.next()? {
             rows.push_back(key.to_vec());
         }
         Ok(Self {

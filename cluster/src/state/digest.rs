@@ -49,10 +49,10 @@ impl Digest {
     pub fn remove_term(&mut self, term: DigestTerm) {
         let mut borrow = false;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
-            let (difference, under) = limb.overflowing_sub(term);
+            let (difference, underflow) = limb.overflowing_sub(term);
             let (difference, under_again) = difference.overflowing_sub(u64::from(borrow));
             *limb = difference;
-            borrow = under || under_again;
+            borrow = underflow || under_again;
         }
     }
 

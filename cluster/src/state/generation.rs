@@ -64,9 +64,9 @@ pub fn copy(root: &Path, to: &Path) -> io::Result<()> {
     let directory = current(root)?;
     create_directory_durably(to)?;
     let name = format!("{PREFIX}1");
-    let copied = to.join(&name);
-    link_or_copy_files(&directory, &copied)?;
-    sync_files(&copied)?;
+    let destination = to.join(&name);
+    link_or_copy_files(&directory, &destination)?;
+    sync_files(&destination)?;
     write_pointer(to, &name)
 }
 
@@ -77,7 +77,7 @@ fn link_or_copy_files(directory: &Path, next: &Path) -> io::Result<()> {
         let entry = entry?;
         let (from, to) = (entry.path(), next.join(entry.file_name()));
         let is_audit_file = entry.file_name().to_str().is_some_and(is_audit_file_name);
-        if is_audit_file || from.extension().is_some_and(|ending| ending == "sst") {
+        if is_audit_file || from.extension().is_some_and(|extension| extension == "sst") {
             fs::hard_link(from, to)?;
         } else {
             fs::copy(from, to)?;
@@ -143,8 +143,11 @@ fn sync_files(directory: &Path) -> io::Result<()> {
     sync_directory(directory)
 }
 
-fn corruption_error(path: &Path, what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", path.display()))
+fn corruption_error(path: &Path, reason: &str) -> io::Error {
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        format!("{}: {reason}", path.display()),
+    )
 }
 
 #[cfg(test)]

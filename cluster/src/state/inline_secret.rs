@@ -53,19 +53,19 @@ pub struct InlineSecret {
 
 impl InlineSecret {
     /// The secret's current record: its own row, overridden by the inline fields.
-    pub fn merge_into(&self, stored: SecretRecord) -> SecretRecord {
+    pub fn merge_into(&self, stored_record: SecretRecord) -> SecretRecord {
         SecretRecord {
             changed_ms: self.changed_ms,
             active: self.active,
             used: self.used.clone(),
             revision: self.revision,
             sealed_revision: self.sealed_revision,
-            ..stored
+            ..stored_record
         }
     }
 
     /// Whether the secret's own row already matches `record` in all other fields, and so needs no rewrite.
-    pub fn other_fields_match(stored: &SecretRecord, record: &SecretRecord) -> bool {
+    pub fn other_fields_match(stored_record: &SecretRecord, record: &SecretRecord) -> bool {
         let SecretRecord {
             place,
             name,
@@ -78,7 +78,7 @@ impl InlineSecret {
             used: _,
             revision: _,
             sealed_revision: _,
-        } = stored;
+        } = stored_record;
         // Listings take the active version from the secret's own row.
         (place, active, made_ms, deleted) == (&record.place, &record.active, &record.made_ms, &record.deleted)
             && (name, metadata, settings) == (&record.name, &record.metadata, &record.settings)
@@ -87,7 +87,7 @@ impl InlineSecret {
     /// The copy of a version's row, if there is one.
     pub fn version(&self, number: Version) -> Option<&VersionRecord> {
         let mut copies = self.versions.iter();
-        copies.find_map(|(copied, version)| (*copied == number).then_some(version))
+        copies.find_map(|(copy_number, version)| (*copy_number == number).then_some(version))
     }
 }
 
@@ -104,8 +104,8 @@ pub struct NameKeyRow {
 
 impl NameKeyRow {
     /// Reads a name key's row. A missing row reads as empty.
-    pub fn load<R: Rows>(rows: &R, place: NameKey) -> io::Result<Self> {
-        let Some(row) = rows.row(Table::Place, &place.to_key())? else {
+    pub fn load<R: Rows>(rows: &R, name_key: NameKey) -> io::Result<Self> {
+        let Some(row) = rows.row(Table::Place, &name_key.to_key())? else {
             return Ok(Self::default());
         };
         Self::decode(&row).map_err(|error| rows.corruption_error(Table::Place, &error.to_string()))
@@ -200,5 +200,5 @@ impl NameKeyRow {
 pub fn inline_location(secret: &SecretRecord) -> Option<NameKey> {
     secret
         .place
-        .filter(|place| place.namespace != NameHmac::SYSTEM_NAMESPACE)
+        .filter(|name_key| name_key.namespace != NameHmac::SYSTEM_NAMESPACE)
 }

@@ -20,10 +20,10 @@ pub enum Direction {
 
 impl Direction {
     /// Which of two keys is visited first.
-    pub fn compare(self, one: &[u8], other: &[u8]) -> cmp::Ordering {
+    pub fn compare(self, first: &[u8], other: &[u8]) -> cmp::Ordering {
         match self {
-            Self::Ascending => one.cmp(other),
-            Self::Descending => other.cmp(one),
+            Self::Ascending => first.cmp(other),
+            Self::Descending => other.cmp(first),
         }
     }
 }

@@ -34,8 +34,8 @@ impl StateView {
             return Ok(None);
         };
         let now_ms = now_ms.max(self.time_ms());
-        let is_living =
-            record.is_valid_at(now_ms) && all_ancestors(self, &record, |above| above.is_valid_at(now_ms))?;
+        let is_living = record.is_valid_at(now_ms)
+            && all_ancestors(self, &record, |ancestor| ancestor.is_valid_at(now_ms))?;
         Ok(Some(record.view(lease, content, is_living)))
     }
 
@@ -127,31 +127,33 @@ impl StateView {
 pub fn valid_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
     let record: Option<LeaseRecord> = rows.get(Table::Lease, &lease.0)?;
     match record.filter(|record| record.is_valid_at(now_ms)) {
-        Some(record) if all_ancestors(rows, &record, |above| above.is_valid_at(now_ms))? => Ok(Some(record)),
+        Some(record) if all_ancestors(rows, &record, |ancestor| ancestor.is_valid_at(now_ms))? => {
+            Ok(Some(record))
+        }
         _ => Ok(None),
     }
 }
 
-/// Whether all ancestors of a lease satisfy `lives`. The chain stops at a released lease, whose row stays
+/// Whether all ancestors of a lease satisfy `is_valid`. The chain stops at a released lease, whose row stays
 /// while it has children. So a missing ancestor has ended.
 pub fn all_ancestors(
     rows: &impl Rows,
     record: &LeaseRecord,
-    lives: impl Fn(&LeaseRecord) -> bool,
+    is_valid: impl Fn(&LeaseRecord) -> bool,
 ) -> io::Result<bool> {
-    let (mut parent, mut made_ms) = (record.parent, record.made_ms);
+    let (mut parent, mut created_ms) = (record.parent, record.made_ms);
     for _ in 0..record.depth {
         let Some(id) = parent else { break };
-        let above: Option<LeaseRecord> = rows.get(Table::Lease, &id.0)?;
+        let ancestor: Option<LeaseRecord> = rows.get(Table::Lease, &id.0)?;
         // A parent newer than its child reuses the ID of an ended lease. This keeps an attacker with a node
         // certificate from reviving a child by recreating its parent.
-        let Some(above) = above.filter(|above| above.made_ms <= made_ms) else {
+        let Some(ancestor) = ancestor.filter(|ancestor| ancestor.made_ms <= created_ms) else {
             return Ok(false);
         };
-        match above.state {
+        match ancestor.state {
             LeaseState::Released { .. } => return Ok(true),
-            _ if !lives(&above) => return Ok(false),
-            _ => (parent, made_ms) = (above.parent, above.made_ms),
+            _ if !is_valid(&ancestor) => return Ok(false),
+            _ => (parent, created_ms) = (ancestor.parent, ancestor.made_ms),
         }
     }
     Ok(parent.is_none())

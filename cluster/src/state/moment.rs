@@ -8,8 +8,8 @@ pub struct Moment(pub(super) u64);
 
 impl Moment {
     /// The moment after applying this position.
-    pub fn after(applied: Option<LogPosition>) -> Self {
-        Self(applied.map_or(0, |position| position.index + 1))
+    pub fn after(last_applied: Option<LogPosition>) -> Self {
+        Self(last_applied.map_or(0, |position| position.index + 1))
     }
 
     /// Number of applied entries.

@@ -26,13 +26,13 @@ pub struct NameKeySecrets {
 
 impl StateView {
     /// The secret that currently has this name key.
-    pub fn secret_at(&self, place: &NameKey) -> io::Result<Option<SecretId>> {
-        Ok(self.name_key_row_prefix::<Option<SecretId>>(place)?.flatten())
+    pub fn secret_at(&self, name_key: &NameKey) -> io::Result<Option<SecretId>> {
+        Ok(self.name_key_row_prefix::<Option<SecretId>>(name_key)?.flatten())
     }
 
     /// A name key's secrets; `None` if it never had a secret or an audit entry.
-    pub fn name_key_secrets(&self, place: &NameKey) -> io::Result<Option<NameKeySecrets>> {
-        self.name_key_row_prefix(place)
+    pub fn name_key_secrets(&self, name_key: &NameKey) -> io::Result<Option<NameKeySecrets>> {
+        self.name_key_row_prefix(name_key)
     }
 
     /// All name keys in a store, by the HMAC of the name. They include those that have only audit entries.
@@ -44,60 +44,63 @@ impl StateView {
         self.list_name_keys_after(namespace, store, &[], None, usize::MAX)
     }
 
-    /// Like [`Self::list_name_keys`], but only up to `limit` names whose HMAC starts with `beginning` and follows
-    /// `after`.
+    /// Like [`Self::list_name_keys`], but only up to `limit` names whose HMAC starts with `prefix` and
+    /// follows `after`.
     pub fn list_name_keys_after(
         &self,
         namespace: NameHmac,
         store: NameHmac,
-        beginning: &[u8],
+        prefix: &[u8],
         after: Option<NameHmac>,
         limit: usize,
     ) -> io::Result<Vec<(NameHmac, NameKeySecrets)>> {
-        let mut range = KeyRange::prefix(&[&namespace.0[..], &store.0, beginning].concat());
+        let mut range = KeyRange::prefix(&[&namespace.0[..], &store.0, prefix].concat());
         if let Some(after) = after {
             range.start = [&namespace.0[..], &store.0, &after.0, &[0]].concat();
         }
         let mut cursor = self.cursor(Table::Place, &range, Direction::Ascending);
-        let mut places = Vec::new();
-        while places.len() < limit
+        let mut entries = Vec::new();
+        while entries.len() < limit
             && let Some((key, row)) = cursor.next()?
         {
             let key = key
                 .try_into()
                 .map_err(|_| self.corruption_error(Table::Place, "a key is malformed"))?;
-            places.push((NameKey::from_key(key).name, self.decode_name_key_row_prefix(row)?));
+            entries.push((NameKey::from_key(key).name, self.decode_name_key_row_prefix(row)?));
         }
-        Ok(places)
+        Ok(entries)
     }
 
     /// Whether a name key ever had an audit entry, even a pruned one. It may search audit segments, so it blocks.
-    pub fn has_audit_entries(&self, place: &NameKey) -> io::Result<bool> {
-        segments::has_audit_entries(self, *place)
+    pub fn has_audit_entries(&self, name_key: &NameKey) -> io::Result<bool> {
+        segments::has_audit_entries(self, *name_key)
     }
 
     /// The leaf preimage of a name key's last pruned audit entry. It may search audit segments, so it blocks.
-    pub fn last_pruned(&self, place: &NameKey) -> io::Result<Option<PrunedPreimage>> {
-        segments::last_pruned(self, *place)
+    pub fn last_pruned(&self, name_key: &NameKey) -> io::Result<Option<PrunedPreimage>> {
+        segments::last_pruned(self, *name_key)
     }
 
     /// Like [`Self::prove_name_keys`], for one name key.
-    pub fn prove_name_key(&self, place: &NameKey) -> io::Result<NameKeyProof> {
-        Ok(self.prove_name_keys(&[*place])?.remove(0))
+    pub fn prove_name_key(&self, name_key: &NameKey) -> io::Result<NameKeyProof> {
+        Ok(self.prove_name_keys(&[*name_key])?.remove(0))
     }
 
     /// The Merkle map's proof for each name key. Use a view at an entry that saved the roots: in any other,
     /// the map may be out of date or must be hashed first. It searches the newest audit segments, so it blocks,
     /// and one call for many name keys is much cheaper than one for each.
-    pub fn prove_name_keys(&self, places: &[NameKey]) -> io::Result<Vec<NameKeyProof>> {
-        let paths: Vec<_> = places.iter().copied().map(NameKeyPath::of).collect();
+    pub fn prove_name_keys(&self, name_keys: &[NameKey]) -> io::Result<Vec<NameKeyProof>> {
+        let paths: Vec<_> = name_keys.iter().copied().map(NameKeyPath::of).collect();
         segments::prove(self, &paths)
     }
 
     /// Decodes the first fields of a name key's row. The audit fields of a [`NameKeyRecord`] cover only the
     /// entries from before state machine version 12.
-    pub(crate) fn name_key_row_prefix<T: DeserializeOwned>(&self, place: &NameKey) -> io::Result<Option<T>> {
-        let row = self.row(Table::Place, &place.to_key())?;
+    pub(crate) fn name_key_row_prefix<T: DeserializeOwned>(
+        &self,
+        name_key: &NameKey,
+    ) -> io::Result<Option<T>> {
+        let row = self.row(Table::Place, &name_key.to_key())?;
         row.map(|row| self.decode_name_key_row_prefix(&row)).transpose()
     }
 
@@ -107,8 +110,8 @@ impl StateView {
         Ok(prefix)
     }
 
-    fn with_chain_head(&self, place: NameKey, secrets: NameKeySecrets) -> io::Result<NameKeyRecord> {
-        let head = segments::chain_head(self, place)?.unwrap_or_default();
+    fn with_chain_head(&self, name_key: NameKey, secrets: NameKeySecrets) -> io::Result<NameKeyRecord> {
+        let head = segments::chain_head(self, name_key)?.unwrap_or_default();
         Ok(NameKeyRecord {
             secret: secrets.secret,
             tombstones: secrets.tombstones,
@@ -122,10 +125,10 @@ impl StateView {
 impl StateView {
     /// A name key's record.
     #[deprecated(note = "searches the audit log; use `secret_at`, `name_key_secrets` or `has_audit_entries`")]
-    pub fn name_key_record(&self, place: &NameKey) -> io::Result<Option<NameKeyRecord>> {
-        let secrets = self.name_key_secrets(place)?;
+    pub fn name_key_record(&self, name_key: &NameKey) -> io::Result<Option<NameKeyRecord>> {
+        let secrets = self.name_key_secrets(name_key)?;
         secrets
-            .map(|secrets| self.with_chain_head(*place, secrets))
+            .map(|secrets| self.with_chain_head(*name_key, secrets))
             .transpose()
     }
 
@@ -139,33 +142,33 @@ impl StateView {
         self.name_keys_after(namespace, store, &[], None, usize::MAX)
     }
 
-    /// Like [`Self::name_keys`], but only up to `limit` names whose HMAC starts with `beginning` and follows
+    /// Like [`Self::name_keys`], but only up to `limit` names whose HMAC starts with `prefix` and follows
     /// `after`.
     #[deprecated(note = "searches the audit log for each name; use `list_name_keys_after`")]
     pub fn name_keys_after(
         &self,
         namespace: NameHmac,
         store: NameHmac,
-        beginning: &[u8],
+        prefix: &[u8],
         after: Option<NameHmac>,
         limit: usize,
     ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
         let mut records = Vec::new();
-        for (name, secrets) in self.list_name_keys_after(namespace, store, beginning, after, limit)? {
-            let place = NameKey {
+        for (name, secrets) in self.list_name_keys_after(namespace, store, prefix, after, limit)? {
+            let name_key = NameKey {
                 namespace,
                 store,
                 name,
             };
-            records.push((name, self.with_chain_head(place, secrets)?));
+            records.push((name, self.with_chain_head(name_key, secrets)?));
         }
         Ok(records)
     }
 
     #[doc(hidden)]
     #[deprecated(note = "searches the audit log; use `secret_at`, `name_key_secrets` or `has_audit_entries`")]
-    pub fn place(&self, place: &NameKey) -> io::Result<Option<NameKeyRecord>> {
-        self.name_key_record(place)
+    pub fn place(&self, name_key: &NameKey) -> io::Result<Option<NameKeyRecord>> {
+        self.name_key_record(name_key)
     }
 
     #[doc(hidden)]
@@ -180,16 +183,16 @@ impl StateView {
         &self,
         namespace: NameHmac,
         store: NameHmac,
-        beginning: &[u8],
+        prefix: &[u8],
         after: Option<NameHmac>,
         limit: usize,
     ) -> io::Result<Vec<(NameHmac, NameKeyRecord)>> {
-        self.name_keys_after(namespace, store, beginning, after, limit)
+        self.name_keys_after(namespace, store, prefix, after, limit)
     }
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `prove_name_key`")]
-    pub fn prove_place(&self, place: &NameKey) -> io::Result<NameKeyProof> {
-        self.prove_name_key(place)
+    pub fn prove_place(&self, name_key: &NameKey) -> io::Result<NameKeyProof> {
+        self.prove_name_key(name_key)
     }
 }

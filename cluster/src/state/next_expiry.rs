@@ -30,18 +30,18 @@ pub(super) fn due_ms(view: &StateView) -> io::Result<Option<u64>> {
 /// When the oldest audit entry reaches the age limit, or immediately if pruning is in progress. Gap entries
 /// alone are never due.
 fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
-    let (meta, keeping) = (view.meta(), view.audit_retention_state()?.unwrap_or_default());
+    let (meta, retention) = (view.meta(), view.audit_retention_state()?.unwrap_or_default());
     let mut records = view.cursor(Table::Audit, &meta.audit.remaining_range(), Direction::Ascending);
     let mut gaps = 0;
     while let Some((key, row)) = records.next()? {
         let index = AuditKey::from_key(key).map_or(u64::MAX, |key| key.index);
-        if !may_be_pruned(view, &keeping, index) {
+        if !may_be_pruned(view, &retention, index) {
             return Ok(None);
         }
         if meta.audit.pruning {
             return Ok(Some(0));
         }
-        let Some(keep_ms) = keeping.keep_ms else {
+        let Some(keep_ms) = retention.keep_ms else {
             return Ok(None);
         };
         let record: AuditRecord = view.decode(Table::Audit, row)?;
@@ -50,32 +50,32 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
         if record.action != Action::Prune || gaps >= MaintenanceLimits::for_version(meta.rules_version).pruned
         {
             let too_old_ms = record.time_ms.saturating_add(keep_ms);
-            return Ok(Some(too_old_ms.max(keeping.look_ms)));
+            return Ok(Some(too_old_ms.max(retention.look_ms)));
         }
     }
-    blocks_due_ms(view, &keeping)
+    blocks_due_ms(view, &retention)
 }
 
 /// Like [`audit_due_ms`], for the audit entries in blocks, which follow those in rows.
-fn blocks_due_ms(view: &StateView, keeping: &AuditRetentionState) -> io::Result<Option<u64>> {
+fn blocks_due_ms(view: &StateView, retention: &AuditRetentionState) -> io::Result<Option<u64>> {
     let (segments, audit) = (view.audit_segments(), &view.meta().audit);
     if audit.pruning {
         let oldest = apply::oldest_block_index(segments, audit)?;
         return Ok(oldest
-            .is_some_and(|index| may_be_pruned(view, keeping, index))
+            .is_some_and(|index| may_be_pruned(view, retention, index))
             .then_some(0));
     }
-    let Some(keep_ms) = keeping.keep_ms else {
+    let Some(keep_ms) = retention.keep_ms else {
         return Ok(None);
     };
     let oldest = apply::oldest_expiring_block(segments, audit)?;
-    let oldest = oldest.filter(|(index, _)| may_be_pruned(view, keeping, *index));
-    Ok(oldest.map(|(_, time_ms)| time_ms.saturating_add(keep_ms).max(keeping.look_ms)))
+    let oldest = oldest.filter(|(index, _)| may_be_pruned(view, retention, *index));
+    Ok(oldest.map(|(_, time_ms)| time_ms.saturating_add(keep_ms).max(retention.look_ms)))
 }
 
 /// Whether the retention setting allows pruning the audit entries of the Raft entry at `index`.
-fn may_be_pruned(view: &StateView, keeping: &AuditRetentionState, index: u64) -> bool {
-    view.meta().retention.at_limit != AuditLimitAction::PruneArchived || index < keeping.archived_before
+fn may_be_pruned(view: &StateView, retention: &AuditRetentionState, index: u64) -> bool {
+    view.meta().retention.at_limit != AuditLimitAction::PruneArchived || index < retention.archived_before
 }
 
 /// Immediately if leaves of pruned audit entries wait to be deleted.
@@ -93,8 +93,10 @@ fn leases_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     let window = &view.meta().window;
     if leases.first_ended_index != u64::MAX {
         let range = KeyRange::from((window.floor_index + 1).to_be_bytes().to_vec());
-        let mut remembered = view.cursor(Table::Window, &range, Direction::Ascending);
-        let oldest = remembered.next()?.and_then(|(key, _)| rows::index_at_start(key));
+        let mut window_cursor = view.cursor(Table::Window, &range, Direction::Ascending);
+        let oldest = window_cursor
+            .next()?
+            .and_then(|(key, _)| rows::index_at_start(key));
         if oldest.is_none_or(|oldest| leases.first_ended_index < oldest) {
             return Ok(Some(view.time_ms()));
         }
@@ -107,8 +109,8 @@ fn window_due_ms(view: &StateView) -> io::Result<Option<u64>> {
     let from = |start: u64| KeyRange::from(start.to_be_bytes().to_vec());
     for table in [Table::Lingering, Table::LingeringValues] {
         let since = from(window_meta.lingering_from);
-        let mut lingering = view.cursor(table, &since, Direction::Ascending);
-        if let Some((key, _)) = lingering.next()?
+        let mut cursor = view.cursor(table, &since, Direction::Ascending);
+        if let Some((key, _)) = cursor.next()?
             && rows::index_at_start(key).is_some_and(|index| index <= window_meta.floor_index)
         {
             return Ok(Some(view.time_ms()));

@@ -48,12 +48,14 @@ impl OfflineAudit {
     fn of(database: Database) -> io::Result<Option<Self>> {
         let meta = stored_meta(&database)?;
         apply::check_version_supported(&meta)?;
-        Ok(stored_records(&database)?.map(|(segments, adopted)| Self {
-            database,
-            meta,
-            segments,
-            adopted,
-        }))
+        Ok(
+            stored_records(&database)?.map(|(segments, adopted_records)| Self {
+                database,
+                meta,
+                segments,
+                adopted: adopted_records,
+            }),
+        )
     }
 
     /// The directory of the audit files.
@@ -102,8 +104,8 @@ impl OfflineAudit {
     fn heads_without_file(&self) -> io::Result<RebuiltHeads> {
         let mut heads = RebuiltHeads::default();
         heads.add_legacy(&self.database)?;
-        if let Some(pruned) = self.segments.pruned {
-            let file = open_table(&AuditDirectory::new(self.directory()), pruned)?;
+        if let Some(pruned_table) = self.segments.pruned {
+            let file = open_table(&AuditDirectory::new(self.directory()), pruned_table)?;
             heads.add_pruned(&file)?;
         }
         Ok(heads)
@@ -143,20 +145,20 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedL
     }
     let mut state = OfflineAudit::open_to_write(root)?;
     let is_lost = |table: Option<TableRecord>| table.is_some_and(|table| files.contains(&table.file.id));
-    let mut lost = state.lose_segments(files)?;
+    let mut lost_ranges = state.lose_segments(files)?;
     if is_lost(state.segments.pruned) {
-        lost.extend(state.lose_pruned_file()?);
+        lost_ranges.extend(state.lose_pruned_file()?);
     }
     let earlier: Vec<LostRange> = state.get(LOST_RANGES_KEY)?.unwrap_or_default();
-    let all = LostRange::join([earlier, lost.clone()].concat());
-    if all.len() > LOST_RANGES_MAX {
-        let refusal =
+    let all_ranges = LostRange::join([earlier, lost_ranges.clone()].concat());
+    if all_ranges.len() > LOST_RANGES_MAX {
+        let message =
             format!("more than {LOST_RANGES_MAX} separate ranges would be lost; restore a backup instead");
-        return Err(io::Error::other(refusal));
+        return Err(io::Error::other(message));
     }
     let are_heads_lost = is_lost(state.segments.heads);
     let intact_heads = state.segments.heads.filter(|_| !are_heads_lost);
-    let last_lost = all.last().map(|range| range.end_leaf);
+    let last_lost = all_ranges.last().map(|range| range.end_leaf);
     let unknown_before = last_lost.filter(|leaf| *leaf > end_leaf(intact_heads));
     if are_heads_lost || unknown_before.is_some() {
         let heads = state.known_heads(intact_heads)?;
@@ -164,12 +166,12 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedL
     }
     // Older builds must not open this state. The two versions apply the rest of the log in the same way.
     state.meta.rules_version = state.meta.rules_version.max(RECORDED_GAPS);
-    state.put(Table::Meta, LOST_RANGES_KEY, &all)?;
+    state.put(Table::Meta, LOST_RANGES_KEY, &all_ranges)?;
     state.put(Table::Meta, SEGMENTS_KEY, &state.segments)?;
     state.put(Table::Meta, META_KEY, &state.meta)?;
     state.database.flush()?;
     Ok(RecordedLoss {
-        ranges: LostRange::join(lost),
+        ranges: LostRange::join(lost_ranges),
         unknown_before,
     })
 }
@@ -186,8 +188,11 @@ pub(crate) fn skip_unknown_heads(root: &Path, leaf: u64) -> io::Result<()> {
     for extent in state.unadopted() {
         heads.add_segment(&load_blocks(&state.database, extent)?)?;
     }
-    let lost: Vec<LostRange> = state.get(LOST_RANGES_KEY)?.unwrap_or_default();
-    let lost_entries = lost.iter().map(|range| range.end_leaf - range.first_leaf).sum();
+    let lost_ranges: Vec<LostRange> = state.get(LOST_RANGES_KEY)?.unwrap_or_default();
+    let lost_entries = lost_ranges
+        .iter()
+        .map(|range| range.end_leaf - range.first_leaf)
+        .sum();
     heads.skip_lost(&state.database, lost_entries)?;
     state.replace_heads(&heads)?;
     state.put(Table::Meta, SEGMENTS_KEY, &state.segments)?;
@@ -202,7 +207,7 @@ impl OfflineAudit {
     }
 
     fn lose_segments(&mut self, files: &[FileId]) -> io::Result<Vec<LostRange>> {
-        let mut lost = Vec::new();
+        let mut lost_ranges = Vec::new();
         for position in 0..self.adopted.len() {
             if !files.contains(&self.adopted[position].file.id) {
                 continue;
@@ -214,14 +219,14 @@ impl OfflineAudit {
             if audit.is_pruned(extent.first_index) && !audit.is_pruned(extent.last_index) {
                 self.finish_pruning(position)?;
             }
-            lost.push(LostRange {
+            lost_ranges.push(LostRange {
                 first_leaf: extent.first_leaf,
                 end_leaf: extent.end_leaf,
                 first_ms: extent.first_ms,
                 last_ms: extent.last_ms,
             });
         }
-        Ok(lost)
+        Ok(lost_ranges)
     }
 
     /// Prunes the rest of a partly pruned segment, because only its file had the sizes of its blocks.
@@ -287,8 +292,8 @@ impl OfflineAudit {
 
     /// The closed segment and the open one.
     fn unadopted(&self) -> impl Iterator<Item = Extent> + use<> {
-        let closed = self.segments.closed.map(|(extent, _)| extent);
-        closed.into_iter().chain(self.segments.open)
+        let closed_extent = self.segments.closed.map(|(extent, _)| extent);
+        closed_extent.into_iter().chain(self.segments.open)
     }
 
     /// Writes a row, and updates the state digest.
@@ -299,8 +304,8 @@ impl OfflineAudit {
             .get(Table::Digest, RUNNING_DIGEST_KEY)?
             .ok_or_else(missing)?;
         let mut digest: Digest = database.decode(Table::Digest, &digest)?;
-        if let Some(replaced) = database.get(table, key)? {
-            digest.remove_term(DigestTerm::of(table, key, &replaced));
+        if let Some(old_row) = database.get(table, key)? {
+            digest.remove_term(DigestTerm::of(table, key, &old_row));
         }
         let row = codec::encode(record);
         digest.add(table, key, &row);

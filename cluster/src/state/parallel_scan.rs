@@ -34,12 +34,12 @@ enum Part {
     File(FileRecord),
 }
 
-/// Returns the digest of all rows, and verifies the audit files in `directory`. Returns `None` if `go_on` canceled
-/// the scan.
+/// Returns the digest of all rows, and verifies the audit files in `directory`. Returns `None` if
+/// `should_continue` canceled the scan.
 pub(super) fn scan_digest(
     view: &StateView,
     directory: &Path,
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> io::Result<Option<Digest>> {
     let tables = view.digested_tables().map(Part::Table);
     let scan = Scan {
@@ -65,7 +65,7 @@ pub(super) fn scan_digest(
             builder.spawn_scoped(scope, || scan.run(&|| true)).ok()
         };
         let others: Vec<_> = (1..threads).filter_map(spawn).collect();
-        let mut digest = scan.run(go_on)?;
+        let mut digest = scan.run(should_continue)?;
         for other in others {
             digest.add_all(other.join().unwrap_or_else(|panic| panic::resume_unwind(panic))?);
         }
@@ -76,13 +76,13 @@ pub(super) fn scan_digest(
 
 impl Scan<'_> {
     /// Scans parts until none is left or the scan is stopped, and returns the digest of their rows.
-    fn run(&self, go_on: &dyn Fn() -> bool) -> io::Result<Digest> {
-        let go_on = || !self.is_stopped.load(Ordering::Relaxed) && go_on();
+    fn run(&self, should_continue: &dyn Fn() -> bool) -> io::Result<Digest> {
+        let should_continue = || !self.is_stopped.load(Ordering::Relaxed) && should_continue();
         let mut digest = Digest::default();
         while let Some(part) = self.parts.get(self.next.fetch_add(1, Ordering::Relaxed)) {
             let is_complete = match part {
-                Part::Table(table) => self.add_rows(*table, &mut digest, &go_on),
-                Part::File(file) => verify_file(self.directory, file, &mut |_| go_on()),
+                Part::Table(table) => self.add_rows(*table, &mut digest, &should_continue),
+                Part::File(file) => verify_file(self.directory, file, &mut |_| should_continue()),
             };
             if !matches!(is_complete, Ok(true)) {
                 self.is_stopped.store(true, Ordering::Relaxed);
@@ -93,13 +93,18 @@ impl Scan<'_> {
     }
 
     /// Returns false if it was canceled.
-    fn add_rows(&self, table: Table, digest: &mut Digest, go_on: &dyn Fn() -> bool) -> io::Result<bool> {
+    fn add_rows(
+        &self,
+        table: Table,
+        digest: &mut Digest,
+        should_continue: &dyn Fn() -> bool,
+    ) -> io::Result<bool> {
         let mut cursor = self.view.cursor_on_disk(table, &KeyRange::default());
         let mut rows = 0_u64;
         while let Some((key, value)) = cursor.next()? {
             digest.add(table, key, value);
             rows += 1;
-            if rows.is_multiple_of(ROWS_PER_CHECK) && !go_on() {
+            if rows.is_multiple_of(ROWS_PER_CHECK) && !should_continue() {
                 return Ok(false);
             }
         }

@@ -73,10 +73,10 @@ impl RowCache {
         self.opened.0 <= entries && self.active_versions.is_unwritten_since(secret, entries)
     }
 
-    /// The row at the moment `at`: `None` on a miss, `Some(None)` if the key is known to be absent.
-    pub fn get(&self, table: Table, key: &[u8], at: Moment) -> Option<Option<Row>> {
-        let stored = self.get_with_term(table, key, at)?;
-        Some(stored.map(|(row, _)| row))
+    /// The row at `moment`: `None` on a miss, `Some(None)` if the key is known to be absent.
+    pub fn get(&self, table: Table, key: &[u8], moment: Moment) -> Option<Option<Row>> {
+        let entry = self.get_with_term(table, key, moment)?;
+        Some(entry.map(|(row, _)| row))
     }
 
     /// Like [`Self::get`], with the row's digest term if that is cached.
@@ -84,25 +84,25 @@ impl RowCache {
         &self,
         table: Table,
         key: &[u8],
-        at: Moment,
+        moment: Moment,
     ) -> Option<Option<(Row, Option<DigestTerm>)>> {
         let position = cached_table_index(table)?;
         let part = self.shard(key);
         // A hit does not update the LRU order, because that would touch two other rows.
         let row = part[position].rows.peek(key)?;
-        (row.since <= at).then(|| row.value.clone())
+        (row.since <= moment).then(|| row.value.clone())
     }
 
-    /// Caches a row read at the moment `at`, unless a later write has begun.
-    pub fn insert_read(&self, table: Table, key: &[u8], value: Option<&Row>, at: Moment) {
+    /// Caches a row read at `moment`, unless a later write has begun.
+    pub fn insert_read(&self, table: Table, key: &[u8], value: Option<&Row>, moment: Moment) {
         let Some(position) = cached_table_index(table) else {
             return;
         };
         let mut part = self.shard(key);
         // A writer updates `written` before it takes this lock. If that is not visible here, the writer comes
         // later and overwrites this row.
-        if self.written.load(Ordering::Acquire) <= at.0 {
-            part[position].insert(table, key, value.map(|row| (row.clone(), None)), at);
+        if self.written.load(Ordering::Acquire) <= moment.0 {
+            part[position].insert(table, key, value.map(|row| (row.clone(), None)), moment);
         }
     }
 
@@ -153,7 +153,7 @@ impl RowCache {
 
 /// A table's index in [`CACHED_TABLES`].
 fn cached_table_index(table: Table) -> Option<usize> {
-    CACHED_TABLES.iter().position(|remembered| *remembered == table)
+    CACHED_TABLES.iter().position(|candidate| *candidate == table)
 }
 
 /// An inline row key. The longest is a name key.
@@ -189,19 +189,19 @@ impl Shard {
     fn insert(&mut self, table: Table, key: &[u8], value: Option<(Row, Option<DigestTerm>)>, since: Moment) {
         let row = CachedRow { since, value };
         let size_bytes = row.size_bytes(key);
-        let own_key = Key::try_from(key).ok().filter(|_| size_bytes <= ROW_BYTES_MAX);
-        let Some(own_key) = own_key else {
+        let owned_key = Key::try_from(key).ok().filter(|_| size_bytes <= ROW_BYTES_MAX);
+        let Some(owned_key) = owned_key else {
             if let Some(before) = self.rows.pop(key) {
                 self.bytes -= before.size_bytes(key);
             }
             return;
         };
         self.bytes += size_bytes;
-        if let Some(remembered) = self.rows.get_mut(key) {
-            self.bytes -= remembered.size_bytes(key);
-            *remembered = row;
+        if let Some(cached_row) = self.rows.get_mut(key) {
+            self.bytes -= cached_row.size_bytes(key);
+            *cached_row = row;
         } else {
-            self.rows.put(own_key, row);
+            self.rows.put(owned_key, row);
         }
         let table_bytes = match table {
             Table::Place => NAME_KEY_TABLE_BYTES,
@@ -287,8 +287,8 @@ mod tests {
                         at = published.load(Ordering::Acquire);
                         if let Some(value) = cached(&rows, Table::Place, at) {
                             let value = value.expect("it is there in each moment");
-                            let held = u64::from_be_bytes(value[..].try_into().unwrap());
-                            assert_eq!(held, at);
+                            let actual = u64::from_be_bytes(value[..].try_into().unwrap());
+                            assert_eq!(actual, at);
                         }
                         read(&rows, &at.to_be_bytes(), at);
                     }

@@ -48,7 +48,7 @@ pub trait Rows {
     fn audit_segments(&self) -> &SegmentSet;
 
     /// Builds the error for corruption in a table.
-    fn corruption_error(&self, table: Table, what: &str) -> io::Error;
+    fn corruption_error(&self, table: Table, reason: &str) -> io::Error;
 }
 
 /// A version's value as it is stored.
@@ -134,8 +134,8 @@ pub fn window_key(index: u64, position: u32) -> Vec<u8> {
 
 /// The key prefix in an audit index. The log index follows, and in the index by name key also the rest of the
 /// audit entry's key.
-pub fn audit_name_key_prefix(place: &NameKey) -> Vec<u8> {
-    place.to_key().to_vec()
+pub fn audit_name_key_prefix(name_key: &NameKey) -> Vec<u8> {
+    name_key.to_key().to_vec()
 }
 
 /// See [`audit_name_key_prefix`].

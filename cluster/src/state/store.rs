@@ -114,8 +114,8 @@ impl Store {
         let current = CurrentState::open(&generation::current(root)?, scheduling).map_err(with_remedy)?;
         verify_tables(current.database.directory(), current.view.audit_segments()).map_err(with_remedy)?;
         let recent = current.load_caches().map_err(with_remedy)?;
-        let corruption_found = Arc::default();
-        current.report_corruption_to(&corruption_found);
+        let corruption_notifier = Arc::default();
+        current.report_corruption_to(&corruption_notifier);
         Ok(Self {
             root: root.to_owned(),
             scheduling,
@@ -125,7 +125,7 @@ impl Store {
             changes: broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY),
             views_of_roots: Mutex::default(),
             roots_kept: watch::Sender::new(()),
-            corruption_found,
+            corruption_found: corruption_notifier,
         })
     }
 
@@ -187,8 +187,8 @@ impl Store {
     pub(crate) fn apply_in(&self, entries: &[CommittedEntry], order: apply::Order) -> io::Result<Vec<Bytes>> {
         let mut responses = Vec::with_capacity(entries.len());
         while responses.len() < entries.len() {
-            let left = &entries[responses.len()..];
-            responses.extend(retry_on_corruption(|| self.apply_run(left, order))?);
+            let remaining = &entries[responses.len()..];
+            responses.extend(retry_on_corruption(|| self.apply_run(remaining, order))?);
         }
         Ok(responses)
     }
@@ -196,10 +196,10 @@ impl Store {
     /// Applies entries in one write. Stops after an entry that saves the audit log's roots, so that a view of
     /// that state can be taken, and after one that affects the audit files.
     fn apply_run(&self, entries: &[CommittedEntry], order: apply::Order) -> io::Result<Vec<Bytes>> {
-        let mut writing = self.begin_writing();
+        let mut write_guard = self.begin_writing();
         let current = self.current();
         let mut meta = *current.view.meta();
-        let mut recent = match writing.take() {
+        let mut recent = match write_guard.take() {
             Some(recent) => recent,
             None => {
                 // A failed run may have cached rows that it did not write.
@@ -208,23 +208,23 @@ impl Store {
             }
         };
         let mut transaction = current.begin(&mut recent);
-        let mut answers = apply::RunBudget::new();
+        let mut budget = apply::RunBudget::new();
         let mut responses = Vec::with_capacity(entries.len());
         for (position, entry) in entries.iter().enumerate() {
             transaction.is_catching_up = entries.len() - position > CATCH_UP_ENTRIES;
-            let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
+            let response = apply::apply_entry(&mut transaction, &mut meta, &mut budget, entry, order)?;
             responses.push(response);
             if transaction.has_saved_roots() || transaction.affects_files() {
                 break;
             }
         }
-        let (has_kept_roots, is_view_wanted) =
+        let (has_kept_roots, is_view_requested) =
             (transaction.has_saved_roots(), transaction.is_view_requested());
-        let finished = transaction.finish(Moment::after(meta.applied));
-        current.database.write(finished.batch)?;
-        let segments = finished.segments;
+        let run = transaction.finish(Moment::after(meta.applied));
+        current.database.write(run.batch)?;
+        let segments = run.segments;
         if segments.affects_files {
-            let index = meta.applied.map_or(0, |applied| applied.index);
+            let index = meta.applied.map_or(0, |position| position.index);
             current.files.retired.add(index, segments.retired);
             current.files.jobs.update(&segments.set, Some(meta.time_ms));
         }
@@ -233,16 +233,16 @@ impl Store {
             .store(outdated_buckets, Ordering::Release);
         let has_current_map = has_kept_roots && outdated_buckets == 0 && segments.set.heads_file().is_some();
         let map_hashes = has_current_map.then(|| recent.chain_heads.hashes());
-        self.publish_view(meta, finished.digest, segments.set, map_hashes);
-        self.retain_view(has_kept_roots && is_view_wanted);
+        self.publish_view(meta, run.digest, segments.set, map_hashes);
+        self.retain_view(has_kept_roots && is_view_requested);
         if has_kept_roots {
             self.roots_kept.send_replace(());
         }
-        for (index, secret) in finished.changed {
+        for (index, secret) in run.changed {
             // Fails only if there is no subscriber.
             let _ = self.changes.send(Change::Secret { secret, index });
         }
-        *writing = Some(recent);
+        *write_guard = Some(recent);
         Ok(responses)
     }
 
@@ -277,14 +277,14 @@ impl Store {
     /// Removes the leases that do not survive a restore or recovery, and returns how many do. The node must
     /// not be running.
     pub(crate) fn keep_selected_leases(&self, selects: &dyn Fn(&LeaseRecord) -> bool) -> io::Result<u64> {
-        let mut living = 0;
+        let mut survivor_count = 0;
         for table in [Table::EndedLease, Table::Lease] {
             let mut after: Option<Vec<u8>> = None;
             loop {
                 let (last, survivors) = self.write_outside_log(|rows| {
                     apply::remove_unselected(rows, table, after.as_deref(), selects)
                 })?;
-                living += survivors;
+                survivor_count += survivors;
                 after = last;
                 if after.is_none() {
                     break;
@@ -302,7 +302,7 @@ impl Store {
             }
             Ok(())
         })?;
-        Ok(living)
+        Ok(survivor_count)
     }
 
     /// Writes to the state outside the Raft log.
@@ -310,24 +310,24 @@ impl Store {
         &self,
         change: impl FnOnce(&mut Transaction<'_>) -> io::Result<T>,
     ) -> io::Result<T> {
-        let mut writing = self.begin_writing();
+        let mut write_guard = self.begin_writing();
         let current = self.current();
         let meta = *current.view.meta();
         let (now, index) = (
             Moment::after(meta.applied),
-            meta.applied.map_or(0, |applied| applied.index),
+            meta.applied.map_or(0, |position| position.index),
         );
-        let mut recent = match writing.take() {
+        let mut recent = match write_guard.take() {
             Some(recent) => recent,
             None => current.load_caches()?,
         };
         let mut transaction = current.begin(&mut recent);
         let result = change(&mut transaction)?;
         transaction.end_entry(index)?;
-        let finished = transaction.finish(now);
-        current.database.write(finished.batch)?;
-        self.publish_view(meta, finished.digest, finished.segments.set, None);
-        *writing = Some(recent);
+        let run = transaction.finish(now);
+        current.database.write(run.batch)?;
+        self.publish_view(meta, run.digest, run.segments.set, None);
+        *write_guard = Some(recent);
         Ok(result)
     }
 
@@ -341,14 +341,14 @@ impl Store {
 
     /// Retains the current view if proofs will be requested from it, and drops old ones. A retained view
     /// keeps destroyed values on disk.
-    fn retain_view(&self, is_wanted: bool) {
+    fn retain_view(&self, is_requested: bool) {
         let mut views = self.views_of_roots.lock().unwrap_or_else(PoisonError::into_inner);
-        if views.is_empty() && !is_wanted {
+        if views.is_empty() && !is_requested {
             return;
         }
         let now = self.view();
         let (index, now_ms) = (now.applied_index().unwrap_or_default(), now.time_ms());
-        if is_wanted {
+        if is_requested {
             views.push_back(now);
         }
         let is_old = |view: &Arc<StateView>| {
@@ -403,9 +403,9 @@ impl Store {
         let mut recent = ApplyCaches::load(&database, &segments, Arc::new(RowCache::new(before)))?;
         Ok(move |entry: &CommittedEntry| {
             let mut transaction = Transaction::new(&database, &files, segments, before, digest, &mut recent);
-            let mut answers = apply::RunBudget::new();
+            let mut budget = apply::RunBudget::new();
             let order = apply::Order::AsProposed;
-            let response = apply::apply_entry(&mut transaction, &mut meta, &mut answers, entry, order)?;
+            let response = apply::apply_entry(&mut transaction, &mut meta, &mut budget, entry, order)?;
             let finished = transaction.finish(Moment::after(meta.applied));
             Ok((response, finished.digest.to_bytes()))
         })
@@ -502,7 +502,7 @@ impl StateMachine for Store {
             view,
             ..
         } = self.current();
-        let applied = view.meta().applied;
+        let last_applied = view.meta().applied;
         // The view would keep retired files on disk.
         drop(view);
         database.flush().map_err(|error| {
@@ -514,10 +514,10 @@ impl StateMachine for Store {
                 format!("the state directory no longer exists: {error}"),
             )
         })?;
-        if let Some(applied) = applied {
-            files.retired.release_flushed(applied.index);
+        if let Some(position) = last_applied {
+            files.retired.release_flushed(position.index);
         }
-        Ok(applied)
+        Ok(last_applied)
     }
 
     fn checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
@@ -538,13 +538,13 @@ impl StateMachine for Store {
         self.read().files.retired.size_bytes()
     }
 
-    fn verify(&self, checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
-        verify(checkpoint, go_on)
+    fn verify(&self, checkpoint: &Checkpoint, should_continue: &dyn Fn() -> bool) -> io::Result<()> {
+        verify(checkpoint, should_continue)
     }
 
     fn install(&self, checkpoint: Checkpoint) -> io::Result<()> {
-        let mut writing = self.begin_writing();
-        *writing = None;
+        let mut write_guard = self.begin_writing();
+        *write_guard = None;
         let (old, old_files) = self.database_and_files();
         old_files.jobs.stop();
         drop(old_files);
@@ -554,7 +554,7 @@ impl StateMachine for Store {
         let recent = next.load_caches()?;
         self.outdated_map_buckets
             .store(recent.chain_heads.outdated_buckets(), Ordering::Release);
-        *writing = Some(recent);
+        *write_guard = Some(recent);
         let before = mem::replace(&mut *self.write(), next);
         // Freeing the row cache takes time, so do it outside the lock.
         drop(before);
@@ -656,10 +656,10 @@ fn close_when_unused(database: Arc<Database>) {
 
 /// Checks that a received snapshot is intact: its pairs must match the digest that it carries, and its audit
 /// files the hashes in those pairs.
-fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
-    let refuse = |what: &str| {
-        let what = format!("checkpoint {}: {what}", checkpoint.directory.display());
-        Err(io::Error::new(io::ErrorKind::InvalidData, what))
+fn verify(checkpoint: &Checkpoint, should_continue: &dyn Fn() -> bool) -> io::Result<()> {
+    let refuse = |reason: &str| {
+        let message = format!("checkpoint {}: {reason}", checkpoint.directory.display());
+        Err(io::Error::new(io::ErrorKind::InvalidData, message))
     };
     let view = StateView::of(Arc::new(Database::open_read_only(&checkpoint.directory)?))?;
     if view.meta().applied != Some(checkpoint.position) {
@@ -668,7 +668,7 @@ fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
     if view.membership()? != checkpoint.membership {
         return refuse("its membership differs from the snapshot's metadata");
     }
-    match parallel_scan::scan_digest(&view, &checkpoint.directory, go_on)? {
+    match parallel_scan::scan_digest(&view, &checkpoint.directory, should_continue)? {
         Some(digest) if digest.to_bytes() == view.running_digest()? => Ok(()),
         Some(_) => refuse("its data does not match its digest"),
         None => Err(io::Error::other("the scan of the snapshot was cancelled")),
@@ -680,14 +680,14 @@ fn verify(checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
 fn checkpoint_flushed(database: &Database, files: &AuditFiles, directory: PathBuf) -> io::Result<Checkpoint> {
     let pause = files.retired.pause_deletion();
     database.checkpoint_flushed(&directory)?;
-    let (applied, named) = retry_on_corruption(|| read_checkpoint(&directory))?;
-    let position = applied.position.ok_or_else(|| {
+    let (applied_state, file_ids) = retry_on_corruption(|| read_checkpoint(&directory))?;
+    let position = applied_state.position.ok_or_else(|| {
         io::Error::new(
             io::ErrorKind::InvalidInput,
             "cannot take a snapshot of an empty state",
         )
     })?;
-    link_files(&named, database.directory(), &directory)?;
+    link_files(&file_ids, database.directory(), &directory)?;
     drop(pause);
     files.retired.release_flushed(position.index);
     files.retired.record_snapshot(position.index);
@@ -695,7 +695,7 @@ fn checkpoint_flushed(database: &Database, files: &AuditFiles, directory: PathBu
         size_bytes: size_of_files(&directory)?,
         directory,
         position,
-        membership: applied.membership,
+        membership: applied_state.membership,
     })
 }
 
@@ -703,13 +703,13 @@ fn checkpoint_flushed(database: &Database, files: &AuditFiles, directory: PathBu
 fn read_checkpoint(directory: &Path) -> io::Result<(AppliedState, Vec<FileId>)> {
     let database = Database::open_tables_read_only(directory, &[Table::Meta, Table::AuditSegment])?;
     let membership = database.get(Table::Meta, MEMBERSHIP_KEY)?;
-    let applied = AppliedState {
+    let applied_state = AppliedState {
         position: stored_meta(&database)?.applied,
         membership: membership
             .map(|row| database.decode(Table::Meta, &row))
             .transpose()?,
     };
-    Ok((applied, named_files(&database)?))
+    Ok((applied_state, named_files(&database)?))
 }
 
 fn size_of_files(directory: &Path) -> io::Result<u64> {

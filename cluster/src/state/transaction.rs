@@ -206,11 +206,11 @@ impl<'d> Transaction<'d> {
         {
             return Ok(Some(terms.value));
         }
-        let stored = match self.recent_before_entry(table, key) {
-            Some(stored) => stored,
+        let stored_row = match self.recent_before_entry(table, key) {
+            Some(cached_row) => cached_row,
             None => self.database.get(table, key)?.map(|row| (row, None)),
         };
-        Ok(stored.map(|(row, term)| term.unwrap_or_else(|| DigestTerm::of(table, key, &row))))
+        Ok(stored_row.map(|(row, term)| term.unwrap_or_else(|| DigestTerm::of(table, key, &row))))
     }
 
     /// Deletes a key whose digest term is known, without reading it. No attempt may be open, and the current
@@ -252,10 +252,10 @@ impl<'d> Transaction<'d> {
 
     /// Writes a row of the retry window, whose first outcome is at `first_position`, and returns its size.
     pub fn put_outcomes(&mut self, index: u64, first_position: u32, row: &WindowRow) -> u64 {
-        let (key, encoded) = (window_key(index, first_position), codec::encode(row));
-        self.put_new_bytes(Table::Window, &key, &encoded);
-        self.recent.window.add_row(index, key, row, &encoded);
-        encoded.len() as u64
+        let (key, bytes) = (window_key(index, first_position), codec::encode(row));
+        self.put_new_bytes(Table::Window, &key, &bytes);
+        self.recent.window.add_row(index, key, row, &bytes);
+        bytes.len() as u64
     }
 
     /// The retry window's oldest row.
@@ -357,8 +357,8 @@ impl<'d> Transaction<'d> {
             }
             let family = self.database.family(table);
             for (key, Write { value, term, .. }) in writes {
-                let written = value.as_ref().map(|row| (row, term));
-                self.recent.rows.insert_written(table, &key, written, after);
+                let new_row = value.as_ref().map(|row| (row, term));
+                self.recent.rows.insert_written(table, &key, new_row, after);
                 match value {
                     Some(value) => batch.put_cf(family, key, value),
                     None => batch.delete_cf(family, key),
@@ -404,9 +404,9 @@ impl<'d> Transaction<'d> {
                 vacant.insert(write);
                 None
             }
-            Entry::Occupied(mut occupied) => {
-                let is_new = is_new || occupied.get().is_new;
-                let before = occupied.insert(Write { is_new, ..write });
+            Entry::Occupied(mut slot) => {
+                let is_new = is_new || slot.get().is_new;
+                let before = slot.insert(Write { is_new, ..write });
                 if before.attempt == attempt {
                     return;
                 }
@@ -428,13 +428,13 @@ impl<'d> Transaction<'d> {
 
     /// A key's row before the current entry, with its digest term if that is known.
     fn before_entry(&self, table: Table, key: &[u8]) -> io::Result<Option<(Row, Option<DigestTerm>)>> {
-        if let Some(stored) = self.recent_before_entry(table, key) {
-            return Ok(stored);
+        if let Some(cached_row) = self.recent_before_entry(table, key) {
+            return Ok(cached_row);
         }
-        let stored = self.database.get(table, key)?;
+        let row = self.database.get(table, key)?;
         let rows = &self.recent.rows;
-        rows.insert_read(table, key, stored.as_ref(), self.before);
-        Ok(stored.map(|row| (row, None)))
+        rows.insert_read(table, key, row.as_ref(), self.before);
+        Ok(row.map(|row| (row, None)))
     }
 
     /// Like [`Self::before_entry`], but `None` if it would need a RocksDB lookup.
@@ -451,10 +451,10 @@ impl<'d> Transaction<'d> {
             return Ok(true);
         };
         // The cached fields come first: name key, name, metadata and settings. A put changes none of them.
-        let (place, length) = SecretRecord::cached_prefix(after)
+        let (name_key, length) = SecretRecord::cached_prefix(after)
             .map_err(|error| self.database.corruption_error(Table::Secret, &error.to_string()))?;
-        let is_the_clusters = |place: NameKey| place.namespace == NameHmac::SYSTEM_NAMESPACE;
-        Ok(place.is_some_and(is_the_clusters) || before.get(..length) != after.get(..length))
+        let is_the_clusters = |name_key: NameKey| name_key.namespace == NameHmac::SYSTEM_NAMESPACE;
+        Ok(name_key.is_some_and(is_the_clusters) || before.get(..length) != after.get(..length))
     }
 
     /// The buffered writes in a range, in order, including deletions. The entry's override the run's.
@@ -464,8 +464,8 @@ impl<'d> Transaction<'d> {
         range: &KeyRange,
         direction: Direction,
     ) -> impl Iterator<Item = (&'t [u8], Option<&'t Row>)> {
-        let in_order = |writes: &'t Writes| writes.in_order(table, range, direction).peekable();
-        let (mut newer, mut older) = (in_order(&self.entry), in_order(&self.run));
+        let ordered_writes = |writes: &'t Writes| writes.in_order(table, range, direction).peekable();
+        let (mut newer, mut older) = (ordered_writes(&self.entry), ordered_writes(&self.run));
         std::iter::from_fn(move || {
             let order = match (newer.peek(), older.peek()) {
                 (Some((newer, _)), Some((older, _))) => direction.compare(newer, older),
@@ -492,25 +492,25 @@ impl Rows for Transaction<'_> {
         direction: Direction,
         mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<ControlFlow<()>>,
     ) -> io::Result<()> {
-        let mut written = self.buffered_writes(table, range, direction).peekable();
+        let mut writes = self.buffered_writes(table, range, direction).peekable();
         let mut cursor = self
             .database
             .cursor(table, range, direction, ReadOptions::default());
-        let mut stored = cursor.next()?;
+        let mut stored_pair = cursor.next()?;
         loop {
-            let order = match (stored, written.peek()) {
+            let order = match (stored_pair, writes.peek()) {
                 (None, None) => return Ok(()),
                 (Some(_), None) => Ordering::Less,
                 (None, Some(_)) => Ordering::Greater,
-                (Some((stored, _)), Some((written, _))) => direction.compare(stored, written),
+                (Some((stored_key, _)), Some((write_key, _))) => direction.compare(stored_key, write_key),
             };
             let flow = if order.is_lt() {
-                match stored {
+                match stored_pair {
                     Some((key, value)) => visit(key, value)?,
                     None => ControlFlow::Continue(()),
                 }
             } else {
-                match written.next() {
+                match writes.next() {
                     Some((key, Some(value))) => visit(key, value)?,
                     _ => ControlFlow::Continue(()),
                 }
@@ -519,7 +519,7 @@ impl Rows for Transaction<'_> {
                 return Ok(());
             }
             if order.is_le() {
-                stored = cursor.next()?;
+                stored_pair = cursor.next()?;
             }
         }
     }
@@ -528,8 +528,8 @@ impl Rows for Transaction<'_> {
         &self.segments.set
     }
 
-    fn corruption_error(&self, table: Table, what: &str) -> io::Error {
-        self.database.corruption_error(table, what)
+    fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
+        self.database.corruption_error(table, reason)
     }
 }
 

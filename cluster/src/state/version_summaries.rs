@@ -114,12 +114,12 @@ impl VersionCursor<'_> {
     }
 
     fn visit(&mut self, secret: &SecretId, mut visit: impl FnMut(Version, VersionRecord)) -> io::Result<()> {
-        let mut found = self.rows.at_or_after(&secret.0)?;
-        while let Some((key, row)) = found.filter(|(key, _)| key.starts_with(&secret.0)) {
+        let mut pair = self.rows.at_or_after(&secret.0)?;
+        while let Some((key, row)) = pair.filter(|(key, _)| key.starts_with(&secret.0)) {
             let number = rows::version_of_key(key)
                 .ok_or_else(|| self.view.corruption_error(Table::Version, "a key is malformed"))?;
             visit(number, self.view.decode(Table::Version, row)?);
-            found = self.rows.next()?;
+            pair = self.rows.next()?;
         }
         Ok(())
     }
@@ -127,20 +127,20 @@ impl VersionCursor<'_> {
 
 impl VersionSummary {
     fn add(&mut self, number: Version, version: &VersionRecord, now_ms: u64) {
-        let is_held = |now_ms| {
+        let is_live_at = |now_ms| {
             matches!(
                 version.state_at(now_ms),
                 VersionState::Enabled | VersionState::Disabled
             )
         };
         self.count += u32::from(version.has_value());
-        if !is_held(now_ms) {
+        if !is_live_at(now_ms) {
             return;
         }
         self.held.insert(number);
         let end = version
             .expires_ms
-            .filter(|&end_ms| end_ms > now_ms && !is_held(end_ms));
+            .filter(|&end_ms| end_ms > now_ms && !is_live_at(end_ms));
         self.until_ms = self.until_ms.into_iter().chain(end).min();
     }
 }
@@ -166,12 +166,12 @@ impl<'v> ForwardCursor<'v> {
         Ok(next)
     }
 
-    /// The first row at or after `wanted`. Successive calls must pass ascending keys.
-    fn at_or_after(&mut self, wanted: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
+    /// The first row at or after `target`. Successive calls must pass ascending keys.
+    fn at_or_after(&mut self, target: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         if self.stands {
             for _ in 0..STEPS_BEFORE_SEEK {
                 match self.cursor.current()? {
-                    Some((key, _)) if key < wanted => {}
+                    Some((key, _)) if key < target => {}
                     // Read it again to satisfy the borrow checker.
                     Some(_) => return self.cursor.current(),
                     None => return Ok(None),
@@ -179,9 +179,9 @@ impl<'v> ForwardCursor<'v> {
                 self.next()?;
             }
         }
-        let found = self.cursor.seek(wanted)?;
-        self.stands = found.is_some();
-        Ok(found)
+        let pair = self.cursor.seek(target)?;
+        self.stands = pair.is_some();
+        Ok(pair)
     }
 }
 
@@ -199,14 +199,14 @@ mod tests {
 
     /// The outline that corresponds to a metadata read.
     fn summary_of(view: &SecretView) -> (Option<u32>, NumberRanges) {
-        let mut held = NumberRanges::default();
+        let mut live_versions = NumberRanges::default();
         let versions = view.versions.iter();
         let is_held = |state| matches!(state, VersionState::Enabled | VersionState::Disabled);
         versions
             .filter(|version| is_held(version.state))
-            .for_each(|version| held.insert(version.version));
-        let active = view.active.filter(|&active| held.contains(active));
-        (active.map(|active| active.get()), held)
+            .for_each(|version| live_versions.insert(version.version));
+        let active = view.active.filter(|&active| live_versions.contains(active));
+        (active.map(|active| active.get()), live_versions)
     }
 
     fn operation(kind: u8, secret: u8, number: u32) -> Operation {

@@ -127,30 +127,30 @@ impl StateView {
             None => KeyRange::from(Vec::new()),
         };
         self.scan(Table::Place, &range, Direction::Ascending, |key, _| {
-            let malformed = |_| self.corruption_error(Table::Place, "a key is malformed");
-            visit(NameKey::from_key(key.try_into().map_err(malformed)?))
+            let malformed_error = |_| self.corruption_error(Table::Place, "a key is malformed");
+            visit(NameKey::from_key(key.try_into().map_err(malformed_error)?))
         })
     }
 
     /// A secret's current record, including its inline fields.
     pub fn secret(&self, secret: &SecretId) -> io::Result<Option<SecretRecord>> {
-        let Some(stored) = self.get(Table::Secret, &secret.0)? else {
+        let Some(record) = self.get(Table::Secret, &secret.0)? else {
             return Ok(None);
         };
-        let resident = match inline_secret::inline_location(&stored) {
-            Some(place) => NameKeyRow::load(self, place)?.inline_secret_of(self, *secret)?,
+        let resident = match inline_secret::inline_location(&record) {
+            Some(name_key) => NameKeyRow::load(self, name_key)?.inline_secret_of(self, *secret)?,
             None => None,
         };
         Ok(Some(match resident {
-            Some(resident) => resident.merge_into(stored),
-            None => stored,
+            Some(resident) => resident.merge_into(record),
+            None => record,
         }))
     }
 
     /// The fields of a secret that its own row keeps current. Cheaper than [`Self::secret`].
     pub fn secret_description(&self, secret: &SecretId) -> io::Result<Option<SecretDescription>> {
-        let stored: Option<SecretRecord> = self.get(Table::Secret, &secret.0)?;
-        Ok(stored.map(SecretDescription::from))
+        let record: Option<SecretRecord> = self.get(Table::Secret, &secret.0)?;
+        Ok(record.map(SecretDescription::from))
     }
 
     /// A version's record.
@@ -159,13 +159,13 @@ impl StateView {
     }
 
     /// The active version under a name key, if it can be read at the given state time.
-    pub fn active_version(&self, place: &NameKey, now_ms: u64) -> io::Result<Option<Version>> {
+    pub fn active_version(&self, name_key: &NameKey, now_ms: u64) -> io::Result<Option<Version>> {
         let now = Moment::after(self.meta.applied);
         let active_versions = &self.recent_rows.active_versions;
-        if let Some((_, version)) = active_versions.get(place, now) {
+        if let Some((_, version)) = active_versions.get(name_key, now) {
             return Ok(Some(version));
         }
-        let row = NameKeyRow::load(self, *place)?;
+        let row = NameKeyRow::load(self, *name_key)?;
         let Some(id) = row.record.secret else {
             return Ok(None);
         };
@@ -185,19 +185,19 @@ impl StateView {
         let Some(version) = version.filter(|version| version.is_available(now_ms)) else {
             return Ok(None);
         };
-        active_versions.insert_read(place, id, (number, &version), now);
+        active_versions.insert_read(name_key, id, (number, &version), now);
         Ok(Some(number))
     }
 
     /// Like [`Self::secret_at`], but usually reads no row after a call of [`Self::active_version`].
-    pub fn polled_secret(&self, place: &NameKey) -> io::Result<Option<SecretId>> {
+    pub fn polled_secret(&self, name_key: &NameKey) -> io::Result<Option<SecretId>> {
         match self
             .recent_rows
             .active_versions
-            .get(place, Moment::after(self.meta.applied))
+            .get(name_key, Moment::after(self.meta.applied))
         {
             Some((secret, _)) => Ok(Some(secret)),
-            None => self.secret_at(place),
+            None => self.secret_at(name_key),
         }
     }
 
@@ -363,23 +363,23 @@ impl StateView {
     }
 
     /// Scans every stored pair and audit file, at most `bytes_per_s` (`None`: unlimited). Blocks until done.
-    /// Calls `go_on` periodically, and returns `None` if that returns false.
+    /// Calls `should_continue` periodically, and returns `None` if that returns false.
     ///
     /// # Errors
     /// `InvalidData` if an audit file does not match the hash in its row.
     pub fn scan_digest(
         &self,
         bytes_per_s: Option<u64>,
-        go_on: impl Fn() -> bool,
+        should_continue: impl Fn() -> bool,
     ) -> io::Result<Option<ScannedDigest>> {
-        self.scan_digest_with_progress(bytes_per_s, |_| go_on())
+        self.scan_digest_with_progress(bytes_per_s, |_| should_continue())
     }
 
-    /// Like [`Self::scan_digest`], but passes the number of bytes read to `go_on`.
+    /// Like [`Self::scan_digest`], but passes the number of bytes read to `should_continue`.
     pub fn scan_digest_with_progress(
         &self,
         bytes_per_s: Option<u64>,
-        go_on: impl Fn(u64) -> bool,
+        should_continue: impl Fn(u64) -> bool,
     ) -> io::Result<Option<ScannedDigest>> {
         let mut digest = Digest::default();
         let mut pace = ScanThrottle::new(bytes_per_s);
@@ -387,14 +387,14 @@ impl StateView {
             let mut cursor = self.cursor_on_disk(table, &KeyRange::default());
             while let Some((key, value)) = cursor.next()? {
                 digest.add(table, key, value);
-                if pace.read(key.len() + value.len()) && !go_on(pace.bytes) {
+                if pace.read(key.len() + value.len()) && !should_continue(pace.bytes) {
                     return Ok(None);
                 }
             }
         }
         for file in self.audit_files() {
-            let mut go_on = |bytes| !pace.read(bytes) || go_on(pace.bytes);
-            if !verify_file(self.database().directory(), &file, &mut go_on)? {
+            let mut on_chunk = |bytes| !pace.read(bytes) || should_continue(pace.bytes);
+            if !verify_file(self.database().directory(), &file, &mut on_chunk)? {
                 return Ok(None);
             }
         }
@@ -484,9 +484,9 @@ impl StateView {
     pub fn scan_digest_telling(
         &self,
         bytes_per_s: Option<u64>,
-        go_on: impl Fn(u64) -> bool,
+        should_continue: impl Fn(u64) -> bool,
     ) -> io::Result<Option<ScannedDigest>> {
-        self.scan_digest_with_progress(bytes_per_s, go_on)
+        self.scan_digest_with_progress(bytes_per_s, should_continue)
     }
 }
 
@@ -527,8 +527,8 @@ impl Rows for StateView {
         &self.segments
     }
 
-    fn corruption_error(&self, table: Table, what: &str) -> io::Error {
-        self.database().corruption_error(table, what)
+    fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
+        self.database().corruption_error(table, reason)
     }
 }
 

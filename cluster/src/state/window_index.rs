@@ -85,14 +85,14 @@ impl WindowIndex {
             Direction::Ascending,
             ReadOptions::default(),
         );
-        while let Some((key, encoded)) = rows.next()? {
+        while let Some((key, bytes)) = rows.next()? {
             let index = index_at_start(key)
                 .ok_or_else(|| database.corruption_error(Table::Window, "a key is malformed"))?;
-            let row: WindowRow = database.decode(Table::Window, encoded)?;
+            let row: WindowRow = database.decode(Table::Window, bytes)?;
             for outcome in &row.outcomes {
                 window.insert(outcome.proposal, index);
             }
-            window.add_row(index, key.to_vec(), &row, encoded);
+            window.add_row(index, key.to_vec(), &row, bytes);
         }
         Ok(window)
     }
@@ -101,13 +101,13 @@ impl WindowIndex {
     pub fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
         let mut number = self.newest_in_chain(self.chain_of(proposal))?;
         loop {
-            let queued = self.queued(number);
-            if queued.id == proposal {
+            let entry = self.queued(number);
+            if entry.id == proposal {
                 let row = self.rows.partition_point(|row| row.end_number <= number);
                 return Some(self.rows.get(row).map_or(self.pending_index, |row| row.index));
             }
-            number -= u64::from(queued.distance);
-            if queued.distance == 0 || number < self.numbers.start {
+            number -= u64::from(entry.distance);
+            if entry.distance == 0 || number < self.numbers.start {
                 return None;
             }
         }
@@ -134,12 +134,12 @@ impl WindowIndex {
     }
 
     /// Appends a row, which holds the outcomes of all proposals that were added since the previous one.
-    pub fn add_row(&mut self, index: u64, key: Vec<u8>, row: &WindowRow, encoded: &[u8]) {
-        let term = DigestTerm::of(Table::Window, &key, encoded);
+    pub fn add_row(&mut self, index: u64, key: Vec<u8>, row: &WindowRow, bytes: &[u8]) {
+        let term = DigestTerm::of(Table::Window, &key, bytes);
         self.rows.push_back(WindowRowSummary {
             index,
             time_ms: row.time_ms,
-            size_bytes: encoded.len() as u64,
+            size_bytes: bytes.len() as u64,
             outcomes: row.outcomes.len(),
             end_number: self.numbers.end,
             key,

@@ -79,9 +79,9 @@ impl dyn Clocks {
 
     /// The greater of the two clocks' elapsed times. After a hypervisor pause, only the corrected wall clock
     /// may show it. A wall clock that was set forward only overestimates the age, which is safe.
-    pub(crate) fn elapsed_upper_bound(&self, noted: ClockReading) -> Duration {
-        let by_wall = Duration::from_millis(self.wall_ms().saturating_sub(noted.wall_ms));
-        self.elapsed_since(noted.boot).max(by_wall)
+    pub(crate) fn elapsed_upper_bound(&self, reading: ClockReading) -> Duration {
+        let wall_elapsed = Duration::from_millis(self.wall_ms().saturating_sub(reading.wall_ms));
+        self.elapsed_since(reading.boot).max(wall_elapsed)
     }
 
     /// Elapsed time by the boot clock, saturating at zero.

@@ -34,11 +34,11 @@ pub(crate) fn compare(distances: &[ClockOffset], voters: usize, bound_ms: i64) -
         (Some(&upper), Some(&lower)) => lower.midpoint(upper),
         _ => return ClockAgreement::NoMajority,
     };
-    let agreeing = sorted
+    let agreeing_count = sorted
         .iter()
         .filter(|distance| distance.abs_diff(median_ms) <= bound_ms.unsigned_abs())
         .count();
-    if agreeing < majority {
+    if agreeing_count < majority {
         return ClockAgreement::NoMajority;
     }
     ClockAgreement::Agreed {

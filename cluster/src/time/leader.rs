@@ -35,7 +35,7 @@ impl LeaderClock {
     }
 
     /// Sets the clock for a term. Within one term it never goes back.
-    pub(super) fn set(&self, term: u64, time_ms: u64, agreed: bool) {
+    pub(super) fn set(&self, term: u64, time_ms: u64, is_agreed: bool) {
         self.anchor.send_modify(|anchor| {
             let floor_ms = anchor
                 .filter(|anchor| anchor.term == term)
@@ -44,7 +44,7 @@ impl LeaderClock {
                 term,
                 at: self.clocks.boot_time(),
                 time_ms: time_ms.max(floor_ms),
-                agreed,
+                agreed: is_agreed,
             });
         });
     }

@@ -82,8 +82,8 @@ impl Readings {
     /// membership is not known yet.
     fn min_supported_version<'m>(&self, members: impl Iterator<Item = &'m RaftId>) -> Option<u32> {
         // `None` is less than any version.
-        let known = members.map(|member| self.rules_known.get(member).copied());
-        known.min().flatten()
+        let versions = members.map(|member| self.rules_known.get(member).copied());
+        versions.min().flatten()
     }
 }
 
@@ -99,15 +99,15 @@ impl ClockWatcher {
     pub(crate) async fn run(self) {
         let mut leadership = self.leadership.clone();
         loop {
-            let seen = leadership.borrow_and_update().clone();
-            if self.clock.agreed(seen.term).is_none() || !seen.is_leader() {
+            let current_leadership = leadership.borrow_and_update().clone();
+            if self.clock.agreed(current_leadership.term).is_none() || !current_leadership.is_leader() {
                 // An earlier term's clock is invalid, and a follower stamps nothing.
                 self.clock.unset();
             }
-            let was_waited_for = self.awaits_clock(&seen);
+            let was_awaiting_clock = self.awaits_clock(&current_leadership);
             let compared_in_time = tokio::select! {
                 biased;
-                () = self.compare_once(&seen) => true,
+                () = self.compare_once(&current_leadership) => true,
                 // A new leader must not wait for a comparison that started before its election.
                 _ = leadership.changed() => false,
             };
@@ -119,10 +119,10 @@ impl ClockWatcher {
             // repeat it now. A cluster restored from old data is already serving, and its Merkle tree can
             // adopt only a limited number of earlier audit entries.
             let may_raise_rules = self.store.view().meta().rules_version < self.rules_known;
-            if was_waited_for && !self.awaits_clock(&seen) && may_raise_rules {
+            if was_awaiting_clock && !self.awaits_clock(&current_leadership) && may_raise_rules {
                 continue;
             }
-            let urgent = seen.is_leader() || self.report.borrow().refuses_lead;
+            let urgent = current_leadership.is_leader() || self.report.borrow().refuses_lead;
             let pause = if urgent {
                 COMPARE_INTERVAL
             } else {
@@ -137,26 +137,32 @@ impl ClockWatcher {
     }
 
     /// Whether proposals are waiting for this term's clock to be set.
-    fn awaits_clock(&self, seen: &Leadership) -> bool {
-        seen.is_leader() && self.clock.agreed(seen.term).is_none()
+    fn awaits_clock(&self, leadership: &Leadership) -> bool {
+        leadership.is_leader() && self.clock.agreed(leadership.term).is_none()
     }
 
-    async fn compare_once(&self, seen: &Leadership) {
+    async fn compare_once(&self, leadership: &Leadership) {
         let founders_deadline = Instant::now() + bootstrap::INITIAL_NODES_TIMEOUT;
         let (voters, readings, agreement, min_supported_version) = loop {
             let status = self.raft.status().borrow().clone();
-            let Some(me) = status.raft_id else { return };
+            let Some(local_id) = status.raft_id else { return };
             let voters = status.members.values().filter(|member| member.voter).count();
-            let stops_at_quorum = self.awaits_clock(seen) && !self.is_bootstrapping(seen);
-            let (readings, agreement) = self.query_voters(me, &status, voters, stops_at_quorum).await;
-            let known = readings.min_supported_version(status.members.keys());
-            if known.is_some() || !self.is_bootstrapping(seen) || Instant::now() >= founders_deadline {
-                break (voters, readings, agreement, known);
+            let stops_at_quorum = self.awaits_clock(leadership) && !self.is_bootstrapping(leadership);
+            let (readings, agreement) = self
+                .query_voters(local_id, &status, voters, stops_at_quorum)
+                .await;
+            let min_version = readings.min_supported_version(status.members.keys());
+            if min_version.is_some()
+                || !self.is_bootstrapping(leadership)
+                || Instant::now() >= founders_deadline
+            {
+                break (voters, readings, agreement, min_version);
             }
             tokio::time::sleep(INITIAL_NODES_RETRY_PAUSE).await;
         };
-        if self.is_bootstrapping(seen) {
-            self.bootstrap(seen.term, agreement, min_supported_version).await;
+        if self.is_bootstrapping(leadership) {
+            self.bootstrap(leadership.term, agreement, min_supported_version)
+                .await;
         }
         let (skew_ms, refuses_lead) = match agreement {
             ClockAgreement::Agreed {
@@ -173,14 +179,14 @@ impl ClockWatcher {
             min_supported_version,
             removed_per_quorum,
         });
-        if seen.is_leader() {
-            self.set_clock_or_transfer(seen.term, agreement).await;
+        if leadership.is_leader() {
+            self.set_clock_or_transfer(leadership.term, agreement).await;
         }
     }
 
     /// Whether this node leads a new cluster whose commands still wait for a first stamp.
-    fn is_bootstrapping(&self, seen: &Leadership) -> bool {
-        self.awaits_clock(seen) && bootstrap::is_pending(self.store.view().meta(), self.rules_known)
+    fn is_bootstrapping(&self, leadership: &Leadership) -> bool {
+        self.awaits_clock(leadership) && bootstrap::is_pending(self.store.view().meta(), self.rules_known)
     }
 
     async fn bootstrap(&self, term: u64, agreement: ClockAgreement, min_supported_version: Option<u32>) {
@@ -206,21 +212,21 @@ impl ClockWatcher {
     /// Asks every member. With `stops_at_quorum` it returns as soon as a quorum of the voters agrees on the time.
     async fn query_voters(
         &self,
-        me: RaftId,
+        local_id: RaftId,
         status: &RaftStatus,
         voters: usize,
         stops_at_quorum: bool,
     ) -> (Readings, ClockAgreement) {
         let bound_ms = i64::try_from(whole_ms(self.bound)).unwrap_or(i64::MAX);
         let mut readings = Readings::default();
-        readings.rules_known.insert(me, self.rules_known);
-        if status.members.get(&me).is_some_and(|member| member.voter) {
+        readings.rules_known.insert(local_id, self.rules_known);
+        if status.members.get(&local_id).is_some_and(|member| member.voter) {
             readings.distances.push(0);
         }
-        let mut asked: FuturesUnordered<_> = status
+        let mut requests: FuturesUnordered<_> = status
             .members
             .iter()
-            .filter(|&(&member, _)| member != me)
+            .filter(|&(&member, _)| member != local_id)
             .map(|(&member, record)| async move { (member, record.voter, self.query_member(member).await) })
             .collect();
         let mut agreement = compare(&readings.distances, voters, bound_ms);
@@ -233,10 +239,10 @@ impl ClockWatcher {
                 }
             ))
         {
-            let Some((member, voter, answer)) = asked.next().await else {
+            let Some((member, voter, response)) = requests.next().await else {
                 break;
             };
-            let Some(reading) = answer else { continue };
+            let Some(reading) = response else { continue };
             readings.rules_known.insert(member, reading.rules_known);
             if voter {
                 readings.missing_us += usize::from(!reading.member);
@@ -250,23 +256,23 @@ impl ClockWatcher {
     async fn query_member(&self, member: RaftId) -> Option<Reading> {
         let distance = self.raft.round_trips().get(&member).copied();
         let response_timeout = RESPONSE_TIMEOUT.max(distance.unwrap_or_default() * RESPONSE_ROUND_TRIPS);
-        let asked = Instant::now();
+        let start = Instant::now();
         let request = Bytes::from(codec::encode(&PeerRequest::Clock));
-        let answer = self
+        let response = self
             .raft
-            .call(member, request, asked + response_timeout)
+            .call(member, request, start + response_timeout)
             .await
             .ok()?;
         let PeerResponse::Clock {
             wall_ms,
             rules_known,
             member,
-        } = codec::decode(&answer).ok()?
+        } = codec::decode(&response).ok()?
         else {
             return None;
         };
         // The voter read its clock during the round trip; the midpoint is the best estimate.
-        let theirs_ms = wall_ms.saturating_add(whole_ms(asked.elapsed() / 2));
+        let theirs_ms = wall_ms.saturating_add(whole_ms(start.elapsed() / 2));
         let distance = i128::from(theirs_ms) - i128::from(self.clocks.wall_ms());
         let distance = i64::try_from(distance).unwrap_or(if distance > 0 { i64::MAX } else { i64::MIN });
         Some(Reading {

@@ -105,7 +105,7 @@ pub fn operator_command() -> Command {
 /// The version that a put created.
 pub fn created_version(outcome: &Outcome) -> u32 {
     match outcome {
-        Outcome::Done(answers) => match answers.as_slice() {
+        Outcome::Done(results) => match results.as_slice() {
             [StepResult::Version { version, .. }] => version.get(),
             other => panic!("no version was made: {other:?}"),
         },
@@ -116,7 +116,7 @@ pub fn created_version(outcome: &Outcome) -> u32 {
 /// The result of a secret read.
 pub fn expect_secret_read(outcome: Outcome) -> SecretRead {
     match outcome {
-        Outcome::Done(answers) => match answers.into_iter().next() {
+        Outcome::Done(results) => match results.into_iter().next() {
             Some(StepResult::Disclosed(disclosed)) => *disclosed,
             other => panic!("nothing was disclosed: {other:?}"),
         },

@@ -55,14 +55,14 @@ async fn a_flipped_bit_in_a_cold_row_is_detected_and_halts_the_node() {
     let (file, at) = find_in_table_file(&state, &[0xA7; 64]).expect("the marked bytes lie in a table file");
     flip_a_bit(&file, at);
     cluster.run(damaged).await;
-    let asked = (0..3).find(|&number| number != damaged).unwrap();
+    let coordinator = (0..3).find(|&number| number != damaged).unwrap();
     let damaged_id = cluster
         .status(damaged, |status| status.raft.leader.is_some())
         .await
         .raft
         .raft_id
         .unwrap();
-    let verification = cluster.node(asked).verify(test_deadline()).await.unwrap();
+    let verification = cluster.node(coordinator).verify(test_deadline()).await.unwrap();
     for node in verification.nodes {
         let sound = node
             .result
@@ -75,14 +75,14 @@ async fn a_flipped_bit_in_a_cold_row_is_detected_and_halts_the_node() {
         .await;
     // Restart it, as its supervisor would.
     cluster.kill(damaged).await;
-    let refusal = cluster.start_error(damaged).await;
-    assert!(refusal.contains("conclave server --rescan"), "{refusal}");
-    let found = cluster.rescan(damaged).await.unwrap_err();
-    assert!(found.contains(".sst"), "the file is not named: {found}");
+    let error = cluster.start_error(damaged).await;
+    assert!(error.contains("conclave server --rescan"), "{error}");
+    let error = cluster.rescan(damaged).await.unwrap_err();
+    assert!(error.contains(".sst"), "the file is not named: {error}");
     // Repair the row, as if the read error had been transient.
     flip_a_bit(&file, at);
-    let refusal = cluster.start_error(damaged).await;
-    assert!(refusal.contains("conclave server --rescan"), "{refusal}");
+    let error = cluster.start_error(damaged).await;
+    assert!(error.contains("conclave server --rescan"), "{error}");
     cluster.rescan(damaged).await.unwrap();
     cluster.run(damaged).await;
     let status = cluster
@@ -139,9 +139,9 @@ async fn a_node_with_a_wrong_chain_head_in_its_heads_file_does_not_start() {
     .await;
     cluster.stop(odd).await;
     miscount_chain(&state_directory(&cluster, odd), NameKeyPath::of(idle));
-    let refusal = cluster.start_error(odd).await;
-    assert!(refusal.contains(".heads is corrupt"), "{refusal}");
-    assert!(refusal.contains("conclave cluster repair"), "{refusal}");
+    let error = cluster.start_error(odd).await;
+    assert!(error.contains(".heads is corrupt"), "{error}");
+    assert!(error.contains("conclave cluster repair"), "{error}");
 }
 
 /// Writes until a node's state names such an audit file.
@@ -154,10 +154,10 @@ async fn put_until_adopted(cluster: &TestCluster, number: usize, is_wanted: fn(F
             return file.id;
         }
         puts += 1;
-        let answer = node
+        let response = node
             .propose(put(name_key_of(puts % 50), b"value"), deadline)
             .await;
-        answer.expect("the file is adopted in time");
+        response.expect("the file is adopted in time");
     }
 }
 
@@ -245,13 +245,17 @@ async fn halts_when_its_state_differs(leading: bool) {
     }
     // Write past the next index at which digests are saved.
     loop {
-        let answers = join_all((0..8).map(|n| {
+        let responses = join_all((0..8).map(|n| {
             cluster
                 .node(sound)
                 .propose(put(name_key_of(n), b"more"), test_deadline())
         }))
         .await;
-        if answers.iter().flatten().any(|answer| answer.index > 2 * 256) {
+        if responses
+            .iter()
+            .flatten()
+            .any(|response| response.index > 2 * 256)
+        {
             break;
         }
     }
@@ -266,13 +270,13 @@ async fn halts_when_its_state_differs(leading: bool) {
     assert!(cluster.node(sound).status().borrow().raft.halted.is_none());
     // Restart it, as its supervisor would.
     cluster.kill(odd).await;
-    let refusal = cluster.start_error(odd).await;
-    assert!(refusal.contains("differs"), "{refusal}");
-    assert!(refusal.contains("conclave cluster replace"), "{refusal}");
+    let error = cluster.start_error(odd).await;
+    assert!(error.contains("differs"), "{error}");
+    assert!(error.contains("conclave cluster replace"), "{error}");
     // A rescan finds its data self-consistent, and does not clear the halt.
     cluster.rescan(odd).await.unwrap();
-    let refusal = cluster.start_error(odd).await;
-    assert!(refusal.contains("differs"), "{refusal}");
+    let error = cluster.start_error(odd).await;
+    assert!(error.contains("differs"), "{error}");
 }
 
 fn apply_unproposed_entry(state: &Path) {
@@ -311,9 +315,9 @@ fn find_in_table_file(directory: &Path, marker: &[u8]) -> Option<(PathBuf, usize
     for entry in fs::read_dir(directory).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            let found = find_in_table_file(&path, marker);
-            if found.is_some() {
-                return found;
+            let location = find_in_table_file(&path, marker);
+            if location.is_some() {
+                return location;
             }
         } else if path.extension().is_some_and(|ending| ending == "sst") {
             let bytes = fs::read(&path).unwrap();

@@ -35,12 +35,15 @@ async fn a_wiped_node_rejoins_as_a_new_incarnation() {
         .await;
     assert!(status.raft.raft_id.unwrap() > old_id);
     assert_eq!(status.raft.members.len(), 3);
-    let answer = cluster
+    let response = cluster
         .node(wiped)
         .propose(read_secret(name_key_of(1)), test_deadline())
         .await
         .unwrap();
-    assert_eq!(&expect_secret_read(answer.outcome).value.ciphertext[..], b"value");
+    assert_eq!(
+        &expect_secret_read(response.outcome).value.ciphertext[..],
+        b"value"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -81,13 +84,13 @@ async fn a_wiped_node_gets_a_snapshot_if_the_log_was_purged() {
             me.is_some_and(|member| member.voter)
         })
         .await;
-    let answer = cluster
+    let response = cluster
         .node(wiped)
         .propose(read_secret(name_key_of(7)), test_deadline())
         .await
         .unwrap();
     assert_eq!(
-        expect_secret_read(answer.outcome).value.ciphertext[..],
+        expect_secret_read(response.outcome).value.ciphertext[..],
         [7; 1_000]
     );
     for node in cluster.node(wiped).verify(test_deadline()).await.unwrap().nodes {
@@ -110,10 +113,10 @@ async fn with_manual_rejoin_a_wiped_node_waits_for_the_operator() {
     cluster
         .status(wiped, |status| status.raft.raft_id.is_some())
         .await;
-    let asked = cluster.follower().await;
-    let record = cluster.write_audit_entry(asked).await;
+    let requester = cluster.follower().await;
+    let record = cluster.write_audit_entry(requester).await;
     let new_id = cluster
-        .node(asked)
+        .node(requester)
         .replace_member(old_id, record, test_deadline())
         .await
         .unwrap();
@@ -131,10 +134,10 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
     let mut cluster = TestCluster::start(3).await;
     let fourth = cluster.add();
     cluster.run(fourth).await;
-    let asked = cluster.running().map(|(n, _)| n).find(|&n| n != fourth).unwrap();
-    let record = cluster.write_audit_entry(asked).await;
+    let requester = cluster.running().map(|(n, _)| n).find(|&n| n != fourth).unwrap();
+    let record = cluster.write_audit_entry(requester).await;
     let raft_id = cluster
-        .node(asked)
+        .node(requester)
         .add_member("node-3", record, test_deadline())
         .await
         .unwrap();
@@ -143,9 +146,9 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
         let members = node.raft_status_now(test_deadline()).await.members;
         assert!(members.contains_key(&raft_id), "node {number}: {members:?}");
     }
-    let record = cluster.write_audit_entry(asked).await;
+    let record = cluster.write_audit_entry(requester).await;
     cluster
-        .node(asked)
+        .node(requester)
         .promote_member(raft_id, record, test_deadline())
         .await
         .unwrap();
@@ -158,16 +161,16 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
             status.raft.members.get(&raft_id).is_some_and(|m| m.voter)
         })
         .await;
-    let record = cluster.write_audit_entry(asked).await;
+    let record = cluster.write_audit_entry(requester).await;
     cluster
-        .node(asked)
+        .node(requester)
         .remove_member(raft_id, record, test_deadline())
         .await
         .unwrap();
     assert!(cluster.status(fourth, |status| status.removed).await.removed);
-    let record = cluster.write_audit_entry(asked).await;
+    let record = cluster.write_audit_entry(requester).await;
     let again = cluster
-        .node(asked)
+        .node(requester)
         .add_member("node-0", record, test_deadline())
         .await
         .unwrap_err();
@@ -178,10 +181,10 @@ async fn a_node_is_added_promoted_and_removed_from_any_node() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_needs_its_own_audit_entry() {
     let cluster = TestCluster::start(3).await;
-    let (leader, asked) = (cluster.leader().await, cluster.follower().await);
+    let (leader, requester) = (cluster.leader().await, cluster.follower().await);
     let id = |number: usize| cluster.node(number).status().borrow().raft.raft_id.unwrap();
     let other = (0..3)
-        .find(|&number| number != leader && number != asked)
+        .find(|&number| number != leader && number != requester)
         .unwrap();
     let refused = async |by: usize, record: AuditKey| {
         let removed = cluster
@@ -196,7 +199,7 @@ async fn every_change_needs_its_own_audit_entry() {
         ..of_the_leader
     };
     let put = cluster
-        .node(asked)
+        .node(requester)
         .propose(put(name_key_of(1), b"v"), test_deadline())
         .await;
     let of_a_put = AuditKey {
@@ -205,16 +208,16 @@ async fn every_change_needs_its_own_audit_entry() {
         step: 0,
     };
     for record in [of_the_leader, nowhere, of_a_put] {
-        refused(asked, record).await;
+        refused(requester, record).await;
     }
-    let used = cluster.write_audit_entry(asked).await;
+    let used = cluster.write_audit_entry(requester).await;
     cluster
-        .node(asked)
+        .node(requester)
         .promote_member(id(other), used, test_deadline())
         .await
         .unwrap();
-    refused(asked, used).await;
-    refused(leader, cluster.write_audit_entry(asked).await).await;
+    refused(requester, used).await;
+    refused(leader, cluster.write_audit_entry(requester).await).await;
     let members = cluster.status(leader, |status| !status.raft.joint()).await;
     assert_eq!(members.raft.members.len(), 3);
 }
@@ -224,10 +227,10 @@ async fn leadership_transfers_to_the_requested_node() {
     let cluster = TestCluster::start(3).await;
     let to = cluster.follower().await;
     let raft_id = cluster.node(to).status().borrow().raft.raft_id.unwrap();
-    let asked = (to + 1) % 3;
-    let record = cluster.write_audit_entry(asked).await;
+    let requester = (to + 1) % 3;
+    let record = cluster.write_audit_entry(requester).await;
     let leads = cluster
-        .node(asked)
+        .node(requester)
         .transfer_leadership(Some(raft_id), record, test_deadline())
         .await
         .unwrap();
@@ -319,14 +322,17 @@ async fn a_removed_node_has_no_permissions() {
         .await
         .unwrap();
     assert!(again > removed_id);
-    let answer = cluster
+    let response = cluster
         .node(leader)
         .propose(read_secret(name_key_of(2)), test_deadline())
         .await
         .unwrap();
     assert!(
-        matches!(answer.outcome, conclave_cluster::command::Outcome::Refused { .. }),
-        "{answer:?}"
+        matches!(
+            response.outcome,
+            conclave_cluster::command::Outcome::Refused { .. }
+        ),
+        "{response:?}"
     );
 }
 
@@ -355,13 +361,15 @@ async fn the_rejoin_limit_survives_a_restart_of_all_nodes() {
     for number in 0..3 {
         cluster.run(number).await;
     }
-    let asked = (wiped + 1) % 3;
-    cluster.status(asked, |status| status.raft.leader.is_some()).await;
+    let requester = (wiped + 1) % 3;
+    cluster
+        .status(requester, |status| status.raft.leader.is_some())
+        .await;
     assert!(!joins_within(&cluster, wiped, Duration::from_secs(4)).await);
     // An operator can admit it.
-    let record = cluster.write_audit_entry(asked).await;
+    let record = cluster.write_audit_entry(requester).await;
     let successor = cluster
-        .node(asked)
+        .node(requester)
         .replace_member(id, record, test_deadline())
         .await
         .unwrap();

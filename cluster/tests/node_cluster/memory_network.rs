@@ -64,8 +64,8 @@ impl Network for MemoryDialer {
     fn dial<'a>(&'a self, address: &'a str) -> BoxFuture<'a, Result<AuthenticatedStream, StreamOpenError>> {
         async move {
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-            let found = self.network.listening.lock().unwrap().get(address).cloned();
-            let listening = found.ok_or_else(refused)?;
+            let listener = self.network.listening.lock().unwrap().get(address).cloned();
+            let listening = listener.ok_or_else(refused)?;
             let (near, far) = tokio::io::duplex(BUFFER_BYTES);
             let arriving = listening.connecting.send((self.node_name.clone(), far));
             arriving.await.map_err(|_| refused())?;

@@ -67,14 +67,14 @@ fn a_cluster_with_injected_dependencies_forms_and_replicates() {
 
 async fn form_and_replicate() {
     let (prepared, disks, nodes) = start_three().await;
-    let answer = nodes[2]
+    let response = nodes[2]
         .propose(put(name_key_of(1), b"value"), test_deadline())
         .await
         .unwrap();
-    assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
+    assert!(matches!(response.outcome, Outcome::Done(_)), "{response:?}");
     let applied = nodes
         .iter()
-        .map(|node| node.wait_applied(answer.index, test_deadline()));
+        .map(|node| node.wait_applied(response.index, test_deadline()));
     assert!(join_all(applied).await.into_iter().all(|applied| applied));
     for (options, disk) in prepared.options.iter().zip(&disks) {
         assert!(disk.engine().syncs() > 0);
@@ -98,17 +98,17 @@ fn a_new_cluster_starts_at_the_newest_state_machine_version() {
                     place: name_key_of(number),
                     secret: None,
                 });
-                let answer = node.propose(command, test_deadline()).await.unwrap();
+                let response = node.propose(command, test_deadline()).await.unwrap();
                 assert!(
-                    matches!(answer.outcome, Outcome::Done(_)),
-                    "seed {seed}: {answer:?}"
+                    matches!(response.outcome, Outcome::Done(_)),
+                    "seed {seed}: {response:?}"
                 );
                 // Each version took an entry before it.
                 assert!(
-                    answer.index >= u64::from(NEWEST_STATE_MACHINE_VERSION),
-                    "seed {seed}: {answer:?}"
+                    response.index >= u64::from(NEWEST_STATE_MACHINE_VERSION),
+                    "seed {seed}: {response:?}"
                 );
-                assert!(node.wait_applied(answer.index, test_deadline()).await);
+                assert!(node.wait_applied(response.index, test_deadline()).await);
                 assert_eq!(
                     node.state_machine_version(),
                     NEWEST_STATE_MACHINE_VERSION,

@@ -18,17 +18,17 @@ async fn every_node_writes_and_reads() {
     let cluster = TestCluster::start(3).await;
     for (number, node) in cluster.running() {
         let value = format!("value of node {number}");
-        let answer = node
+        let response = node
             .propose(put(name_key_of(1), value.as_bytes()), test_deadline())
             .await
             .unwrap();
-        assert_eq!(created_version(&answer.outcome), number as u32 + 1);
-        let answer = node
+        assert_eq!(created_version(&response.outcome), number as u32 + 1);
+        let response = node
             .propose(read_secret(name_key_of(1)), test_deadline())
             .await
             .unwrap();
         assert_eq!(
-            &expect_secret_read(answer.outcome).value.ciphertext[..],
+            &expect_secret_read(response.outcome).value.ciphertext[..],
             value.as_bytes()
         );
     }
@@ -51,17 +51,17 @@ async fn audit_entries_name_the_proposing_node() {
     let cluster = TestCluster::start(3).await;
     let mut proposers = Vec::new();
     for (number, node) in cluster.running() {
-        let answer = node
+        let response = node
             .propose(put(name_key_of(1), &[7]), test_deadline())
             .await
             .unwrap();
         let status = cluster
-            .status(number, |status| status.raft.applied_index >= Some(answer.index))
+            .status(number, |status| status.raft.applied_index >= Some(response.index))
             .await;
         // What the leader wrote, as this node applied it.
         let page = node.view().audit(&AuditFilter::default(), None, 1, true).unwrap();
         let (key, record) = &page.records[0];
-        assert_eq!(key.index, answer.index);
+        assert_eq!(key.index, response.index);
         assert_eq!(Some(record.node), status.raft.raft_id);
         proposers.push(record.node);
     }
@@ -73,12 +73,12 @@ async fn audit_entries_name_the_proposing_node() {
 async fn an_idle_leader_expires_the_retry_window() {
     let cluster = TestCluster::start(1).await;
     let node = cluster.node(0);
-    let answer = node
+    let response = node
         .propose(put(name_key_of(1), b"value"), test_deadline())
         .await
         .unwrap();
-    assert!(node.wait_applied(answer.index, test_deadline()).await);
-    assert!(node.view().meta().window.floor_index < answer.index);
+    assert!(node.wait_applied(response.index, test_deadline()).await);
+    assert!(node.view().meta().window.floor_index < response.index);
     let deadline = test_deadline();
     let retention = cluster.options[0].audit_retention;
     while node.view().meta().retention != retention {
@@ -90,7 +90,7 @@ async fn an_idle_leader_expires_the_retry_window() {
     }
     // No client proposes anything from here on.
     cluster.walls[0].suspend(10 * 60 * 1000);
-    while node.view().meta().window.floor_index < answer.index {
+    while node.view().meta().window.floor_index < response.index {
         assert!(
             Instant::now() < deadline,
             "the retry window did not expire: {:?}",
@@ -105,22 +105,22 @@ async fn a_leader_saves_audit_roots_at_the_checkpoint_interval() {
     let cluster = TestCluster::start(1).await;
     let node = cluster.node(0);
     let records = || node.view().audit_tree().unwrap().size();
-    let kept = || node.view().newest_roots(1).unwrap().pop();
+    let newest_roots = || node.view().newest_roots(1).unwrap().pop();
     let (deadline, pause) = (test_deadline(), Duration::from_millis(20));
     let all_are_covered = async || {
-        while kept().is_none_or(|(_, roots)| roots.size < records()) {
-            assert!(Instant::now() < deadline, "{:?} of {}", kept(), records());
+        while newest_roots().is_none_or(|(_, roots)| roots.size < records()) {
+            assert!(Instant::now() < deadline, "{:?} of {}", newest_roots(), records());
             tokio::time::sleep(pause).await;
         }
-        kept().unwrap()
+        newest_roots().unwrap()
     };
     // The first roots are saved immediately; later audit entries wait for the interval.
     let (first, _) = all_are_covered().await;
-    let answer = node
+    let response = node
         .propose(put(name_key_of(1), b"value"), test_deadline())
         .await
         .unwrap();
-    assert!(node.wait_applied(answer.index, test_deadline()).await);
+    assert!(node.wait_applied(response.index, test_deadline()).await);
     cluster.walls[0].suspend(10 * 60 * 1000);
     let (second, roots) = all_are_covered().await;
     assert!(second > first);
@@ -131,7 +131,7 @@ async fn a_leader_saves_audit_roots_at_the_checkpoint_interval() {
         assert!(Instant::now() < deadline, "{:?}", node.view().meta());
         tokio::time::sleep(pause).await;
     }
-    assert_eq!(kept(), Some((second, roots)));
+    assert_eq!(newest_roots(), Some((second, roots)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -146,11 +146,11 @@ async fn oversized_responses_are_split_across_retries() {
     // 48 MiB requested concurrently: three times one entry's response limit.
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
-        let answers =
+        let responses =
             join_all((0..96).map(|_| node.propose(read_secret(name_key_of(1)), test_deadline()))).await;
-        for answer in answers {
+        for response in responses {
             assert_eq!(
-                expect_secret_read(answer.unwrap().outcome).value.ciphertext,
+                expect_secret_read(response.unwrap().outcome).value.ciphertext,
                 value
             );
         }
@@ -171,14 +171,14 @@ async fn internal_commands_are_rejected_from_other_nodes() {
     loop {
         let leader = cluster.leader().await;
         let asker = cluster.node((leader + 1) % 3);
-        let asked = asker
+        let result = asker
             .propose(own.clone(), Instant::now() + Duration::from_millis(300))
             .await;
         if cluster.leader().await != leader {
             // The node may have become the leader in the meantime.
             continue;
         }
-        assert!(matches!(asked, Err(ProposeError::NoLeader)), "{asked:?}");
+        assert!(matches!(result, Err(ProposeError::NoLeader)), "{result:?}");
         // The same node's client commands are accepted.
         asker
             .propose(put(name_key_of(1), b"value"), test_deadline())
@@ -194,17 +194,17 @@ async fn concurrent_proposals_share_entries() {
     const COMMANDS: u32 = 256;
     for number in [cluster.leader().await, cluster.follower().await] {
         let node = cluster.node(number);
-        let answers =
+        let responses =
             join_all((0..COMMANDS).map(|n| node.propose(put(name_key_of(n), b"value"), test_deadline())))
                 .await;
-        let entries: BTreeSet<u64> = answers
+        let entries: BTreeSet<u64> = responses
             .iter()
-            .map(|answer| answer.as_ref().unwrap().index)
+            .map(|response| response.as_ref().unwrap().index)
             .collect();
-        let positions: BTreeSet<(u64, u32)> = answers
+        let positions: BTreeSet<(u64, u32)> = responses
             .iter()
-            .map(|answer| answer.as_ref().unwrap())
-            .map(|answer| (answer.index, answer.position))
+            .map(|response| response.as_ref().unwrap())
+            .map(|response| (response.index, response.position))
             .collect();
         assert_eq!(
             positions.len(),
@@ -238,7 +238,7 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
             let mut longest = Duration::ZERO;
             for write in 0..WRITES {
                 let began = Instant::now();
-                let answer = node
+                let response = node
                     .propose(
                         put(name_key_of(100 + writer), &write.to_be_bytes()),
                         test_deadline(),
@@ -247,7 +247,7 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
                     .unwrap();
                 longest = longest.max(began.elapsed());
                 // A proposal that was applied twice would have used two numbers.
-                assert_eq!(created_version(&answer.outcome), write + 1);
+                assert_eq!(created_version(&response.outcome), write + 1);
             }
             longest
         })
@@ -264,12 +264,12 @@ async fn a_killed_leader_is_replaced_and_each_proposal_is_applied_once() {
     eprintln!("longest write while the leader was killed: {longest:?}");
     assert_ne!(cluster.leader().await, leader);
     for writer in 0..WRITERS {
-        let answer = node
+        let response = node
             .propose(read_secret(name_key_of(100 + writer)), test_deadline())
             .await
             .unwrap();
         assert_eq!(
-            &expect_secret_read(answer.outcome).value.ciphertext[..],
+            &expect_secret_read(response.outcome).value.ciphertext[..],
             (WRITES - 1).to_be_bytes()
         );
     }
@@ -287,17 +287,17 @@ async fn duplicates_apply_once_and_get_the_same_response() {
                 .unwrap()
                 .outcome,
         );
-        let answers = node
+        let responses = node
             .propose_copies(put(name_key_of(1), b"copied"), 8, test_deadline())
             .await;
-        let positions: BTreeSet<(u64, u32)> = answers
+        let positions: BTreeSet<(u64, u32)> = responses
             .iter()
-            .map(|answer| answer.as_ref().unwrap())
-            .map(|answer| (answer.index, answer.position))
+            .map(|response| response.as_ref().unwrap())
+            .map(|response| (response.index, response.position))
             .collect();
         assert_eq!(positions.len(), 8, "not every copy went through the log");
-        for answer in answers {
-            assert_eq!(created_version(&answer.unwrap().outcome), before + 1);
+        for response in responses {
+            assert_eq!(created_version(&response.unwrap().outcome), before + 1);
         }
         let after = node
             .propose(put(name_key_of(1), b"after"), test_deadline())
@@ -305,12 +305,12 @@ async fn duplicates_apply_once_and_get_the_same_response() {
             .unwrap();
         assert_eq!(created_version(&after.outcome), before + 2);
         // A read's value is returned again too.
-        for answer in node
+        for response in node
             .propose_copies(read_secret(name_key_of(1)), 4, test_deadline())
             .await
         {
             assert_eq!(
-                &expect_secret_read(answer.unwrap().outcome).value.ciphertext[..],
+                &expect_secret_read(response.unwrap().outcome).value.ciphertext[..],
                 b"after"
             );
         }
@@ -365,14 +365,20 @@ async fn limits_are_enforced_before_proposing() {
         ),
         "{error:?}"
     );
-    let answers =
+    let responses =
         join_all((0..8).map(|n| node.propose(put(name_key_of(n), &[1; 30_000]), test_deadline()))).await;
-    let overloaded = answers
+    let overloaded = responses
         .iter()
-        .filter(|answer| matches!(answer, Err(ProposeError::Overloaded)))
+        .filter(|response| matches!(response, Err(ProposeError::Overloaded)))
         .count();
-    assert_eq!(overloaded, 5, "{answers:?}");
-    assert!(answers.iter().filter_map(|answer| answer.as_ref().ok()).count() == 3);
+    assert_eq!(overloaded, 5, "{responses:?}");
+    assert!(
+        responses
+            .iter()
+            .filter_map(|response| response.as_ref().ok())
+            .count()
+            == 3
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -396,10 +402,13 @@ async fn a_stopping_leader_transfers_leadership_and_all_nodes_restart() {
         cluster.run(number).await;
     }
     let leader = cluster.leader().await;
-    let answer = cluster
+    let response = cluster
         .node(leader)
         .propose(read_secret(name_key_of(1)), test_deadline())
         .await
         .unwrap();
-    assert_eq!(&expect_secret_read(answer.outcome).value.ciphertext[..], b"value");
+    assert_eq!(
+        &expect_secret_read(response.outcome).value.ciphertext[..],
+        b"value"
+    );
 }

@@ -14,13 +14,13 @@ async fn a_read_sees_every_acknowledged_write() {
     for round in 0..30 {
         let writer = cluster.node(round % 3);
         let reader = cluster.node((round + 1) % 3);
-        let answer = writer
+        let response = writer
             .propose(put(name_key_of(1), &round.to_be_bytes()), test_deadline())
             .await
             .unwrap();
         let freshness = reader.read_barrier(test_deadline()).await.unwrap();
-        assert!(freshness.index >= answer.index);
-        assert!(freshness.time_ms >= answer.time_ms);
+        assert!(freshness.index >= response.index);
+        assert!(freshness.time_ms >= response.time_ms);
         let view = reader.view();
         let secret = view.secret_at(&name_key_of(1)).unwrap().unwrap();
         let active = view
@@ -28,7 +28,7 @@ async fn a_read_sees_every_acknowledged_write() {
             .unwrap()
             .and_then(|record| record.active)
             .unwrap();
-        assert_eq!(active.get(), created_version(&answer.outcome));
+        assert_eq!(active.get(), created_version(&response.outcome));
     }
 }
 
@@ -38,14 +38,14 @@ async fn a_poll_sees_every_change_that_its_node_acknowledged() {
     let follower = cluster.follower().await;
     let node = cluster.node(follower);
     for round in 0..200_u32 {
-        let answer = node
+        let response = node
             .propose(put(name_key_of(1), &round.to_be_bytes()), test_deadline())
             .await
             .unwrap();
         let freshness = node.poll_barrier(test_deadline()).await.unwrap();
         assert!(freshness.age_ms <= 2_000);
         let view = node.view();
-        assert!(view.applied_index() >= Some(answer.index), "round {round}");
+        assert!(view.applied_index() >= Some(response.index), "round {round}");
     }
 }
 
@@ -87,10 +87,10 @@ async fn a_partitioned_leader_and_follower_stop_serving_polls() {
     let last_answer = async |number| {
         let mut last_answer = None;
         while cut_off.elapsed() < bound * 3 {
-            let asked = Instant::now();
-            let deadline = asked + Duration::from_millis(50);
+            let start = Instant::now();
+            let deadline = start + Duration::from_millis(50);
             if cluster.node(number).poll_barrier(deadline).await.is_ok() {
-                last_answer = Some(asked - cut_off);
+                last_answer = Some(start - cut_off);
             }
         }
         last_answer

@@ -47,11 +47,11 @@ async fn the_last_node_recovers_with_its_state() {
     let scan = verification.nodes[0].result.as_ref().unwrap();
     assert_eq!(scan.scanned, scan.running);
     for number in 0..50 {
-        let answer = cluster
+        let response = cluster
             .node(last)
             .propose(read_secret(name_key_of(number)), test_deadline())
             .await;
-        let value = expect_secret_read(answer.unwrap().outcome).value;
+        let value = expect_secret_read(response.unwrap().outcome).value;
         assert_eq!(value.ciphertext[..], number.to_be_bytes());
     }
 }

@@ -162,13 +162,13 @@ impl TestCluster {
         let deadline = test_deadline();
         loop {
             let (options, parts) = self.parts(number).await;
-            let refusal = match Cluster::start_with(options, parts).await {
+            let error = match Cluster::start_with(options, parts).await {
                 Ok(_) => panic!("node {number} starts"),
                 Err(error) => error.to_string(),
             };
             // A node that just stopped may also hold its files.
-            if !is_lock_held(&refusal) || Instant::now() > deadline {
-                return refusal;
+            if !is_lock_held(&error) || Instant::now() > deadline {
+                return error;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
@@ -181,7 +181,7 @@ impl TestCluster {
             let data_dir = self.options[number].data_dir.clone();
             match Cluster::rescan(data_dir).await.map_err(|error| error.to_string()) {
                 // Its files are still held, as above.
-                Err(held) if is_lock_held(&held) && Instant::now() < deadline => {
+                Err(error) if is_lock_held(&error) && Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 rescanned => return rescanned,
@@ -248,10 +248,10 @@ impl TestCluster {
             .unwrap()
     }
 
-    /// Waits until a node's status satisfies `wanted`.
-    pub async fn status(&self, number: usize, wanted: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+    /// Waits until a node's status satisfies `predicate`.
+    pub async fn status(&self, number: usize, predicate: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
         let mut status = self.node(number).status();
-        match timeout(TEST_TIMEOUT, status.wait_for(|status| wanted(status))).await {
+        match timeout(TEST_TIMEOUT, status.wait_for(|status| predicate(status))).await {
             Ok(status) => status.expect("the node runs").clone(),
             Err(_) => panic!(
                 "node {number} never reached the expected status: {:#?}",
@@ -264,12 +264,12 @@ impl TestCluster {
     pub async fn write_audit_entry(&self, number: usize) -> AuditKey {
         let node = self.node(number);
         loop {
-            let answer = node
+            let response = node
                 .propose(commands::operator_command(), test_deadline())
                 .await
                 .unwrap();
-            assert!(node.wait_applied(answer.index, test_deadline()).await);
-            if let Some(record) = node.record_of(&answer).unwrap() {
+            assert!(node.wait_applied(response.index, test_deadline()).await);
+            if let Some(record) = node.record_of(&response).unwrap() {
                 return record;
             }
         }
@@ -345,6 +345,6 @@ fn name(number: usize) -> String {
 }
 
 /// Whether the error is a lock still held by a node that just stopped.
-fn is_lock_held(refusal: &str) -> bool {
-    refusal.contains("/LOCK") || refusal.contains("another process uses")
+fn is_lock_held(error: &str) -> bool {
+    error.contains("/LOCK") || error.contains("another process uses")
 }

@@ -262,7 +262,7 @@ impl SpaceProbe for WatchedDisk {
 
 impl LogDisk for WatchedDisk {
     fn open(&self) -> io::Result<Arc<dyn LogEngine>> {
-        let kept = {
+        let unsynced_changes = {
             let mut known = self.shared.lock();
             // Opening would have to write the unsynced data.
             if known.free_bytes == 0 && !known.kept.is_empty() {
@@ -273,7 +273,8 @@ impl LogDisk for WatchedDisk {
         };
         self.shared.disk.open()?;
         // Their space was judged when they were written.
-        self.shared.record_changes(&kept, |_| SpaceClass::Nothing);
+        self.shared
+            .record_changes(&unsynced_changes, |_| SpaceClass::Nothing);
         Ok(Arc::new(WatchedEngine {
             engine: self.shared.disk.engine(),
             shared: self.shared.clone(),

@@ -98,9 +98,9 @@ impl LeaseClient {
     async fn try_grant(&self, grant: &Grant, deadline: Instant) -> bool {
         let (operation, command) =
             numbered_command(&self.world.history, (Ask::Grant(grant.clone()), Action::Grant));
-        let answer = self.node.propose(command, deadline).await;
-        record_response(&self.world.history, operation, 0, answer.clone());
-        if !is_success(&answer) {
+        let response = self.node.propose(command, deadline).await;
+        record_response(&self.world.history, operation, 0, response.clone());
+        if !is_success(&response) {
             return false;
         }
         let deed = LeaseAction::Granted {
@@ -153,18 +153,18 @@ impl LeaseClient {
         self.record_action(lease, operation, LeaseAction::UseAsked);
         // Sometimes sent several times, like a network that duplicates messages.
         let copies = if self.dice.percent(20) { 3 } else { 1 };
-        for answer in self.node.propose_copies(command, copies, deadline).await {
-            record_response(&self.world.history, operation, 0, answer.clone());
-            if let Ok(answer) = answer {
-                self.record_use(lease, operation, answer);
+        for response in self.node.propose_copies(command, copies, deadline).await {
+            record_response(&self.world.history, operation, 0, response.clone());
+            if let Ok(response) = response {
+                self.record_use(lease, operation, response);
             }
         }
     }
 
-    fn record_use(&self, lease: &Grant, operation: u64, answer: CommandResponse) {
-        let deed = match answer.outcome {
-            Outcome::Done(answers) => LeaseAction::Used {
-                uses_left: match answers.first() {
+    fn record_use(&self, lease: &Grant, operation: u64, response: CommandResponse) {
+        let deed = match response.outcome {
+            Outcome::Done(results) => LeaseAction::Used {
+                uses_left: match results.first() {
                     Some(StepResult::Redeemed { uses_left }) => *uses_left,
                     _ => None,
                 },
@@ -204,16 +204,16 @@ impl LeaseClient {
 
     async fn change(&self, lease: &Grant, ask: (Ask, Action), deed: LeaseAction, deadline: Instant) {
         let (operation, command) = numbered_command(&self.world.history, ask);
-        let answer = self.node.propose(command, deadline).await;
-        record_response(&self.world.history, operation, 0, answer.clone());
-        if is_success(&answer) {
+        let response = self.node.propose(command, deadline).await;
+        record_response(&self.world.history, operation, 0, response.clone());
+        if is_success(&response) {
             self.record_action(lease, operation, deed);
         }
     }
 
     /// Checks the lease's validity in this node's state, after a read barrier or a poll barrier.
     async fn check_validity(&mut self, lease: &Grant, deadline: Instant) {
-        let (asked, is_polled) = (now(), self.dice.percent(50));
+        let (request_time, is_polled) = (now(), self.dice.percent(50));
         let fresh = if is_polled {
             self.node.poll_barrier(deadline).await
         } else {
@@ -227,7 +227,7 @@ impl LeaseClient {
         self.world.history.record(Event::LeaseSeen {
             node: self.number,
             lease: number_of(lease.lease),
-            asked,
+            asked: request_time,
             is_polled,
             is_living,
         });
@@ -289,8 +289,8 @@ fn spend_before_preconditions(world: &World, mut command: Command) -> Command {
     }
 }
 
-fn is_success(answer: &Result<CommandResponse, ProposeError>) -> bool {
-    matches!(answer, Ok(answer) if matches!(answer.outcome, Outcome::Done(_)))
+fn is_success(response: &Result<CommandResponse, ProposeError>) -> bool {
+    matches!(response, Ok(response) if matches!(response.outcome, Outcome::Done(_)))
 }
 
 /// A lease's number in the history.

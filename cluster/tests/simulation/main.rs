@@ -141,17 +141,17 @@ fn leftover_lease_rows_are_caught() {
 
 /// Like [`assert_caught`], for bugs that only a seed with a long idle phase shows.
 fn assert_caught_when_idle(plant: PlantedBug, says: &str) {
-    let found = run_one(4, plant).expect_err("the planted bug is found");
-    assert!(found.contains(says), "{found}");
-    println!("caught: {found}");
+    let failure = run_one(4, plant).expect_err("the planted bug is found");
+    assert!(failure.contains(says), "{failure}");
+    println!("caught: {failure}");
 }
 
 /// Checks that one of the first seeds catches the planted bug, with a failure that contains `says`.
 fn assert_caught(plant: PlantedBug, says: &str) {
-    let found = (1..=40).find_map(|seed| run_one(seed, plant).err());
-    let found = found.expect("one of the first seeds finds the planted bug");
-    assert!(found.contains(says), "{found}");
-    println!("caught: {found}");
+    let failure = (1..=40).find_map(|seed| run_one(seed, plant).err());
+    let failure = failure.expect("one of the first seeds finds the planted bug");
+    assert!(failure.contains(says), "{failure}");
+    println!("caught: {failure}");
 }
 
 /// What `make simulate` runs: `SIMULATE_SEEDS` seeds from `SIMULATE_FIRST` on.
@@ -159,8 +159,8 @@ fn assert_caught(plant: PlantedBug, says: &str) {
 #[ignore = "long-running; use make simulate"]
 fn many_seeds_hold() {
     let number = |name: &str, default| {
-        let given = env::var(name).ok().filter(|given| !given.is_empty());
-        given.map_or(default, |given| given.parse().expect("a number"))
+        let text = env::var(name).ok().filter(|text| !text.is_empty());
+        text.map_or(default, |text| text.parse().expect("a number"))
     };
     let batch = Batch {
         first: number("SIMULATE_FIRST", 1),

@@ -189,7 +189,7 @@ pub fn run_many(batch: &Batch) -> Summary {
 /// The violated invariant, with the command that reproduces it.
 pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
     let folder = tempfile::tempdir().expect("a folder");
-    let said = folder.path().join("said");
+    let stdout_path = folder.path().join("said");
     let program = env::current_exe().expect("the test binary has a path");
     let mut child = Command::new(program)
         .args(["--exact", "one_seed", "--ignored", "--nocapture"])
@@ -198,7 +198,7 @@ pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
         .env("SIMULATE_PLANT", plant.name())
         .env("SIMULATE_FOLDER", folder.path())
         .stdin(Stdio::null())
-        .stdout(fs::File::create(&said).expect("a file"))
+        .stdout(fs::File::create(&stdout_path).expect("a file"))
         .stderr(fs::File::create(folder.path().join("errors")).expect("a file"))
         .spawn()
         .expect("a process");
@@ -214,8 +214,8 @@ pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
             None => thread::sleep(Duration::from_millis(10)),
         }
     };
-    let heard = read(&said);
-    let report = heard
+    let stdout = read(&stdout_path);
+    let report = stdout
         .lines()
         .find_map(|line| parse_report(line.split_once(REPORT)?.1));
     if let (Some(status), Some(report)) = (ended, report)
@@ -223,7 +223,7 @@ pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
     {
         return Ok(report);
     }
-    let failure = heard.split_once(FAILURE).map(|(_, failure)| failure.trim());
+    let failure = stdout.split_once(FAILURE).map(|(_, failure)| failure.trim());
     let failure = failure.map_or_else(
         || match ended {
             None => format!("it did not end within {SEED_TIMEOUT:?}"),
@@ -303,8 +303,8 @@ fn read(path: &Path) -> String {
 }
 
 fn last_lines(path: &Path) -> String {
-    let said = read(path);
-    let lines: Vec<&str> = said.lines().collect();
+    let text = read(path);
+    let lines: Vec<&str> = text.lines().collect();
     lines[lines.len().saturating_sub(20)..].join("\n")
 }
 

@@ -320,8 +320,8 @@ impl Simulation<'_> {
             self.trace.add(*at, event);
             self.count(event);
         }
-        let held = self.invariants.step(&events);
-        held.map_err(|wrong| format!("{wrong}\n{}", self.describe()))
+        let result = self.invariants.step(&events);
+        result.map_err(|wrong| format!("{wrong}\n{}", self.describe()))
     }
 
     /// Records events for the changes in a node's state since the last inspection.

@@ -114,16 +114,16 @@ impl Client {
 
     async fn command(&mut self, ask: (Ask, Action), place: u32, deadline: Instant) {
         let (operation, command) = numbered_command(&self.world.history, ask);
-        let answer = self.node.propose(command, deadline).await;
-        self.record_response(operation, place, answer);
+        let response = self.node.propose(command, deadline).await;
+        self.record_response(operation, place, response);
     }
 
     /// Sends a command several times, like a network that duplicates messages.
     async fn send_duplicates(&mut self, ask: (Ask, Action), place: u32, deadline: Instant) {
         let (operation, command) = numbered_command(&self.world.history, ask);
         let copies = self.dice.index(2) + 2;
-        for answer in self.node.propose_copies(command, copies, deadline).await {
-            self.record_response(operation, place, answer);
+        for response in self.node.propose_copies(command, copies, deadline).await {
+            self.record_response(operation, place, response);
         }
     }
 
@@ -131,9 +131,9 @@ impl Client {
         &self,
         operation: Operation,
         place: u32,
-        answer: Result<node::CommandResponse, ProposeError>,
+        response: Result<node::CommandResponse, ProposeError>,
     ) {
-        record_response(&self.world.history, operation, place, answer);
+        record_response(&self.world.history, operation, place, response);
     }
 
     async fn poll(&mut self, deadline: Instant) {
@@ -145,11 +145,15 @@ impl Client {
     }
 
     async fn read(&mut self, deadline: Instant) {
-        let asked = now();
+        let request_time = now();
         if self.node.read_barrier(deadline).await.is_ok() {
             let applied = self.node.view().applied_index().unwrap_or(0);
             let node = self.number;
-            self.world.history.record(Event::Read { node, asked, applied });
+            self.world.history.record(Event::Read {
+                node,
+                asked: request_time,
+                applied,
+            });
         }
     }
 
@@ -158,14 +162,14 @@ impl Client {
             &self.world.history,
             (Ask::Look(MetadataRead::Other), Action::Operate),
         );
-        let Ok(answer) = self.node.propose(command, deadline).await else {
+        let Ok(response) = self.node.propose(command, deadline).await else {
             return;
         };
-        self.record_response(operation, 0, Ok(answer.clone()));
-        if !self.node.wait_applied(answer.index, deadline).await {
+        self.record_response(operation, 0, Ok(response.clone()));
+        if !self.node.wait_applied(response.index, deadline).await {
             return;
         }
-        let record = self.node.record_of(&answer).expect("the state can be read");
+        let record = self.node.record_of(&response).expect("the state can be read");
         if let Some(record) = record {
             // The result does not matter.
             let _ = self.node.transfer_leadership(None, record, deadline).await;
@@ -232,10 +236,15 @@ pub fn record_response(
     history: &History,
     operation: Operation,
     place: u32,
-    answer: Result<node::CommandResponse, ProposeError>,
+    response: Result<node::CommandResponse, ProposeError>,
 ) {
-    let answer = answer.map_or(ClientResponse::Failed, |answer| to_client_response(answer, place));
-    history.record(Event::Answered { operation, answer });
+    let response = response.map_or(ClientResponse::Failed, |response| {
+        to_client_response(response, place)
+    });
+    history.record(Event::Answered {
+        operation,
+        answer: response,
+    });
 }
 
 /// Builds a command with a unique number, stored in the audit commitment and as the value.
@@ -271,13 +280,13 @@ pub fn operation_of(commitment: &[u8; 32]) -> Operation {
     Operation::from_be_bytes(*commitment.first_chunk().expect("it has 32 bytes"))
 }
 
-fn to_client_response(answer: node::CommandResponse, place: u32) -> ClientResponse {
-    let index = answer.index;
-    let answers = match answer.outcome {
-        Outcome::Done(answers) => answers,
+fn to_client_response(response: node::CommandResponse, place: u32) -> ClientResponse {
+    let index = response.index;
+    let results = match response.outcome {
+        Outcome::Done(results) => results,
         Outcome::Refused { .. } => return ClientResponse::Refused { index },
     };
-    match answers.into_iter().next() {
+    match results.into_iter().next() {
         Some(StepResult::Version { version, .. }) => ClientResponse::Stored {
             index,
             place,

@@ -72,8 +72,8 @@ impl AuditFile {
     }
 
     /// The error for corruption that a reader found in this file. It also reports the file as suspect.
-    pub fn corruption_error(&self, what: &str) -> io::Error {
-        self.report(corruption_error(&self.path, what))
+    pub fn corruption_error(&self, reason: &str) -> io::Error {
+        self.report(corruption_error(&self.path, reason))
     }
 
     /// Whether a read has found corruption since the last call.
@@ -145,15 +145,15 @@ impl Drop for AuditFile {
     }
 }
 
-/// Compares a file's size and hash with its record. After each read it calls `go_on` with the number of bytes
-/// read, which may sleep. If that returns false, this stops and returns false.
+/// Compares a file's size and hash with its record. After each read it calls `should_continue` with the
+/// number of bytes read, which may sleep. If that returns false, this stops and returns false.
 ///
 /// # Errors
 /// `InvalidData` if the file is missing or differs.
 pub fn verify_file(
     directory: &Path,
     record: &FileRecord,
-    go_on: &mut dyn FnMut(usize) -> bool,
+    should_continue: &mut dyn FnMut(usize) -> bool,
 ) -> io::Result<bool> {
     let path = directory.join(record.id.name());
     let descriptor = open(&path, record)?;
@@ -165,7 +165,7 @@ pub fn verify_file(
             .read_exact_at(chunk, offset)
             .map_err(|error| read_error(&path, &error))?;
         hasher.update(chunk);
-        if !go_on(chunk.len()) {
+        if !should_continue(chunk.len()) {
             return Ok(false);
         }
     }
@@ -176,12 +176,12 @@ pub fn verify_file(
 }
 
 fn open(path: &Path, record: &FileRecord) -> io::Result<File> {
-    let failed = |error: io::Error| read_error(path, &error);
-    let descriptor = File::open(path).map_err(failed)?;
-    let size_bytes = descriptor.metadata().map_err(failed)?.len();
+    let map_error = |error: io::Error| read_error(path, &error);
+    let descriptor = File::open(path).map_err(map_error)?;
+    let size_bytes = descriptor.metadata().map_err(map_error)?.len();
     if size_bytes != record.size_bytes {
-        let what = format!("it has {size_bytes} bytes instead of {}", record.size_bytes);
-        return Err(corruption_error(path, &what));
+        let reason = format!("it has {size_bytes} bytes instead of {}", record.size_bytes);
+        return Err(corruption_error(path, &reason));
     }
     Ok(descriptor)
 }
@@ -197,8 +197,8 @@ fn read_error(path: &Path, error: &io::Error) -> io::Error {
     }
 }
 
-fn corruption_error(path: &Path, what: &str) -> io::Error {
-    let message = format!("audit file {} is corrupt: {what}", path.display());
+fn corruption_error(path: &Path, reason: &str) -> io::Error {
+    let message = format!("audit file {} is corrupt: {reason}", path.display());
     io::Error::new(io::ErrorKind::InvalidData, CorruptFileError(message))
 }
 

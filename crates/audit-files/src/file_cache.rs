@@ -108,14 +108,14 @@ impl<T> WeightedLru<T> {
     }
 
     fn get_or_load(&self, key: u64, load: impl FnOnce() -> io::Result<T>) -> io::Result<Arc<T>> {
-        let cached = self.lock().values.get(&key).cloned();
-        if let Some(value) = cached {
+        let hit = self.lock().values.get(&key).cloned();
+        if let Some(value) = hit {
             return Ok(value);
         }
         let value = Arc::new(load()?);
         let weight = (self.weigh)(&value);
         // Declared before the guard, so that these are dropped after the lock is released.
-        let mut evicted = Vec::new();
+        let mut evicted_values = Vec::new();
         let mut contents = self.lock();
         // Another thread may have loaded the same value.
         if weight > self.weight_max || contents.values.contains(&key) {
@@ -125,11 +125,11 @@ impl<T> WeightedLru<T> {
             && let Some((_, oldest)) = contents.values.pop_lru()
         {
             contents.weight -= (self.weigh)(&oldest);
-            evicted.push(oldest);
+            evicted_values.push(oldest);
         }
         contents.weight += weight;
         contents.values.put(key, Arc::clone(&value));
-        if !evicted.is_empty() {
+        if !evicted_values.is_empty() {
             contents.values.demote(&key);
         }
         Ok(value)
@@ -138,9 +138,9 @@ impl<T> WeightedLru<T> {
     /// Returns the value, so that it is dropped after the lock is released.
     fn remove(&self, key: u64) -> Option<Arc<T>> {
         let mut contents = self.lock();
-        let removed = contents.values.pop(&key)?;
-        contents.weight -= (self.weigh)(&removed);
-        Some(removed)
+        let value = contents.values.pop(&key)?;
+        contents.weight -= (self.weigh)(&value);
+        Some(value)
     }
 
     fn lock(&self) -> MutexGuard<'_, LruContents<T>> {

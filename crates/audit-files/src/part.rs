@@ -68,11 +68,11 @@ pub(crate) fn read_footer(file: &AuditFile, title: &[u8], length: usize) -> io::
 }
 
 /// Verifies a part that was read from `offset`, and returns it without its checksum.
-pub(crate) fn verify<'p>(file: &AuditFile, offset: u64, stored: &'p [u8]) -> io::Result<&'p [u8]> {
-    match stored.split_last_chunk::<CHECKSUM_BYTES>() {
+pub(crate) fn verify<'p>(file: &AuditFile, offset: u64, part: &'p [u8]) -> io::Result<&'p [u8]> {
+    match part.split_last_chunk::<CHECKSUM_BYTES>() {
         #[cfg(test)]
         Some((bytes, _)) if IGNORES_CHECKSUMS.get() => Ok(bytes),
-        Some((bytes, found)) if *found == checksum(offset, bytes) => Ok(bytes),
+        Some((bytes, stored_checksum)) if *stored_checksum == checksum(offset, bytes) => Ok(bytes),
         _ => Err(file.corruption_error(&format!("the part at byte {offset} does not match its checksum"))),
     }
 }

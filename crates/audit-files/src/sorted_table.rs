@@ -145,9 +145,9 @@ impl<const ROW: usize> SortedTable<ROW> {
         let mut buffer = [0; PAGE_BYTES_MAX + CHECKSUM_BYTES];
         for page in (0..self.first_prefixes.partition_point(|first| *first <= prefix)).rev() {
             let (offset, length) = self.locate(page..page + 1);
-            let stored = &mut buffer[..length];
-            self.file.read_from(&self.descriptor, stored, offset)?;
-            let (rows, _) = part::verify(&self.file, offset, stored)?.as_chunks::<ROW>();
+            let page_bytes = &mut buffer[..length];
+            self.file.read_from(&self.descriptor, page_bytes, offset)?;
+            let (rows, _) = part::verify(&self.file, offset, page_bytes)?.as_chunks::<ROW>();
             match rows.binary_search_by(|row| path_of(row).cmp(path)) {
                 Ok(position) => return Ok(Some(rows[position])),
                 // The page starts with a greater path that has the same prefix.
@@ -176,16 +176,16 @@ impl<const ROW: usize> SortedTable<ROW> {
 
     /// All rows, in order. An error is the last item.
     pub fn iter(&self) -> impl Iterator<Item = io::Result<[u8; ROW]>> {
-        let mut unread = Some(reads(0..self.first_prefixes.len()));
+        let mut pending_reads = Some(reads(0..self.first_prefixes.len()));
         let (mut rows, mut position) = (Vec::new(), 0);
         std::iter::from_fn(move || {
             if position == rows.len() {
-                let pages = unread.as_mut()?.next()?;
+                let pages = pending_reads.as_mut()?.next()?;
                 rows.clear();
                 position = 0;
                 if let Err(error) = self.read_pages(pages, &mut rows) {
                     rows.clear();
-                    unread = None;
+                    pending_reads = None;
                     return Some(Err(error));
                 }
             }
@@ -197,10 +197,10 @@ impl<const ROW: usize> SortedTable<ROW> {
     /// Appends the rows of consecutive pages, in one read.
     fn read_pages(&self, pages: Range<usize>, rows: &mut Vec<[u8; ROW]>) -> io::Result<()> {
         let (mut offset, length) = self.locate(pages);
-        let mut stored = vec![0; length];
-        self.file.read_from(&self.descriptor, &mut stored, offset)?;
+        let mut buffer = vec![0; length];
+        self.file.read_from(&self.descriptor, &mut buffer, offset)?;
         rows.reserve(length / ROW);
-        for page in stored.chunks(Self::STORED_PAGE_BYTES) {
+        for page in buffer.chunks(Self::STORED_PAGE_BYTES) {
             rows.extend_from_slice(part::verify(&self.file, offset, page)?.as_chunks::<ROW>().0);
             offset += page.len() as u64;
         }

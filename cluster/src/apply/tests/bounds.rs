@@ -24,7 +24,7 @@ fn put_large_secret(bench: &mut TestStateMachine) {
 }
 
 /// Applies an entry and returns its encoded response.
-fn apply(bench: &mut TestStateMachine, proposals: Vec<Proposal>, answered: bool) -> Vec<u8> {
+fn apply(bench: &mut TestStateMachine, proposals: Vec<Proposal>, is_answered: bool) -> Vec<u8> {
     let stamp = Stamp {
         term: TERM,
         time_ms: bench.time_ms,
@@ -35,7 +35,7 @@ fn apply(bench: &mut TestStateMachine, proposals: Vec<Proposal>, answered: bool)
             index: bench.index,
         },
         payload: CommittedPayload::Proposal(codec::encode(&Entry { stamp, proposals }).into()),
-        answered,
+        answered: is_answered,
     };
     bench.index += 1;
     bench.store.apply(vec![entry]).unwrap().remove(0).to_vec()
@@ -49,13 +49,13 @@ fn reads_beyond_the_response_limit_are_served_on_retry() {
     let proposals: Vec<Proposal> = (0..40)
         .map(|_| leader.proposal(&steps(vec![read_secret(at(1), VersionRef::Active)])))
         .collect();
-    let answer = apply(&mut leader, proposals.clone(), true);
+    let response = apply(&mut leader, proposals.clone(), true);
     assert!(
-        answer.len() < COMMAND_RESPONSE_BYTES_MAX + MIB,
+        response.len() < COMMAND_RESPONSE_BYTES_MAX + MIB,
         "{}",
-        answer.len()
+        response.len()
     );
-    let response: EntryResponse = codec::decode(&answer).unwrap();
+    let response: EntryResponse = codec::decode(&response).unwrap();
     assert_eq!(response.outcomes.len(), 40);
     assert_eq!(response.outcomes.iter().flatten().count(), 15);
     // A node without a waiting proposer builds no response, and has the same state.
@@ -63,11 +63,11 @@ fn reads_beyond_the_response_limit_are_served_on_retry() {
     assert_eq!(leader.pairs(), follower.pairs());
     assert_eq!(leader.store.view().meta().audit.records, 41);
     let again = leader.apply(proposals[39..].to_vec()).remove(0);
-    let Outcome::Done(answers) = again else {
+    let Outcome::Done(results) = again else {
         panic!("{again:?}")
     };
-    let StepResult::Disclosed(disclosed) = &answers[0] else {
-        panic!("{answers:?}")
+    let StepResult::Disclosed(disclosed) = &results[0] else {
+        panic!("{results:?}")
     };
     assert_eq!(disclosed.value.ciphertext.len(), MIB);
     assert_eq!(leader.store.view().meta().audit.records, 41);
@@ -201,10 +201,10 @@ fn a_repeated_metadata_read_does_not_mix_old_and_new_state() {
             at: at(1),
             recoverable_ms,
         });
-        let Outcome::Done(answers) = bench.apply(vec![proposal]).remove(0) else {
+        let Outcome::Done(results) = bench.apply(vec![proposal]).remove(0) else {
             panic!("refused")
         };
-        let StepResult::Secret(seen) = &answers[0] else {
+        let StepResult::Secret(seen) = &results[0] else {
             panic!("no secret")
         };
         assert_eq!((seen.secret, seen.place, seen.active), (id(1), None, None));
@@ -221,14 +221,14 @@ fn a_secret_has_a_bounded_number_of_versions() {
 }
 
 fn bound_versions(mut bench: TestStateMachine) {
-    let mut made = 0;
-    while made < VERSIONS_MAX {
-        let batch = (VERSIONS_MAX - made).min(2048);
+    let mut version_count = 0;
+    while version_count < VERSIONS_MAX {
+        let batch = (VERSIONS_MAX - version_count).min(2048);
         let proposals = (0..batch)
             .map(|_| bench.proposal(&steps(vec![Operation::Put(put(1, 10))])))
             .collect();
         bench.apply(proposals);
-        made += batch;
+        version_count += batch;
     }
     assert_eq!(bench.secret(1).versions.len(), VERSIONS_MAX as usize);
     let too_many = StepRejection::TooManyVersions { limit: VERSIONS_MAX };

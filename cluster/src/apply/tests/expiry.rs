@@ -213,7 +213,7 @@ fn only_one_racing_caller_gets_a_single_read_value() {
         };
         let (first, second) = (race(), race());
         let has_value = |outcome: &Outcome| match outcome {
-            Outcome::Done(answers) => match &answers[0] {
+            Outcome::Done(results) => match &results[0] {
                 StepResult::Disclosed(_) => true,
                 StepResult::Fetched(fetched) => fetched.value.is_some(),
                 other => panic!("{other:?}"),

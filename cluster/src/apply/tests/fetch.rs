@@ -109,14 +109,14 @@ fn a_fetch_counts_as_a_read_and_is_idempotent() {
     });
     let proposal = bench.proposal(&steps(vec![fetch(VersionRef::Active)]));
     let first = bench.apply(vec![proposal.clone()]);
-    let Outcome::Done(answers) = &first[0] else {
+    let Outcome::Done(results) = &first[0] else {
         panic!("{first:?}")
     };
-    let StepResult::Fetched(answer) = &answers[0] else {
-        panic!("{answers:?}")
+    let StepResult::Fetched(result) = &results[0] else {
+        panic!("{results:?}")
     };
-    assert_eq!(answer.version.disclosures_left, Some(0));
-    assert_eq!(answer.value.as_ref().unwrap().sealed, ciphertext(10));
+    assert_eq!(result.version.disclosures_left, Some(0));
+    assert_eq!(result.value.as_ref().unwrap().sealed, ciphertext(10));
     let deleted = VersionState::Deleted {
         until_ms: Some(bench.time_ms + 70),
     };

@@ -191,7 +191,7 @@ impl TestStateMachine {
     #[track_caller]
     pub(crate) fn run(&mut self, operation: Operation) -> StepResult {
         match self.command(&steps(vec![operation])) {
-            Outcome::Done(mut answers) => answers.remove(0),
+            Outcome::Done(mut results) => results.remove(0),
             Outcome::Refused { refusal, .. } => panic!("refused: {refusal}"),
         }
     }
@@ -201,7 +201,7 @@ impl TestStateMachine {
     pub(crate) fn run_rejected(&mut self, operation: Operation) -> StepRejection {
         let before = self.secret_pairs();
         match self.command(&steps(vec![operation])) {
-            Outcome::Done(answers) => panic!("done: {answers:?}"),
+            Outcome::Done(results) => panic!("done: {results:?}"),
             Outcome::Refused { refusal, .. } => {
                 assert_eq!(self.secret_pairs(), before, "a refused command changed something");
                 refusal

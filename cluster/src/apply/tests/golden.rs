@@ -286,14 +286,20 @@ fn golden_leases(golden: &mut Golden) {
             StepResult::Lease(Box::new(record.view(lease(1), ciphertext(2), true))),
         ]),
     );
-    for (name, refusal) in [
+    for (name, rejection) in [
         (
             "outcome_lease_ended",
             StepRejection::LeaseEnded { lease: lease(1) },
         ),
         ("outcome_changed", StepRejection::Changed),
     ] {
-        golden.record(name, &Outcome::Refused { step: 1, refusal });
+        golden.record(
+            name,
+            &Outcome::Refused {
+                step: 1,
+                refusal: rejection,
+            },
+        );
     }
     let (first, parent) = (lease(1), Some(lease(4)));
     let mut leases = steps(vec![

@@ -62,7 +62,7 @@ impl LeaseFixture {
     #[track_caller]
     fn run(&mut self, operation: Operation) -> StepResult {
         match self.command(&steps(vec![operation])) {
-            Outcome::Done(mut answers) => answers.remove(0),
+            Outcome::Done(mut results) => results.remove(0),
             refused => panic!("{refused:?}"),
         }
     }
@@ -210,11 +210,11 @@ fn the_last_use_ends_a_lease_and_can_be_retried() {
     }]);
     let proposal = edge.0.proposal(&take);
     let first = edge.0.apply(vec![proposal.clone()]);
-    let Outcome::Done(answers) = &first[0] else {
+    let Outcome::Done(results) = &first[0] else {
         panic!("{first:?}")
     };
-    let StepResult::Lease(view) = &answers[0] else {
-        panic!("{answers:?}")
+    let StepResult::Lease(view) = &results[0] else {
+        panic!("{results:?}")
     };
     assert_eq!(
         (view.uses_left, view.is_living, &view.content),
@@ -281,8 +281,8 @@ fn a_child_without_an_expiry_ends_with_its_parent() {
 fn a_handle_is_free_once_its_lease_ended() {
     let mut edge = LeaseFixture::new();
     let by_handle = |edge: &LeaseFixture| {
-        let found = edge.0.store.view().lease_by_handle(LEASES, NameHmac([1; 16]), 0);
-        found.unwrap().map(|found| found.lease)
+        let view = edge.0.store.view().lease_by_handle(LEASES, NameHmac([1; 16]), 0);
+        view.unwrap().map(|view| view.lease)
     };
     for (byte, release) in [(1, false), (2, true), (3, false)] {
         edge.grant(Grant {
@@ -392,13 +392,16 @@ fn a_rejected_step_spends_no_use() {
         ..steps(vec![read_secret(at(1), VersionRef::Active)])
     };
     let records = edge.audit_entries(&AuditFilter::default()).len();
-    for (precondition, refusal) in [
+    for (precondition, rejection) in [
         (Precondition::Living { lease: lease(2) }, lease_ended(2)),
         (judged_by(revision + 1), StepRejection::Changed),
         (there(None), StepRejection::Changed),
         (there(Some(id(2))), StepRejection::Changed),
     ] {
-        let refused = Outcome::Refused { step: 0, refusal };
+        let refused = Outcome::Refused {
+            step: 0,
+            refusal: rejection,
+        };
         assert_eq!(edge.command(&read(precondition)), refused);
     }
     assert_eq!(edge.lookup(1).unwrap().uses_left, Some(2));
@@ -440,9 +443,9 @@ fn every_lease_operation_is_audited_and_indexed() {
         lease: Some(lease(1)),
         ..AuditFilter::default()
     };
-    let found = edge.audit_entries(&filter);
+    let records = edge.audit_entries(&filter);
     let of = |action| (action, OutcomeKind::Done);
-    let told: Vec<_> = found
+    let kinds: Vec<_> = records
         .iter()
         .map(|record| (record.action, record.outcome))
         .collect();
@@ -454,9 +457,9 @@ fn every_lease_operation_is_audited_and_indexed() {
         of(Action::Revoke),
         (Action::Revoke, OutcomeKind::NotFound),
     ];
-    assert_eq!(told, expected);
+    assert_eq!(kinds, expected);
     assert!(
-        found
+        records
             .iter()
             .all(|record| record.lease() == Some(lease(1)) && record.place.is_none())
     );
@@ -515,13 +518,13 @@ fn invalid_grants_are_rejected() {
             ..grant(100)
         },
     ] {
-        let refusal = edge.run_rejected(Operation::Grant(malformed));
-        assert!(matches!(refusal, StepRejection::Malformed(_)), "{refusal:?}");
+        let rejection = edge.run_rejected(Operation::Grant(malformed));
+        assert!(matches!(rejection, StepRejection::Malformed(_)), "{rejection:?}");
     }
     let mut from_the_future = grant(100);
     from_the_future.sealed_at_index = edge.0.index;
-    let refusal = edge.0.run_rejected(Operation::Grant(from_the_future));
-    assert!(matches!(refusal, StepRejection::Malformed(_)), "{refusal:?}");
+    let rejection = edge.0.run_rejected(Operation::Grant(from_the_future));
+    assert!(matches!(rejection, StepRejection::Malformed(_)), "{rejection:?}");
 }
 
 #[test]
@@ -535,11 +538,14 @@ fn leases_are_found_by_handle_and_listed_in_pages() {
         ..grant(9)
     });
     let view = edge.0.store.view();
-    let found = view
+    let lease_view = view
         .lease_by_handle(LEASES, NameHmac([3; 16]), 0)
         .unwrap()
         .unwrap();
-    assert_eq!((found.lease, &found.content), (lease(3), &ciphertext(3)));
+    assert_eq!(
+        (lease_view.lease, &lease_view.content),
+        (lease(3), &ciphertext(3))
+    );
     assert!(
         view.lease_by_handle(NameHmac([7; 16]), NameHmac([3; 16]), 0)
             .unwrap()
@@ -590,16 +596,16 @@ fn a_million_ended_leases_leave_no_row() {
 /// This happens when an auth method is disabled or a namespace is deleted.
 #[test]
 fn thousands_of_children_end_with_their_parent() {
-    let (_, told) = revoke_parent_of(5_000);
-    println!("{told}");
+    let (_, report) = revoke_parent_of(5_000);
+    println!("{report}");
 }
 
 /// cargo test --release -p conclave-cluster --lib a_hundred_thousand_children -- --ignored --nocapture
 #[test]
 #[ignore = "some seconds: a hundred thousand leases"]
 fn a_hundred_thousand_children_end_with_their_parent_within_ten_milliseconds() {
-    let (revoked_in, told) = revoke_parent_of(100_000);
-    println!("{told}");
+    let (revoked_in, report) = revoke_parent_of(100_000);
+    println!("{report}");
     assert!(
         revoked_in < std::time::Duration::from_millis(10),
         "{revoked_in:?}"
@@ -644,9 +650,9 @@ fn revoke_parent_of(leases: u32) -> (std::time::Duration, String) {
     assert_eq!(edge.rows(), 0);
     let each = began.elapsed() / u32::try_from(ticks).unwrap();
     edge.0.scanned_digest();
-    let told =
+    let report =
         format!("{leases} leases ended in {revoked_in:?}; {ticks} ticks of {each:?} removed what was left");
-    (revoked_in, told)
+    (revoked_in, report)
 }
 
 /// Grants this many leases, a thousand per entry, while others end by revocation, last use, expiry or their

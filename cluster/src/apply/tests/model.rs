@@ -134,18 +134,18 @@ impl Model {
             let undecodable = "the command cannot be decoded".to_owned();
             return Err((0, StepRejection::Malformed(undecodable)));
         }
-        let mut answers = Vec::new();
+        let mut results = Vec::new();
         for (number, guard) in (0..).zip(&command.guards) {
             let mut copy = self.clone();
-            answers.push(copy.step(guard).map_err(|refusal| (number, refusal))?);
+            results.push(copy.step(guard).map_err(|rejection| (number, rejection))?);
             *self = copy;
         }
         let mut copy = self.clone();
         for (number, step) in (command.guards.len() as u16..).zip(&command.steps) {
-            answers.push(copy.step(step).map_err(|refusal| (number, refusal))?);
+            results.push(copy.step(step).map_err(|rejection| (number, rejection))?);
         }
         *self = copy;
-        Ok(answers)
+        Ok(results)
     }
 
     fn step(&mut self, step: &Step) -> Result<ModelResult, StepRejection> {
@@ -320,41 +320,41 @@ impl Model {
             Operation::Look(MetadataRead::Secret(at)) => self.resolve(*at).map(|_| ModelResult::Done),
             Operation::Grant(grant) => self.grant(grant),
             Operation::Redeem { lease, disclose } => {
-                let held = self.lease(*lease)?;
-                held.left = held.left.map(|left| left - 1);
+                let record = self.lease(*lease)?;
+                record.left = record.left.map(|left| left - 1);
                 Ok(ModelResult::Redeemed {
-                    left: held.left,
-                    content: disclose.then_some(held.content),
+                    left: record.left,
+                    content: disclose.then_some(record.content),
                 })
             }
             Operation::Renew { lease, lifetime_ms } => {
                 let now_ms = self.now_ms;
-                let held = self.lease(*lease)?;
-                if held.ends_ms.is_some() {
-                    let last_ms = held.last_ms.unwrap_or(u64::MAX);
-                    held.ends_ms = Some(last_ms.min(now_ms + lifetime_ms));
+                let record = self.lease(*lease)?;
+                if record.ends_ms.is_some() {
+                    let last_ms = record.last_ms.unwrap_or(u64::MAX);
+                    record.ends_ms = Some(last_ms.min(now_ms + lifetime_ms));
                 }
-                Ok(ModelResult::Until(held.ends_ms))
+                Ok(ModelResult::Until(record.ends_ms))
             }
             Operation::Refill {
                 lease,
                 content,
                 at_revision,
             } => {
-                let held = self.lease(*lease)?;
-                if held.revision != *at_revision {
+                let record = self.lease(*lease)?;
+                if record.revision != *at_revision {
                     return Err(StepRejection::Changed);
                 }
-                held.revision += 1;
-                held.content = content.ciphertext[0];
+                record.revision += 1;
+                record.content = content.ciphertext[0];
                 Ok(ModelResult::Done)
             }
             Operation::Revoke { lease, release } => {
-                let held = self.lease(*lease).map_err(|_| StepRejection::NotFound)?;
+                let record = self.lease(*lease).map_err(|_| StepRejection::NotFound)?;
                 if *release {
-                    held.is_released = true;
+                    record.is_released = true;
                 } else {
-                    held.is_revoked = true;
+                    record.is_revoked = true;
                 }
                 Ok(ModelResult::Done)
             }
@@ -398,12 +398,13 @@ impl Model {
     }
 
     fn is_lease_valid(&self, lease: LeaseId) -> bool {
-        let Some(held) = self.leases.get(&lease) else {
+        let Some(record) = self.leases.get(&lease) else {
             return false;
         };
-        let has_ended = held.ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms) || held.left == Some(0);
+        let has_ended =
+            record.ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms) || record.left == Some(0);
         let above = |parent| self.leases[&parent].is_released || self.is_lease_valid(parent);
-        !held.is_revoked && !held.is_released && !has_ended && held.parent.is_none_or(above)
+        !record.is_revoked && !record.is_released && !has_ended && record.parent.is_none_or(above)
     }
 
     /// The active version, unless it is deleted or has ended.
@@ -522,9 +523,11 @@ impl Model {
         };
         secret.versions.insert(number, row);
         if let (Some(keep), true) = (settings.keep_versions, rules >= FETCH) {
-            let kept: BTreeSet<u32> = secret.used.iter().rev().take(keep as usize).copied().collect();
+            let newest_numbers: BTreeSet<u32> =
+                secret.used.iter().rev().take(keep as usize).copied().collect();
             let active = secret.active;
-            let stays = |other: &u32| kept.contains(other) || *other == number || active == Some(*other);
+            let stays =
+                |other: &u32| newest_numbers.contains(other) || *other == number || active == Some(*other);
             secret.versions.retain(|other, _| stays(other));
         } else if let Some(keep) = settings.keep_versions {
             while secret.versions.values().filter(|row| row.value.is_some()).count() > keep as usize {

@@ -226,13 +226,13 @@ fn states_of_versions() {
         not_available(deleted)
     );
     bench.run(change(&[1], VersionChange::Destroy));
-    for wanted in [
+    for version_change in [
         VersionChange::Enable,
         VersionChange::Disable,
         VersionChange::Undelete,
     ] {
         assert_eq!(
-            bench.run_rejected(change(&[1], wanted)),
+            bench.run_rejected(change(&[1], version_change)),
             not_available(VersionState::Destroyed)
         );
     }
@@ -326,7 +326,7 @@ fn preconditions_name_any_record() {
         command.steps[0].preconditions = preconditions;
         bench.command(&command)
     };
-    let held = [
+    let satisfied_preconditions = [
         Precondition::Absent { place: name_key(9) },
         Precondition::Present {
             place: name_key(1),
@@ -376,9 +376,12 @@ fn preconditions_name_any_record() {
             version: version(2),
         },
     ];
-    assert!(matches!(try_with(&mut bench, held.to_vec()), Outcome::Done(_)));
+    assert!(matches!(
+        try_with(&mut bench, satisfied_preconditions.to_vec()),
+        Outcome::Done(_)
+    ));
     for precondition in broken {
-        let outcome = try_with(&mut bench, vec![held[0], precondition]);
+        let outcome = try_with(&mut bench, vec![satisfied_preconditions[0], precondition]);
         assert_eq!(
             outcome,
             Outcome::Refused {
@@ -545,8 +548,8 @@ fn openraft_membership(voters: Vec<BTreeSet<u64>>, nodes: BTreeMap<u64, NodeReco
 fn the_state_machine_version_rises_by_one() {
     let mut bench = TestStateMachine::with_newest_version();
     for version in [0, NEWEST_STATE_MACHINE_VERSION + 2, u32::MAX] {
-        let refusal = bench.run_rejected(Operation::RaiseRules { version });
-        assert!(matches!(refusal, StepRejection::Malformed(_)));
+        let rejection = bench.run_rejected(Operation::RaiseRules { version });
+        assert!(matches!(rejection, StepRejection::Malformed(_)));
     }
     let mut beside = steps(vec![Operation::RaiseRules {
         version: NEWEST_STATE_MACHINE_VERSION + 1,

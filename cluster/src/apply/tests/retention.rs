@@ -172,8 +172,8 @@ fn prune_only_archived_entries(rules: u32) {
     // The archived count neither decreases nor exceeds the log's size.
     bench.run(Operation::NoteArchived { records: 1 });
     let records = size(&bench) + 2;
-    let refusal = bench.run_rejected(Operation::NoteArchived { records });
-    assert!(matches!(refusal, StepRejection::Malformed(_)), "{refusal:?}");
+    let rejection = bench.run_rejected(Operation::NoteArchived { records });
+    assert!(matches!(rejection, StepRejection::Malformed(_)), "{rejection:?}");
     let keeping = bench.store.view().audit_retention_state().unwrap().unwrap();
     assert_eq!(keeping.archived, archived);
 

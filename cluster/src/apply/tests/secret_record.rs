@@ -13,7 +13,7 @@ fn the_cached_prefix_ends_after_the_settings() {
             ..secret_using(&[1])
         };
         let prefix = codec::encode(&(place, &record.name, &record.metadata, &record.settings));
-        let found = SecretRecord::cached_prefix(&codec::encode(&record)).unwrap();
-        assert_eq!(found, (place, prefix.len()));
+        let actual = SecretRecord::cached_prefix(&codec::encode(&record)).unwrap();
+        assert_eq!(actual, (place, prefix.len()));
     }
 }

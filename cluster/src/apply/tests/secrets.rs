@@ -13,9 +13,9 @@ use crate::{
 #[test]
 fn the_first_put_activates_and_later_ones_do_not() {
     let mut bench = TestStateMachine::new();
-    let answer = bench.run(Operation::Put(put(1, 10)));
+    let result = bench.run(Operation::Put(put(1, 10)));
     assert_eq!(
-        answer,
+        result,
         StepResult::Version {
             secret: id(1),
             version: version(1),
@@ -23,9 +23,9 @@ fn the_first_put_activates_and_later_ones_do_not() {
             active: true
         }
     );
-    let answer = bench.run(Operation::Put(put(1, 11)));
+    let result = bench.run(Operation::Put(put(1, 11)));
     assert_eq!(
-        answer,
+        result,
         StepResult::Version {
             secret: id(1),
             version: version(2),
@@ -99,9 +99,9 @@ fn version_numbers_are_never_reused_under_a_name_key() {
     // A new secret under the same name key continues the numbering, and its version is active.
     let mut second = put(2, 12);
     second.place = name_key(1);
-    let answer = bench.run(Operation::Put(second.clone()));
+    let result = bench.run(Operation::Put(second.clone()));
     assert_eq!(
-        answer,
+        result,
         StepResult::Version {
             secret: id(2),
             version: version(3),
@@ -328,9 +328,9 @@ fn the_last_read_triggers_the_end_action() {
         assert_eq!(bench.secret(1).revision, 2, "the end action is a change");
         assert_eq!(bench.secret(1).sealed_revision, 1);
         assert_eq!(bench.secret(1).versions[0].state, state);
-        let refusal = bench.run_rejected(read_secret(at(1), VersionRef::Number(version(1))));
+        let rejection = bench.run_rejected(read_secret(at(1), VersionRef::Number(version(1))));
         assert_eq!(
-            refusal,
+            rejection,
             StepRejection::NotAvailable {
                 version: version(1),
                 state
@@ -379,9 +379,9 @@ fn a_destroyed_active_version_leaves_none_active() {
         bench.run_rejected(read_secret(at(1), VersionRef::Active)),
         StepRejection::VersionNotFound
     );
-    let answer = bench.run(Operation::Put(put(1, 11)));
+    let result = bench.run(Operation::Put(put(1, 11)));
     assert_eq!(
-        answer,
+        result,
         StepResult::Version {
             secret: id(1),
             version: version(2),
@@ -403,15 +403,15 @@ fn the_version_limit_is_enforced() {
 }
 
 fn keep_three(bench: &mut TestStateMachine, with_old_active: &[u32]) {
-    let mut kept = put(1, 1);
-    kept.create = Some(create(SecretSettings {
+    let mut first_put = put(1, 1);
+    first_put.create = Some(create(SecretSettings {
         keep_versions: Some(3),
         ..Default::default()
     }));
     for value in 1..=6 {
-        kept.value = ciphertext(value);
-        kept.digest = digest(value);
-        bench.put(kept.clone());
+        first_put.value = ciphertext(value);
+        first_put.digest = digest(value);
+        bench.put(first_put.clone());
     }
     let numbers = |bench: &TestStateMachine| -> Vec<u32> {
         let versions = bench.secret(1).versions;
@@ -427,15 +427,15 @@ fn keep_three(bench: &mut TestStateMachine, with_old_active: &[u32]) {
         bench.run_rejected(read_secret(at(1), VersionRef::Number(version(3)))),
         destroyed
     );
-    kept.activation = Activation::Always;
-    bench.put(kept.clone());
+    first_put.activation = Activation::Always;
+    bench.put(first_put.clone());
     assert_eq!(numbers(bench), [5, 6, 7]);
     // An old version is activated again, and then replaced.
     for (active, then) in [(5, &[5, 7, 8][..]), (7, &[7, 8, 9])] {
         let version = version(active);
         bench.run(Operation::Activate { at: at(1), version });
-        kept.activation = Activation::WhenNoneActive;
-        bench.put(kept.clone());
+        first_put.activation = Activation::WhenNoneActive;
+        bench.put(first_put.clone());
         let newest = numbers(bench).split_off(1);
         assert!(newest.ends_with(&then[1..]), "{newest:?}");
         assert!(numbers(bench).contains(&active));
@@ -451,8 +451,8 @@ fn keep_three(bench: &mut TestStateMachine, with_old_active: &[u32]) {
             metadata: None,
             settings: Some(settings),
         });
-        kept.activation = Activation::Always;
-        bench.put(kept.clone());
+        first_put.activation = Activation::Always;
+        bench.put(first_put.clone());
         assert_eq!(numbers(bench).len(), left);
     }
     bench.scanned_digest();
@@ -483,11 +483,11 @@ fn a_poll_of_the_active_version_is_not_audited() {
         spare_active: false,
         refuse_destroyed: false,
     });
-    let refusal = StepRejection::NotAvailable {
+    let rejection = StepRejection::NotAvailable {
         version: version(1),
         state: VersionState::Disabled,
     };
-    assert_eq!(bench.run_rejected(poll(1)), refusal);
+    assert_eq!(bench.run_rejected(poll(1)), rejection);
 }
 
 #[test]

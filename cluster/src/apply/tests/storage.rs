@@ -67,7 +67,7 @@ fn readers_do_not_wait_for_a_stalled_write() {
     let (store, before) = (&bench.store, bench.store.applied().unwrap().position);
     store.hold_writes_for_test(true);
     let is_about_to_write = store.next_write_for_test();
-    let (looked, looks) = std::sync::mpsc::channel();
+    let (done_sender, looks) = std::sync::mpsc::channel();
     thread::scope(|scope| {
         let write = scope.spawn(|| store.apply(vec![entry]));
         while !is_about_to_write() {
@@ -77,13 +77,13 @@ fn readers_do_not_wait_for_a_stalled_write() {
             for _ in 0..10_000 {
                 assert_eq!(store.view().meta().applied, before);
             }
-            looked.send(()).unwrap();
+            done_sender.send(()).unwrap();
         });
-        let looked = looks.recv_timeout(Duration::from_secs(20));
+        let result = looks.recv_timeout(Duration::from_secs(20));
         let waits = !write.is_finished();
         store.hold_writes_for_test(false);
         assert!(waits, "nothing held the write");
-        assert!(looked.is_ok(), "readers waited for it");
+        assert!(result.is_ok(), "readers waited for it");
         write.join().unwrap().unwrap();
     });
     assert!(store.applied().unwrap().position > before);
@@ -194,14 +194,14 @@ fn a_scan_reports_progress() {
     let mut large = put(1, 1);
     large.value.ciphertext = vec![1; 256 * 1024].into();
     bench.put(large);
-    let told = std::cell::Cell::new(0);
+    let progress_bytes = std::cell::Cell::new(0);
     let view = bench.store.view();
     view.scan_digest_with_progress(None, |bytes| {
-        told.set(bytes);
+        progress_bytes.set(bytes);
         true
     })
     .unwrap();
-    assert!(told.get() >= 256 * 1024);
+    assert!(progress_bytes.get() >= 256 * 1024);
     assert!(view.approximate_bytes() >= 256 * 1024);
 }
 
@@ -211,12 +211,15 @@ fn digests_are_saved_at_intervals() {
     for _ in 0..DIGEST_INTERVAL * (SAVED_DIGESTS_MAX + 3) + 5 {
         bench.apply_payload(CommittedPayload::Blank);
     }
-    let kept = bench.store.view().kept_digests().unwrap();
-    assert_eq!(kept.len() as u64, SAVED_DIGESTS_MAX);
-    assert_eq!(kept.last().unwrap().0, DIGEST_INTERVAL * (SAVED_DIGESTS_MAX + 3));
-    assert_eq!(kept[0].0, DIGEST_INTERVAL * 4);
+    let digests = bench.store.view().kept_digests().unwrap();
+    assert_eq!(digests.len() as u64, SAVED_DIGESTS_MAX);
+    assert_eq!(
+        digests.last().unwrap().0,
+        DIGEST_INTERVAL * (SAVED_DIGESTS_MAX + 3)
+    );
+    assert_eq!(digests[0].0, DIGEST_INTERVAL * 4);
     let view = bench.store.view();
-    assert_eq!(view.kept_digest(kept[7].0).unwrap(), Some(kept[7].1));
+    assert_eq!(view.kept_digest(digests[7].0).unwrap(), Some(digests[7].1));
     assert_eq!(view.kept_digest(DIGEST_INTERVAL).unwrap(), None);
 }
 
@@ -341,8 +344,8 @@ fn flip_a_byte(directory: &Path, marker: &[u8]) {
         let path = entry.unwrap().path();
         let mut bytes = fs::read(&path).unwrap();
         let is_table = path.extension().is_some_and(|extension| extension == "sst");
-        if is_table && let Some(found) = bytes.windows(marker.len()).position(|window| window == marker) {
-            bytes[found] ^= 1;
+        if is_table && let Some(offset) = bytes.windows(marker.len()).position(|window| window == marker) {
+            bytes[offset] ^= 1;
             // The file is a hard link, so replace it instead of changing it.
             fs::remove_file(&path).unwrap();
             fs::write(&path, bytes).unwrap();

@@ -435,9 +435,9 @@ fn a_small_audit_log_is_added_to_the_new_tree() {
     }
     check_chains(&records);
     save_roots(&mut bench);
-    let found = bench.store.view().prove_name_key(&name_key(1)).unwrap().found;
+    let proven_leaf = bench.store.view().prove_name_key(&name_key(1)).unwrap().found;
     let last = NameKeyLeaf::new(NameKeyPath::of(name_key(1)), 11, &leaves[10]);
-    assert_eq!(found, Some(last));
+    assert_eq!(proven_leaf, Some(last));
     bench.scanned_digest();
 }
 
@@ -493,7 +493,7 @@ fn entries_that_remain_after_pruning_are_provable() {
         at_limit: AuditLimitAction::PruneOldest,
     }));
     let mut leaves = leaves(&bench);
-    let mut kept = Vec::new();
+    let mut saved_roots = Vec::new();
     for entry in 0..600_u64 {
         let look = steps(vec![read_secret(at(1), VersionRef::Active)]);
         let proposals = (0..20).map(|_| bench.proposal(&look)).collect();
@@ -504,7 +504,7 @@ fn entries_that_remain_after_pruning_are_provable() {
             .filter(|(key, _)| key.index == index);
         leaves.extend(new.map(|(key, record)| leaf_hash(&preimage(key, &record))));
         if entry % 50 == 0 {
-            kept.push(save_roots(&mut bench));
+            saved_roots.push(save_roots(&mut bench));
         }
     }
     let view = bench.store.view();
@@ -523,7 +523,7 @@ fn entries_that_remain_after_pruning_are_provable() {
     let first = tree.leaf_of(audit_entries(&bench)[0].0).unwrap().unwrap();
     assert!(first > 20 * TILE_HASHES);
     for leaf in [first, first + 1, tree.size() - 1] {
-        for roots in &kept {
+        for roots in &saved_roots {
             assert_eq!(roots.tree, tree_hash(&leaves[..roots.size as usize]));
             check_proofs(&tree, &leaves, (leaf, roots.size, tree.size()));
         }

@@ -166,8 +166,8 @@ fn a_cached_get_is_rejected_like_any_other() {
         at_limit: AuditLimitAction::RefuseDisclosures,
     }));
     while matches!(leader.command(&get(1)), Outcome::Done(_)) {}
-    let refusal = leader.run_rejected(read_secret(at(1), VersionRef::Active));
-    assert_eq!(refusal, StepRejection::AuditFull);
+    let rejection = leader.run_rejected(read_secret(at(1), VersionRef::Active));
+    assert_eq!(rejection, StepRejection::AuditFull);
     catch_up(&mut follower, &leader);
     assert!(cached(&follower, 1).is_some());
     assert_eq!(running_digest(&follower), running_digest(&leader));

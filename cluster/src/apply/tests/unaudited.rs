@@ -281,10 +281,10 @@ fn version_numbers_in_the_system_namespace_cannot_be_exhausted() {
         },
     ] {
         // Rejected even with a stub, which an attacker with a node certificate can forge.
-        let refusal = bench.run_rejected(operation);
+        let rejection = bench.run_rejected(operation);
         assert!(
-            matches!(&refusal, StepRejection::Malformed(reason) if reason.contains("numbers")),
-            "{refusal:?}"
+            matches!(&rejection, StepRejection::Malformed(reason) if reason.contains("numbers")),
+            "{rejection:?}"
         );
     }
     for put in [put_at(systems(3), 3), put_at(systems(4), 4)] {

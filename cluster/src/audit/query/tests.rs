@@ -107,22 +107,22 @@ impl ModelledLog {
         let limit = pick(rng, &[1, 3, 50, usize::MAX]);
         let reads_max = pick(rng, &[FEW_READS, READS_PER_PAGE]);
         let view = self.bench.store.view();
-        let (mut found, mut cursor) = (Vec::new(), from);
+        let (mut records, mut cursor) = (Vec::new(), from);
         loop {
             let mut page = PageBuilder::new(limit, reads_max);
             let next = fill_page(&view, &filter, cursor, direction, &mut page).unwrap();
             assert!(page.records.len() <= limit);
-            found.extend(page.records);
+            records.extend(page.records);
             let Some(next) = next else { break };
             assert_ne!(Some(next), cursor, "the page did not advance");
             if reads_max == READS_PER_PAGE {
-                assert_eq!(found.len() % limit, 0, "a page is short");
-                assert_eq!(expected.get(found.len()).map(|(key, _)| *key), Some(next));
+                assert_eq!(records.len() % limit, 0, "a page is short");
+                assert_eq!(expected.get(records.len()).map(|(key, _)| *key), Some(next));
             }
             cursor = Some(next);
         }
-        assert_eq!(found, expected, "{filter:?} {direction:?} from {from:?}");
-        found.len()
+        assert_eq!(records, expected, "{filter:?} {direction:?} from {from:?}");
+        records.len()
     }
 
     /// Checks the lookups by key and by leaf, of pruned entries too.

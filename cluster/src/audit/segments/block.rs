@@ -147,9 +147,9 @@ impl BlockBuilder {
             gap_entries: self.gap_entries,
             gap_attempts: self.gap_attempts,
         };
-        let encoded = codec::encode(&header);
-        let bytes = [&encoded[..], &self.ends[..], &self.entries[..]].concat();
-        Block::new(bytes.into(), &header, encoded.len())
+        let header_bytes = codec::encode(&header);
+        let bytes = [&header_bytes[..], &self.ends[..], &self.entries[..]].concat();
+        Block::new(bytes.into(), &header, header_bytes.len())
     }
 }
 
@@ -291,16 +291,16 @@ impl Block {
 
     /// The offset of an entry, or of the end if `number` is the number of entries.
     fn entry_start(&self, number: usize) -> usize {
-        let (ends, _) = self.bytes[self.header_bytes..].as_chunks::<END_BYTES>();
+        let (end_offsets, _) = self.bytes[self.header_bytes..].as_chunks::<END_BYTES>();
         let start = number
             .checked_sub(1)
-            .map_or(0, |previous| u32::from_be_bytes(ends[previous]));
+            .map_or(0, |previous| u32::from_be_bytes(end_offsets[previous]));
         self.header_bytes + self.len() * END_BYTES + start as usize
     }
 
-    fn corruption_error(&self, what: &str) -> io::Error {
+    fn corruption_error(&self, reason: &str) -> io::Error {
         let index = self.summary.index;
-        let message = format!("the audit block of Raft entry {index} is corrupt: {what}");
+        let message = format!("the audit block of Raft entry {index} is corrupt: {reason}");
         io::Error::new(io::ErrorKind::InvalidData, message)
     }
 }
@@ -485,7 +485,7 @@ mod tests {
             let mut corrupt = bytes.clone();
             corrupt[offset] ^= mask;
             match contents(&corrupt) {
-                Ok(found) => assert_ne!(found, intact, "byte {offset}"),
+                Ok(actual) => assert_ne!(actual, intact, "byte {offset}"),
                 Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData),
             }
         }

@@ -60,9 +60,9 @@ impl ChainHeads {
             segment.visit_blocks(&mut |block| {
                 for (leaf, entry) in (block.summary().first_leaf..).zip(block.entries()) {
                     let entry = entry?;
-                    if let Some(place) = entry.record.place {
+                    if let Some(name_key) = entry.record.place {
                         let head = ChainHead::of_entry(block.key(&entry), &entry.record);
-                        heads.set(NameKeyPath::of(place), head, leaf);
+                        heads.set(NameKeyPath::of(name_key), head, leaf);
                     }
                 }
                 Ok(())
@@ -107,19 +107,19 @@ impl ChainHeads {
         let Some(file) = &self.file else {
             return Ok(());
         };
-        let (mut hashed, mut result) = (Vec::new(), Ok(()));
-        while hashed.len() < buckets_max && self.outdated.count() > 0 && result.is_ok() {
-            let buckets = self.outdated.take_neighbors(buckets_max - hashed.len());
-            result = hash_buckets(file, &self.recent, &buckets, &mut hashed);
+        let (mut bucket_nodes, mut result) = (Vec::new(), Ok(()));
+        while bucket_nodes.len() < buckets_max && self.outdated.count() > 0 && result.is_ok() {
+            let buckets = self.outdated.take_neighbors(buckets_max - bucket_nodes.len());
+            result = hash_buckets(file, &self.recent, &buckets, &mut bucket_nodes);
             if result.is_err() {
                 buckets.iter().for_each(|&bucket| self.outdated.mark(bucket));
             }
         }
-        if !hashed.is_empty() {
-            Arc::make_mut(&mut self.hashes).set_buckets(&hashed);
+        if !bucket_nodes.is_empty() {
+            Arc::make_mut(&mut self.hashes).set_buckets(&bucket_nodes);
         }
-        let left = self.unhashed_since_load.saturating_sub(hashed.len() as u64);
-        self.unhashed_since_load = left.min(self.outdated.count());
+        let unhashed_count = self.unhashed_since_load.saturating_sub(bucket_nodes.len() as u64);
+        self.unhashed_since_load = unhashed_count.min(self.outdated.count());
         result
     }
 
@@ -160,9 +160,9 @@ impl ChainHeads {
 
     /// Sets the file when nothing is hashed yet, and marks the buckets of its rows as outdated.
     fn set_first_file(&mut self, file: Arc<HeadsFile>) {
-        let outdated = &mut self.outdated;
+        let outdated_buckets = &mut self.outdated;
         let mark_row = |row: io::Result<[u8; HEAD_ROW_BYTES]>| {
-            row.map(|row| outdated.mark(bucket_of(ChainHead::from_row(&row).0)))
+            row.map(|row| outdated_buckets.mark(bucket_of(ChainHead::from_row(&row).0)))
         };
         // After a read error too: rehashing reads the same rows and reports it.
         if file.rows() > SCANNED_ROWS_MAX || file.iter().try_for_each(mark_row).is_err() {
@@ -178,17 +178,17 @@ fn hash_buckets(
     file: &HeadsFile,
     recent: &RecentHeads,
     buckets: &[u16],
-    hashed: &mut Vec<(u16, MapNode)>,
+    bucket_nodes: &mut Vec<(u16, MapNode)>,
 ) -> io::Result<()> {
     let (Some(&first), Some(&last)) = (buckets.first(), buckets.last()) else {
         return Ok(());
     };
     let rows = file.range(path_prefixes(first, last))?;
-    let mut stored = rows.iter().map(ChainHead::from_row).peekable();
+    let mut stored_heads = rows.iter().map(ChainHead::from_row).peekable();
     let (mut heads, mut leaves) = (Vec::new(), Vec::new());
     for &bucket in buckets {
         heads.extend(recent.bucket(bucket).map(|(_, slot)| (slot.path, slot.head)));
-        while let Some((path, head)) = stored.next_if(|(path, _)| bucket_of(*path) <= bucket) {
+        while let Some((path, head)) = stored_heads.next_if(|(path, _)| bucket_of(*path) <= bucket) {
             heads.extend((bucket_of(path) == bucket).then_some((path, head)));
         }
         // The sort is stable, so a recent head comes first and is the one that stays.
@@ -196,7 +196,7 @@ fn hash_buckets(
         heads.dedup_by_key(|(path, _)| *path);
         leaves.clear();
         leaves.extend(heads.drain(..).map(|(path, head)| head.map_leaf(path)));
-        hashed.push((bucket, MapNode::of_bucket(&leaves)));
+        bucket_nodes.push((bucket, MapNode::of_bucket(&leaves)));
     }
     Ok(())
 }
@@ -276,9 +276,9 @@ const NO_SLOT: u32 = u32::MAX;
 impl RecentHeads {
     /// A bucket's slots with their positions, in no particular order.
     fn bucket(&self, bucket: u16) -> impl Iterator<Item = (usize, &Slot)> {
-        let at = move |position: u32| Some((position as usize, self.slots.get(position as usize)?));
+        let slot_at = move |position: u32| Some((position as usize, self.slots.get(position as usize)?));
         let first = self.first.get(usize::from(bucket)).copied();
-        iter::successors(first.and_then(at), move |(_, slot)| at(slot.next))
+        iter::successors(first.and_then(slot_at), move |(_, slot)| slot_at(slot.next))
     }
 
     fn position(&self, path: NameKeyPath) -> Option<usize> {

@@ -97,18 +97,18 @@ impl Jobs {
     pub(crate) fn update(&self, set: &SegmentSet, now_ms: Option<u64>) {
         let pending = [FileKind::Segment, FileKind::Heads, FileKind::Pruned];
         let pending = pending.map(|kind| pending_file(set, kind));
-        let mut started = self.lock();
-        started.retain(|id, _| pending.contains(&Some(*id)));
+        let mut jobs = self.lock();
+        jobs.retain(|id, _| pending.contains(&Some(*id)));
         if self.scheduling == Scheduling::Inline {
             return;
         }
         for id in pending.into_iter().flatten() {
-            if started.contains_key(&id) {
+            if jobs.contains_key(&id) {
                 continue;
             }
-            let paced_for = now_ms.map_or(Duration::ZERO, |now_ms| paced_time(set, id.kind, now_ms));
-            match Job::of(set, id).and_then(|job| job.spawn(self.context.clone(), paced_for)) {
-                Ok(thread) => drop(started.insert(id, Progress::Running(thread))),
+            let pace_duration = now_ms.map_or(Duration::ZERO, |now_ms| paced_time(set, id.kind, now_ms));
+            match Job::of(set, id).and_then(|job| job.spawn(self.context.clone(), pace_duration)) {
+                Ok(thread) => drop(jobs.insert(id, Progress::Running(thread))),
                 Err(error) => tracing::warn!(
                     file = %id.name(),
                     %error,
@@ -126,24 +126,24 @@ impl Jobs {
     pub(crate) fn wait(&self, set: &SegmentSet, kind: FileKind) -> io::Result<TableRecord> {
         let id = pending_file(set, kind)
             .ok_or_else(|| io::Error::other(format!("no audit file of kind {kind:?} is pending")))?;
-        let mut started = self.lock();
-        let written = match started.remove(&id) {
-            Some(Progress::Done(written)) => written,
+        let mut jobs = self.lock();
+        let table = match jobs.remove(&id) {
+            Some(Progress::Done(table)) => table,
             Some(Progress::Running(thread)) => {
-                let panicked = |_| io::Error::other(format!("the job that writes {} panicked", id.name()));
-                self.join(thread).map_err(panicked)??
+                let panic_error = |_| io::Error::other(format!("the job that writes {} panicked", id.name()));
+                self.join(thread).map_err(panic_error)??
             }
             None => Job::of(set, id)?.run(&self.context, Duration::ZERO)?,
         };
-        started.insert(id, Progress::Done(written));
-        Ok(written)
+        jobs.insert(id, Progress::Done(table));
+        Ok(table)
     }
 
     /// Cancels all jobs permanently, and waits until their threads have ended.
     pub(crate) fn stop(&self) {
         self.context.is_stopped.store(true, Ordering::Relaxed);
-        let started = mem::take(&mut *self.lock());
-        for progress in started.into_values() {
+        let jobs = mem::take(&mut *self.lock());
+        for progress in jobs.into_values() {
             if let Progress::Running(thread) = progress {
                 // The next start deletes whatever the job left.
                 thread.thread().unpark();
@@ -214,8 +214,8 @@ enum Input {
 impl Job {
     fn of(set: &SegmentSet, id: FileId) -> io::Result<Self> {
         let input = Input::of(set, id).ok_or_else(|| {
-            let what = format!("the state lacks segments that the audit file {} needs", id.name());
-            io::Error::new(io::ErrorKind::InvalidData, what)
+            let message = format!("the state lacks segments that the audit file {} needs", id.name());
+            io::Error::new(io::ErrorKind::InvalidData, message)
         })?;
         Ok(Self { id, input })
     }
@@ -223,11 +223,11 @@ impl Job {
     fn spawn(
         self,
         context: Arc<Context>,
-        paced_for: Duration,
+        pace_duration: Duration,
     ) -> io::Result<JoinHandle<io::Result<TableRecord>>> {
         let thread = thread::Builder::new().name("audit-files".to_owned());
         thread.spawn(move || {
-            self.run(&context, paced_for).inspect_err(|error| {
+            self.run(&context, pace_duration).inspect_err(|error| {
                 if context.may_continue() {
                     tracing::error!(file = %self.id.name(), %error, "cannot write an audit file");
                 }
@@ -235,9 +235,9 @@ impl Job {
         })
     }
 
-    fn run(&self, context: &Context, paced_for: Duration) -> io::Result<TableRecord> {
-        let pacer = Pacer::new(paced_for);
-        let go_on = || {
+    fn run(&self, context: &Context, pace_duration: Duration) -> io::Result<TableRecord> {
+        let pacer = Pacer::new(pace_duration);
+        let should_continue = || {
             if !context.is_apply_ahead() {
                 pacer.pause_if_due();
             }
@@ -246,10 +246,14 @@ impl Job {
         let mut rows = 0;
         let file = write_file(&context.directory, self.id, |out| {
             rows = match &self.input {
-                Input::Segment(segment) => write_segment(segment, out, &go_on)?,
-                Input::ImportedHeads => import_heads(&|visit| context.visit_name_keys(visit), out, &go_on)?,
-                Input::MergedHeads(old, segments) => merge_heads(old, segments, out, &go_on)?,
-                Input::MergedPruned(old, segments) => merge_pruned(old.as_deref(), segments, out, &go_on)?,
+                Input::Segment(segment) => write_segment(segment, out, &should_continue)?,
+                Input::ImportedHeads => {
+                    import_heads(&|visit| context.visit_name_keys(visit), out, &should_continue)?
+                }
+                Input::MergedHeads(old, segments) => merge_heads(old, segments, out, &should_continue)?,
+                Input::MergedPruned(old, segments) => {
+                    merge_pruned(old.as_deref(), segments, out, &should_continue)?
+                }
             };
             Ok(())
         })?;
@@ -285,7 +289,7 @@ impl Context {
         match *self.lock_wait() {
             Wait::Never => false,
             Wait::InProgress => true,
-            Wait::Ended(ended) => ended.elapsed() < UNPACED_AFTER_WAIT,
+            Wait::Ended(end_time) => end_time.elapsed() < UNPACED_AFTER_WAIT,
         }
     }
 
@@ -294,18 +298,22 @@ impl Context {
     }
 
     fn visit_name_keys(&self, visit: &mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Result<()> {
-        self.name_keys.visit(&mut |place, record| {
-            visit(place, record);
+        self.name_keys.visit(&mut |name_key, record| {
+            visit(name_key, record);
             check_running(&|| self.may_continue())
         })
     }
 }
 
 /// Writes a segment's file and returns the number of blocks.
-fn write_segment(segment: &Segment, out: &mut dyn Write, go_on: &dyn Fn() -> bool) -> io::Result<u64> {
+fn write_segment(
+    segment: &Segment,
+    out: &mut dyn Write,
+    should_continue: &dyn Fn() -> bool,
+) -> io::Result<u64> {
     let mut writer = SegmentWriter::new(out)?;
     segment.visit_blocks(&mut |block| {
-        check_running(go_on)?;
+        check_running(should_continue)?;
         writer.add(block.summary(), block.bytes(), block.index_keys()?)
     })?;
     writer.finish()?;

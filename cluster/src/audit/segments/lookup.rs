@@ -27,65 +27,65 @@ use std::{
 const INDEXED_BUCKETS_MAX: usize = if cfg!(test) { 8 } else { 64 };
 
 /// The head of a name key's chain; `None` if it never had an audit entry.
-pub(crate) fn chain_head(view: &StateView, place: NameKey) -> io::Result<Option<ChainHead>> {
+pub(crate) fn chain_head(view: &StateView, name_key: NameKey) -> io::Result<Option<ChainHead>> {
     let set = view.audit_segments();
     let recent = first_segment_after_heads(set)..set.len();
-    if let Some((key, record)) = last_entry(view, place, recent, u64::MAX)? {
+    if let Some((key, record)) = last_entry(view, name_key, recent, u64::MAX)? {
         return Ok(Some(ChainHead::of_entry(key, &record)));
     }
     match set.heads_file() {
-        Some(file) => ChainHead::read(file, NameKeyPath::of(place)),
+        Some(file) => ChainHead::read(file, NameKeyPath::of(name_key)),
         None => Ok(ChainHead::of_legacy_record(
-            &NameKeyRow::load(view, place)?.record,
+            &NameKeyRow::load(view, name_key)?.record,
         )),
     }
 }
 
 /// Whether a name key ever had an audit entry. Cheaper than [`chain_head`], because any head will do.
-pub(crate) fn has_audit_entries(view: &StateView, place: NameKey) -> io::Result<bool> {
+pub(crate) fn has_audit_entries(view: &StateView, name_key: NameKey) -> io::Result<bool> {
     // A name key's first entry creates its row.
-    let Some(record) = view.name_key_row_prefix::<NameKeyRecord>(&place)? else {
+    let Some(record) = view.name_key_row_prefix::<NameKeyRecord>(&name_key)? else {
         return Ok(false);
     };
     if record.audit_count > 0 {
         return Ok(true);
     }
     if let Some(file) = view.audit_segments().heads_file()
-        && ChainHead::read(file, NameKeyPath::of(place))?.is_some()
+        && ChainHead::read(file, NameKeyPath::of(name_key))?.is_some()
     {
         return Ok(true);
     }
-    Ok(chain_head(view, place)?.is_some())
+    Ok(chain_head(view, name_key)?.is_some())
 }
 
 /// The preimage of a name key's last pruned entry.
-pub(crate) fn last_pruned(view: &StateView, place: NameKey) -> io::Result<Option<PrunedPreimage>> {
+pub(crate) fn last_pruned(view: &StateView, name_key: NameKey) -> io::Result<Option<PrunedPreimage>> {
     let set = view.audit_segments();
-    if let Some(through) = view.meta().audit.pruned_through {
+    if let Some(last_pruned_key) = view.meta().audit.pruned_through {
         let file = set.meta().and_then(|meta| meta.pruned.as_ref());
-        let end_leaf = file.map_or(0, |pruned| pruned.file.id.end_leaf);
+        let end_leaf = file.map_or(0, |table| table.file.id.end_leaf);
         let first = set.partition_point(|extent| extent.end_leaf <= end_leaf);
-        let end = set.partition_point(|extent| extent.first_index <= through.index);
-        if let Some((key, record)) = last_entry(view, place, first..end, through.index)? {
+        let end = set.partition_point(|extent| extent.first_index <= last_pruned_key.index);
+        if let Some((key, record)) = last_entry(view, name_key, first..end, last_pruned_key.index)? {
             return Ok(Some(PrunedPreimage(preimage(key, &record))));
         }
     }
     if let Some(file) = set.pruned_file()
-        && let Some(pruned) = read_pruned(file, NameKeyPath::of(place))?
+        && let Some(pruned_preimage) = read_pruned(file, NameKeyPath::of(name_key))?
     {
-        return Ok(Some(pruned));
+        return Ok(Some(pruned_preimage));
     }
-    view.get(Table::LastPruned, &place.to_key())
+    view.get(Table::LastPruned, &name_key.to_key())
 }
 
 /// A name key's last entry in these segments, up to the Raft entry at `last_index`.
 fn last_entry(
     view: &StateView,
-    place: NameKey,
+    name_key: NameKey,
     segments: Range<usize>,
     last_index: u64,
 ) -> io::Result<Option<(AuditKey, AuditRecord)>> {
-    let index_key = name_key_index_key(NameKeyPath::of(place));
+    let index_key = name_key_index_key(NameKeyPath::of(name_key));
     for position in segments.rev() {
         let segment = view.audit_segments().get(position);
         let mut numbers = segment.blocks_with(index_key)?;
@@ -97,7 +97,7 @@ fn last_entry(
             let block = segment.block(number)?;
             for entry in block.entries().rev() {
                 let entry = entry?;
-                if entry.record.place == Some(place) {
+                if entry.record.place == Some(name_key) {
                     return Ok(Some((block.key(&entry), entry.record)));
                 }
             }
@@ -157,8 +157,8 @@ fn bucket_leaves(
         search.read_segment(&set.get(position))?;
     }
     if !search.pending.is_empty() {
-        let what = "the audit chain heads do not match the map of name keys";
-        return Err(view.corruption_error(Table::AuditSegment, what));
+        let reason = "the audit chain heads do not match the map of name keys";
+        return Err(view.corruption_error(Table::AuditSegment, reason));
     }
     Ok(search.complete)
 }
@@ -191,7 +191,7 @@ impl BucketSearch<'_> {
     }
 
     fn read_block(&mut self, block: &Block) -> io::Result<()> {
-        let mut changed = BTreeSet::new();
+        let mut changed_buckets = BTreeSet::new();
         for entry in block.entries().rev() {
             let entry = entry?;
             let Some(path) = entry.record.place.map(NameKeyPath::of) else {
@@ -204,10 +204,10 @@ impl BucketSearch<'_> {
                     .is_none_or(|head| head.count < entry.record.place_count)
             {
                 heads.insert(path, ChainHead::of_entry(block.key(&entry), &entry.record));
-                changed.insert(bucket);
+                changed_buckets.insert(bucket);
             }
         }
-        changed.into_iter().for_each(|bucket| self.check(bucket));
+        changed_buckets.into_iter().for_each(|bucket| self.check(bucket));
         Ok(())
     }
 

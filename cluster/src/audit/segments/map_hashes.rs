@@ -66,16 +66,16 @@ impl MapHashes {
 
     /// Replaces buckets, and hashes each node above them once if they are in ascending order.
     pub(super) fn set_buckets(&mut self, buckets: &[(u16, MapNode)]) {
-        let mut changed = Vec::with_capacity(buckets.len());
+        let mut changed_nodes = Vec::with_capacity(buckets.len());
         for &(bucket, node) in buckets {
             let number = BUCKETS + usize::from(bucket);
             self.set_node(number, node);
-            changed.push(number);
+            changed_nodes.push(number);
         }
         for _ in 0..BUCKET_BITS {
-            changed.iter_mut().for_each(|number| *number /= 2);
-            changed.dedup();
-            for &number in &changed {
+            changed_nodes.iter_mut().for_each(|number| *number /= 2);
+            changed_nodes.dedup();
+            for &number in &changed_nodes {
                 let node = MapNode::join(self.node(2 * number), self.node(2 * number + 1));
                 self.set_node(number, node);
             }

@@ -34,18 +34,18 @@ type PlaceScan<'a> = dyn Fn(&mut dyn FnMut(NameKey, &NameKeyRecord)) -> io::Resu
 
 /// Writes the first heads file, from the counts and leaves that legacy entries left in the `place` rows.
 pub(crate) fn import_heads(
-    places: &PlaceScan<'_>,
+    scan_name_keys: &PlaceScan<'_>,
     out: &mut dyn Write,
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> io::Result<u64> {
     let collect = |pass: &mut Pass<ChainHead>| {
-        places(&mut |place, record| {
+        scan_name_keys(&mut |name_key, record| {
             if let Some(head) = ChainHead::of_legacy_record(record) {
-                pass.insert(NameKeyPath::of(place), 0, head);
+                pass.insert(NameKeyPath::of(name_key), 0, head);
             }
         })
     };
-    merge(iter::empty(), collect, head_row, out, go_on)
+    merge(iter::empty(), collect, head_row, out, should_continue)
 }
 
 /// Writes the heads as of the end of `segments`, which must directly follow `old`.
@@ -53,10 +53,11 @@ pub(crate) fn merge_heads(
     old: &HeadsFile,
     segments: &[Segment],
     out: &mut dyn Write,
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> io::Result<u64> {
-    let collect = |pass: &mut Pass<ChainHead>| pass.insert_entries(segments, ChainHead::of_entry, go_on);
-    merge(old.iter(), collect, head_row, out, go_on)
+    let collect =
+        |pass: &mut Pass<ChainHead>| pass.insert_entries(segments, ChainHead::of_entry, should_continue);
+    merge(old.iter(), collect, head_row, out, should_continue)
 }
 
 /// Writes each name key's last entry as of the end of `segments`, which must be wholly pruned and directly
@@ -65,11 +66,12 @@ pub(crate) fn merge_pruned(
     old: Option<&PrunedFile>,
     segments: &[Segment],
     out: &mut dyn Write,
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> io::Result<u64> {
-    let collect = |pass: &mut Pass<[u8; PREIMAGE_BYTES]>| pass.insert_entries(segments, preimage, go_on);
+    let collect =
+        |pass: &mut Pass<[u8; PREIMAGE_BYTES]>| pass.insert_entries(segments, preimage, should_continue);
     let old = old.into_iter().flat_map(|old| old.iter());
-    merge(old, collect, pruned_row, out, go_on)
+    merge(old, collect, pruned_row, out, should_continue)
 }
 
 /// Looks a path up in the pruned file.
@@ -96,22 +98,22 @@ fn pruned_row(path: NameKeyPath, preimage: &[u8; PREIMAGE_BYTES]) -> [u8; PRUNED
 fn merge<V, const ROW: usize>(
     mut old: impl Iterator<Item = io::Result<[u8; ROW]>>,
     collect: impl Fn(&mut Pass<V>) -> io::Result<()>,
-    to_row: fn(NameKeyPath, &V) -> [u8; ROW],
+    encode_row: fn(NameKeyPath, &V) -> [u8; ROW],
     out: &mut dyn Write,
-    go_on: &dyn Fn() -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> io::Result<u64> {
-    let (mut writer, mut written) = (SortedTableWriter::<ROW>::new(out)?, 0_u64);
+    let (mut writer, mut row_count) = (SortedTableWriter::<ROW>::new(out)?, 0_u64);
     let mut write = |row: &[u8; ROW]| -> io::Result<()> {
-        written += 1;
-        if written.is_multiple_of(STOP_CHECK_ROWS) {
-            check_running(go_on)?;
+        row_count += 1;
+        if row_count.is_multiple_of(STOP_CHECK_ROWS) {
+            check_running(should_continue)?;
         }
         writer.add(row)
     };
     let mut next_old = old.next().transpose()?;
     let mut pass = Pass::new();
     loop {
-        check_running(go_on)?;
+        check_running(should_continue)?;
         collect(&mut pass)?;
         pass.keep_newest_rows();
         for NewRow { path, value, .. } in &pass.rows {
@@ -121,7 +123,7 @@ fn merge<V, const ROW: usize>(
                 }
                 next_old = old.next().transpose()?;
             }
-            write(&to_row(*path, value))?;
+            write(&encode_row(*path, value))?;
         }
         if !pass.advance() {
             break;
@@ -133,8 +135,8 @@ fn merge<V, const ROW: usize>(
     writer.finish()
 }
 
-pub(super) fn check_running(go_on: &dyn Fn() -> bool) -> io::Result<()> {
-    if go_on() {
+pub(super) fn check_running(should_continue: &dyn Fn() -> bool) -> io::Result<()> {
+    if should_continue() {
         Ok(())
     } else {
         Err(io::Error::new(
@@ -239,12 +241,12 @@ impl<V> Pass<V> {
         &mut self,
         segments: &[Segment],
         value: fn(AuditKey, &AuditRecord) -> V,
-        go_on: &dyn Fn() -> bool,
+        should_continue: &dyn Fn() -> bool,
     ) -> io::Result<()> {
         // Newest first, so that few superseded entries are decoded. Each file is read forwards, for readahead.
         for segment in segments.iter().rev() {
             segment.visit_blocks(&mut |block| {
-                check_running(go_on)?;
+                check_running(should_continue)?;
                 let summary = block.summary();
                 for (leaf, number) in (summary.first_leaf..).zip(0..summary.entries as usize) {
                     if let Some(path) = block.name_key_at(number)?.map(NameKeyPath::of)

@@ -23,13 +23,13 @@ pub(super) struct Pacer {
 }
 
 impl Pacer {
-    /// A pacer that stops pausing after `paced_for`.
-    pub(super) fn new(paced_for: Duration) -> Self {
-        let started = Instant::now();
+    /// A pacer that stops pausing after `pace_duration`.
+    pub(super) fn new(pace_duration: Duration) -> Self {
+        let start = Instant::now();
         Self {
-            started,
-            paced_for,
-            slice_started: Cell::new(started),
+            started: start,
+            paced_for: pace_duration,
+            slice_started: Cell::new(start),
         }
     }
 
@@ -44,10 +44,10 @@ impl Pacer {
     }
 }
 
-fn pause_after(elapsed: Duration, paced_for: Duration) -> Duration {
-    match paced_for.saturating_sub(elapsed) {
+fn pause_after(elapsed: Duration, pace_duration: Duration) -> Duration {
+    match pace_duration.saturating_sub(elapsed) {
         Duration::ZERO => Duration::ZERO,
-        left => PAUSE_MAX.mul_f64(left.div_duration_f64(paced_for)),
+        remaining => PAUSE_MAX.mul_f64(remaining.div_duration_f64(pace_duration)),
     }
 }
 

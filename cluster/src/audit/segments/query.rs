@@ -63,7 +63,7 @@ pub(crate) fn record_in(block: &Block, key: AuditKey) -> io::Result<Option<Audit
 
 /// The position of a block's first entry at or after `key`, or the number of its entries if there is none.
 pub(crate) fn position_from(block: &Block, key: AuditKey) -> io::Result<usize> {
-    count_leading(block, |found| found < key)
+    count_leading(block, |entry_key| entry_key < key)
 }
 
 /// A filter, prepared for one page.
@@ -151,10 +151,10 @@ impl Query<'_> {
     fn read_blocks(
         &self,
         segment: &Segment,
-        ascending: impl DoubleEndedIterator<Item = u32>,
+        block_numbers: impl DoubleEndedIterator<Item = u32>,
         page: &mut PageBuilder,
     ) -> io::Result<Option<AuditKey>> {
-        for number in in_order(ascending, self.direction) {
+        for number in in_order(block_numbers, self.direction) {
             if page.is_over_budget() {
                 return Ok(Some(self.resume_at(segment.summary(number)?.index)));
             }
@@ -190,9 +190,10 @@ impl Query<'_> {
     }
 
     fn matches_identities(&self, identities: Option<&[NameHmac]>) -> bool {
-        let wanted = &self.filter.identities;
-        let is_wanted = |identity: &NameHmac| *identity == UNKNOWN_IDENTITY || wanted.contains(identity);
-        wanted.is_empty() || identities.is_none_or(|identities| identities.iter().any(is_wanted))
+        let filter_identities = &self.filter.identities;
+        let is_match =
+            |identity: &NameHmac| *identity == UNKNOWN_IDENTITY || filter_identities.contains(identity);
+        filter_identities.is_empty() || identities.is_none_or(|identities| identities.iter().any(is_match))
     }
 
     /// Where a page starts that continues at this Raft entry. It never goes back behind `from`.
@@ -209,8 +210,8 @@ impl Query<'_> {
 /// one of them needs no further lookup.
 fn conditions(filter: &AuditFilter) -> Vec<Vec<IndexKey>> {
     let mut conditions = Vec::new();
-    if let Some(place) = filter.place {
-        conditions.push(vec![name_key_index_key(NameKeyPath::of(place))]);
+    if let Some(name_key) = filter.place {
+        conditions.push(vec![name_key_index_key(NameKeyPath::of(name_key))]);
     }
     if let Some(lease) = filter.lease {
         conditions.push(vec![lease_index_key(lease)]);
@@ -249,9 +250,9 @@ fn entry_count(block: &Block) -> usize {
     block.summary().entries as usize
 }
 
-fn in_order<I: DoubleEndedIterator>(mut ascending: I, direction: Direction) -> impl Iterator<Item = I::Item> {
+fn in_order<I: DoubleEndedIterator>(mut items: I, direction: Direction) -> impl Iterator<Item = I::Item> {
     std::iter::from_fn(move || match direction {
-        Direction::Ascending => ascending.next(),
-        Direction::Descending => ascending.next_back(),
+        Direction::Ascending => items.next(),
+        Direction::Descending => items.next_back(),
     })
 }

@@ -27,9 +27,10 @@ pub(crate) struct RebuiltHeads {
 impl RebuiltHeads {
     /// Adds the heads of the legacy entries.
     pub(crate) fn add_legacy(&mut self, name_keys: &dyn NameKeyRows) -> io::Result<()> {
-        name_keys.visit(&mut |place, record| {
+        name_keys.visit(&mut |name_key, record| {
             let head = ChainHead::of_legacy_record(record);
-            self.heads.extend(head.map(|head| (NameKeyPath::of(place), head)));
+            self.heads
+                .extend(head.map(|head| (NameKeyPath::of(name_key), head)));
             Ok(())
         })
     }
@@ -50,7 +51,7 @@ impl RebuiltHeads {
             let (key, record) = entry.ok_or_else(|| file.file().corruption_error("a row is malformed"))?;
             let head = ChainHead::of_entry(key, &record);
             self.heads
-                .extend(record.place.map(|place| (NameKeyPath::of(place), head)));
+                .extend(record.place.map(|name_key| (NameKeyPath::of(name_key), head)));
         }
         Ok(())
     }
@@ -73,8 +74,8 @@ impl RebuiltHeads {
                     self.heads
                         .insert(path, ChainHead::of_entry(block.key(&entry), &entry.record));
                 }
-                if let Some(seen) = &mut self.seen_since_loss {
-                    seen.insert(path);
+                if let Some(seen_paths) = &mut self.seen_since_loss {
+                    seen_paths.insert(path);
                 }
             }
             Ok(())
@@ -83,13 +84,13 @@ impl RebuiltHeads {
 
     /// Advances each unknown head by `lost_entries`.
     pub(crate) fn skip_lost(&mut self, name_keys: &dyn NameKeyRows, lost_entries: u64) -> io::Result<()> {
-        let Some(seen) = self.seen_since_loss.take() else {
+        let Some(seen_paths) = self.seen_since_loss.take() else {
             return Ok(());
         };
         // A name key's first entry creates its row, so the rows include those that only lost entries named.
-        name_keys.visit(&mut |place, _| {
-            let path = NameKeyPath::of(place);
-            if !seen.contains(&path) {
+        name_keys.visit(&mut |name_key, _| {
+            let path = NameKeyPath::of(name_key);
+            if !seen_paths.contains(&path) {
                 let head = self.heads.entry(path).or_default();
                 head.count += lost_entries;
                 head.last_leaf = leaf_hash(UNKNOWN_PREDECESSOR);

@@ -46,7 +46,7 @@ impl RetiredFiles {
 
     /// Deletes the files that were retired up to `index`, which is now durable.
     pub(crate) fn release_flushed(&self, index: u64) {
-        self.change_and_release(|waiting| waiting.flushed_index = waiting.flushed_index.max(Some(index)));
+        self.change_and_release(|state| state.flushed_index = state.flushed_index.max(Some(index)));
     }
 
     /// Keeps every file of the flushed state, and of all later ones, so that a snapshot can link them.
@@ -57,32 +57,32 @@ impl RetiredFiles {
 
     /// Records that a snapshot of the state at `index` was taken.
     pub(crate) fn record_snapshot(&self, index: u64) {
-        let is_needed = |retired: &RetiredFile| retired.index > index || retired.file.is_some();
+        let is_needed = |entry: &RetiredFile| entry.index > index || entry.file.is_some();
         self.lock().files.retain(is_needed);
     }
 
     /// Size of the files that were retired since the last snapshot. That snapshot has hard links to most of
     /// them, so only the next one frees their space.
     pub(crate) fn size_bytes(&self) -> u64 {
-        self.lock().files.iter().map(|retired| retired.size_bytes).sum()
+        self.lock().files.iter().map(|entry| entry.size_bytes).sum()
     }
 
     fn change_and_release(&self, change: impl FnOnce(&mut Waiting)) {
-        let mut waiting = self.lock();
-        change(&mut waiting);
-        if waiting.pauses > 0 {
+        let mut state = self.lock();
+        change(&mut state);
+        if state.pauses > 0 {
             return;
         }
-        let flushed_index = waiting.flushed_index;
-        let released: Vec<Arc<AuditFile>> = waiting
+        let flushed_index = state.flushed_index;
+        let released_files: Vec<Arc<AuditFile>> = state
             .files
             .iter_mut()
-            .filter(|retired| Some(retired.index) <= flushed_index)
-            .filter_map(|retired| retired.file.take())
+            .filter(|entry| Some(entry.index) <= flushed_index)
+            .filter_map(|entry| entry.file.take())
             .collect();
         // Apply takes this lock, and unlinking is slow.
-        drop(waiting);
-        for file in released {
+        drop(state);
+        for file in released_files {
             file.delete_when_unused();
         }
     }
@@ -94,7 +94,7 @@ impl RetiredFiles {
 
 impl Drop for DeletionPause<'_> {
     fn drop(&mut self) {
-        self.0.change_and_release(|waiting| waiting.pauses -= 1);
+        self.0.change_and_release(|state| state.pauses -= 1);
     }
 }
 

@@ -112,8 +112,10 @@ impl Segment {
             return Vec::new();
         };
         let blocks = lock(&memory.blocks);
-        let own = blocks[..self.extent.blocks as usize].iter();
-        own.map(|(block, term)| (block.summary().index, *term)).collect()
+        let visible_blocks = blocks[..self.extent.blocks as usize].iter();
+        visible_blocks
+            .map(|(block, term)| (block.summary().index, *term))
+            .collect()
     }
 
     /// The summary of the block with this number, counted from 0.
@@ -189,11 +191,11 @@ impl Segment {
     }
 
     fn no_block_error(&self, number: u32) -> io::Error {
-        let what = format!(
+        let message = format!(
             "the audit segment that ends at leaf {} has no block {number}",
             self.extent.end_leaf
         );
-        io::Error::new(io::ErrorKind::InvalidData, what)
+        io::Error::new(io::ErrorKind::InvalidData, message)
     }
 }
 
@@ -332,15 +334,15 @@ struct BlockCache {
 impl BlockCache {
     fn insert(&mut self, key: (u64, u32), block: Arc<Block>) {
         self.bytes += block.bytes().len();
-        if let Some(replaced) = self.blocks.put(key, block) {
-            self.bytes -= replaced.bytes().len();
+        if let Some(old_block) = self.blocks.put(key, block) {
+            self.bytes -= old_block.bytes().len();
         }
         // The newest block stays, however large it is.
         while self.bytes > BLOCK_CACHE_BYTES
             && self.blocks.len() > 1
-            && let Some((_, evicted)) = self.blocks.pop_lru()
+            && let Some((_, evicted_block)) = self.blocks.pop_lru()
         {
-            self.bytes -= evicted.bytes().len();
+            self.bytes -= evicted_block.bytes().len();
         }
     }
 }

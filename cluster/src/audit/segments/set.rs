@@ -30,19 +30,19 @@ impl SegmentSet {
     pub(crate) fn load(
         directory: &Arc<AuditDirectory>,
         meta: SegmentsMeta,
-        adopted: &[SegmentRecord],
-        closed: Option<Segment>,
+        records: &[SegmentRecord],
+        closed_segment: Option<Segment>,
         open: Option<Segment>,
     ) -> io::Result<Self> {
-        let adopted = adopted.iter().map(|record| Segment::adopted(directory, record));
-        let adopted: VecDeque<Segment> = adopted.collect();
-        for file in adopted.iter().filter_map(Segment::file) {
+        let segments = records.iter().map(|record| Segment::adopted(directory, record));
+        let segments: VecDeque<Segment> = segments.collect();
+        for file in segments.iter().filter_map(Segment::file) {
             file.check_size()?;
         }
         Ok(Self {
             meta: Some(meta),
-            adopted: Arc::new(adopted),
-            closed,
+            adopted: Arc::new(segments),
+            closed: closed_segment,
             open,
             heads: meta.heads.map(|table| open_table(directory, table)).transpose()?,
             pruned: meta
@@ -70,15 +70,15 @@ impl SegmentSet {
 
     /// The number of leading segments for which `is_before` holds, by binary search.
     pub(crate) fn partition_point(&self, is_before: impl Fn(&Extent) -> bool) -> usize {
-        let adopted = self
+        let adopted_count = self
             .adopted
             .partition_point(|segment| is_before(segment.extent()));
-        if adopted < self.adopted.len() {
-            return adopted;
+        if adopted_count < self.adopted.len() {
+            return adopted_count;
         }
-        let in_memory = self.in_memory();
-        adopted
-            + in_memory
+        let memory_segments = self.in_memory();
+        adopted_count
+            + memory_segments
                 .take_while(|segment| is_before(segment.extent()))
                 .count()
     }
@@ -115,8 +115,8 @@ impl SegmentSet {
     pub(crate) fn files(&self) -> Vec<Arc<AuditFile>> {
         let segments = self.adopted.iter().filter_map(Segment::file);
         let heads = self.heads.iter().map(|table| table.file());
-        let pruned = self.pruned.iter().map(|table| table.file());
-        segments.chain(heads).chain(pruned).cloned().collect()
+        let pruned_file = self.pruned.iter().map(|table| table.file());
+        segments.chain(heads).chain(pruned_file).cloned().collect()
     }
 
     /// The segment whose file is being written.
@@ -126,14 +126,14 @@ impl SegmentSet {
 
     /// The adopted segments from `first_leaf` to `end_leaf`; `None` unless they cover exactly that range.
     pub(super) fn adopted_between(&self, first_leaf: u64, end_leaf: u64) -> Option<Vec<Segment>> {
-        let adopted = self.adopted.iter();
-        let segments: Vec<Segment> = adopted
+        let adopted_segments = self.adopted.iter();
+        let segments: Vec<Segment> = adopted_segments
             .skip_while(|segment| segment.extent().first_leaf < first_leaf)
             .take_while(|segment| segment.extent().end_leaf <= end_leaf)
             .cloned()
             .collect();
-        let covered = segments.first()?.extent().first_leaf..segments.last()?.extent().end_leaf;
-        (covered == (first_leaf..end_leaf)).then_some(segments)
+        let leaf_range = segments.first()?.extent().first_leaf..segments.last()?.extent().end_leaf;
+        (leaf_range == (first_leaf..end_leaf)).then_some(segments)
     }
 
     fn segment_at(&self, index: u64) -> Option<&Segment> {
@@ -211,10 +211,10 @@ impl SegmentSet {
         directory: &AuditDirectory,
         table: TableRecord,
     ) -> io::Result<Option<Arc<AuditFile>>> {
-        let replaced = self.heads.replace(open_table(directory, table)?);
+        let old_table = self.heads.replace(open_table(directory, table)?);
         let meta = self.meta_mut();
         (meta.heads, meta.heads_job) = (Some(table), None);
-        Ok(replaced.map(|table| table.file().clone()))
+        Ok(old_table.map(|table| table.file().clone()))
     }
 
     /// Like [`Self::adopt_heads`], for the pruned file.
@@ -223,10 +223,10 @@ impl SegmentSet {
         directory: &AuditDirectory,
         table: TableRecord,
     ) -> io::Result<Option<Arc<AuditFile>>> {
-        let replaced = self.pruned.replace(open_table(directory, table)?);
+        let old_table = self.pruned.replace(open_table(directory, table)?);
         let meta = self.meta_mut();
         (meta.pruned, meta.pruned_job) = (Some(table), None);
-        Ok(replaced.map(|table| table.file().clone()))
+        Ok(old_table.map(|table| table.file().clone()))
     }
 
     /// Removes the oldest adopted segment and returns it.

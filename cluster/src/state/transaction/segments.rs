@@ -68,12 +68,12 @@ impl Transaction<'_> {
     /// Waits for the closed segment's file, and replaces the segment's block rows with the file's record.
     pub fn adopt_segment(&mut self) -> io::Result<()> {
         let file = self.files.jobs.wait(&self.segments.set, FileKind::Segment)?.file;
-        let closed = self.segments.set.closed().expect("its job was pending").clone();
+        let segment = self.segments.set.closed().expect("its job was pending").clone();
         let record = SegmentRecord {
-            extent: *closed.extent(),
+            extent: *segment.extent(),
             file,
         };
-        for (index, term) in closed.block_rows() {
+        for (index, term) in segment.block_rows() {
             self.delete_known(Table::AuditBlock, index.to_be_bytes().to_vec(), term);
         }
         self.put_new(
@@ -88,16 +88,16 @@ impl Transaction<'_> {
 
     /// Starts writing the next heads file, up to the end of an adopted segment. No such job may be pending.
     pub fn start_heads_job(&mut self, job: PendingJob) {
-        let replaced = self.segments.set.meta_mut().heads_job.replace(job);
-        assert!(replaced.is_none(), "the previous job is adopted first");
+        let old_job = self.segments.set.meta_mut().heads_job.replace(job);
+        assert!(old_job.is_none(), "the previous job is adopted first");
         self.record_file_change();
     }
 
     /// Waits for the pending heads file, and makes it the current one.
     pub fn adopt_heads(&mut self) -> io::Result<()> {
         let table = self.files.jobs.wait(&self.segments.set, FileKind::Heads)?;
-        let replaced = self.segments.set.adopt_heads(&self.files.directory, table)?;
-        self.segments.retired.extend(replaced);
+        let old_file = self.segments.set.adopt_heads(&self.files.directory, table)?;
+        self.segments.retired.extend(old_file);
         if let Some(file) = self.segments.set.heads_file() {
             self.recent
                 .chain_heads
@@ -109,16 +109,16 @@ impl Transaction<'_> {
 
     /// Like [`Self::start_heads_job`], for the pruned file.
     pub fn start_pruned_job(&mut self, job: PendingJob) {
-        let replaced = self.segments.set.meta_mut().pruned_job.replace(job);
-        assert!(replaced.is_none(), "the previous job is adopted first");
+        let old_job = self.segments.set.meta_mut().pruned_job.replace(job);
+        assert!(old_job.is_none(), "the previous job is adopted first");
         self.record_file_change();
     }
 
     /// Like [`Self::adopt_heads`], for the pruned file.
     pub fn adopt_pruned(&mut self) -> io::Result<()> {
         let table = self.files.jobs.wait(&self.segments.set, FileKind::Pruned)?;
-        let replaced = self.segments.set.adopt_pruned(&self.files.directory, table)?;
-        self.segments.retired.extend(replaced);
+        let old_file = self.segments.set.adopt_pruned(&self.files.directory, table)?;
+        self.segments.retired.extend(old_file);
         self.record_file_change();
         Ok(())
     }

@@ -67,8 +67,14 @@ mod tests {
     }
 
     fn response_event() -> (SimTimeUs, Event) {
-        let answer = ClientResponse::Done { index: 5 };
-        (0, Event::Answered { operation: 1, answer })
+        let response = ClientResponse::Done { index: 5 };
+        (
+            0,
+            Event::Answered {
+                operation: 1,
+                answer: response,
+            },
+        )
     }
 
     #[test]

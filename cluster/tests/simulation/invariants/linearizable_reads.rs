@@ -34,17 +34,23 @@ mod tests {
 
     #[test]
     fn a_read_sees_previously_acknowledged_writes() {
-        let answer = ClientResponse::Done { index: 5 };
-        let answered = (10_000, Event::Answered { operation: 1, answer });
-        let read = |asked, applied| {
+        let response = ClientResponse::Done { index: 5 };
+        let response_event = (
+            10_000,
+            Event::Answered {
+                operation: 1,
+                answer: response,
+            },
+        );
+        let read = |request_time, applied| {
             let event = Event::Read {
                 node: 1,
-                asked,
+                asked: request_time,
                 applied,
             };
             (30_000, event)
         };
-        let holds = |read| holds(LinearizableReads::default(), &[answered.clone(), read]).is_ok();
+        let holds = |read| holds(LinearizableReads::default(), &[response_event.clone(), read]).is_ok();
         assert!(holds(read(20_000, 5)));
         assert!(holds(read(9_000, 4)));
         assert!(!holds(read(20_000, 4)));

@@ -128,8 +128,8 @@ impl Invariants {
     pub fn step(&mut self, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
         for (name, invariant) in &mut self.0 {
             for (at, event) in events {
-                let held = invariant.see(*at, event);
-                held.map_err(|wrong| format!("{name} does not hold at {at} us: {wrong}"))?;
+                let result = invariant.see(*at, event);
+                result.map_err(|wrong| format!("{name} does not hold at {at} us: {wrong}"))?;
             }
             let settled = invariant.settle();
             settled.map_err(|wrong| format!("{name} does not hold: {wrong}"))?;

@@ -45,15 +45,15 @@ impl RevocationsEnforced {
     fn revocations_affecting(&self, lease: u64) -> Vec<Revocation> {
         let mut deaths = Vec::new();
         let mut next = Some(lease);
-        while let Some(held) = next.and_then(|lease| self.leases.get(&lease)) {
-            if let Some(revoked) = held.revoked {
+        while let Some(state) = next.and_then(|lease| self.leases.get(&lease)) {
+            if let Some(revoked) = state.revoked {
                 let is_above = next != Some(lease);
                 if revoked.is_released && is_above {
                     break;
                 }
                 deaths.push(revoked);
             }
-            next = held.parent;
+            next = state.parent;
         }
         deaths
     }
@@ -110,23 +110,23 @@ impl Invariant for RevocationsEnforced {
             return Ok(());
         }
         for (at, lease, operation, deed) in std::mem::take(&mut self.answered) {
-            let held = self.leases.entry(lease).or_default();
+            let state = self.leases.entry(lease).or_default();
             // Another invariant checks that acknowledged operations were applied.
             let index = self.entries.get(&operation).copied().unwrap_or_default();
             match deed {
-                LeaseAction::Granted { parent, .. } => held.parent = parent,
+                LeaseAction::Granted { parent, .. } => state.parent = parent,
                 LeaseAction::Revoked | LeaseAction::Released => {
-                    held.revoked.get_or_insert(Revocation {
+                    state.revoked.get_or_insert(Revocation {
                         index,
                         answered: at,
                         is_released: deed == LeaseAction::Released,
                     });
                 }
-                _ => held.last_used = held.last_used.max(index),
+                _ => state.last_used = state.last_used.max(index),
             }
         }
-        for (lease, held) in &self.leases {
-            let last_used = held.last_used;
+        for (lease, state) in &self.leases {
+            let last_used = state.last_used;
             let before = |revoked: &Revocation| revoked.index < last_used;
             if let Some(revoked) = self
                 .revocations_affecting(*lease)
@@ -162,13 +162,13 @@ mod tests {
             version: None,
             done: true,
         };
-        let answered = Event::Lease {
+        let client_event = Event::Lease {
             lease,
             operation: index,
             deed,
         };
         let at = index * 1_000_000;
-        [(at, recorded), (at, answered)]
+        [(at, recorded), (at, client_event)]
     }
 
     fn granted(lease: u64, parent: Option<u64>) -> [(SimTimeUs, Event); 2] {

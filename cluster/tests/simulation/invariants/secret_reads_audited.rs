@@ -75,13 +75,19 @@ mod tests {
     }
 
     fn read_event() -> (SimTimeUs, Event) {
-        let answer = ClientResponse::Disclosed {
+        let response = ClientResponse::Disclosed {
             index: 5,
             place: 3,
             version: 2,
             value: 9,
         };
-        (0, Event::Answered { operation: 1, answer })
+        (
+            0,
+            Event::Answered {
+                operation: 1,
+                answer: response,
+            },
+        )
     }
 
     #[test]

@@ -46,15 +46,25 @@ mod tests {
 
     #[test]
     fn a_poll_may_be_stale_within_the_bound() {
-        let answered = |at, index| {
-            let answer = ClientResponse::Done { index };
-            (at, Event::Answered { operation: 1, answer })
+        let response_event = |at, index| {
+            let response = ClientResponse::Done { index };
+            (
+                at,
+                Event::Answered {
+                    operation: 1,
+                    answer: response,
+                },
+            )
         };
         let polled = |at, applied| (at, Event::Polled { node: 1, applied });
         let bound = || StalenessBound::new(Duration::from_secs(1));
-        let within = [answered(1_000_000, 5), polled(1_900_000, 4), polled(2_100_000, 5)];
+        let within = [
+            response_event(1_000_000, 5),
+            polled(1_900_000, 4),
+            polled(2_100_000, 5),
+        ];
         assert!(holds(bound(), &within).is_ok());
-        let beyond = [answered(1_000_000, 5), polled(2_100_000, 4)];
+        let beyond = [response_event(1_000_000, 5), polled(2_100_000, 4)];
         assert!(holds(bound(), &beyond).is_err());
     }
 }

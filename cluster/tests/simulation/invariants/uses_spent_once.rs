@@ -63,10 +63,10 @@ impl Invariant for UsesSpentOnce {
             let (Some(uses), Some((left, _))) = (counted.uses, counted.told.first_key_value()) else {
                 continue;
             };
-            let (spent, asked) = (uses - left, counted.asked.len());
-            if spent as usize > asked {
+            let (spent, request_count) = (uses - left, counted.asked.len());
+            if spent as usize > request_count {
                 return Err(format!(
-                    "{spent} uses of lease {lease:016x} are spent, and {asked} were asked for and not refused"
+                    "{spent} uses of lease {lease:016x} are spent, and {request_count} were asked for and not refused"
                 ));
             }
         }
@@ -101,20 +101,26 @@ mod tests {
                 uses: Some(3),
             },
         );
-        let asked = |operation| lease_event(operation, LeaseAction::UseAsked);
+        let use_request = |operation| lease_event(operation, LeaseAction::UseAsked);
         let right = [
             granted.clone(),
-            asked(2),
+            use_request(2),
             used(2, 2),
-            asked(3),
-            asked(4),
+            use_request(3),
+            use_request(4),
             used(4, 0),
         ];
         assert!(holds(UsesSpentOnce::default(), &right).is_ok());
-        let same = [granted.clone(), asked(2), used(2, 2), asked(3), used(3, 2)];
+        let same = [
+            granted.clone(),
+            use_request(2),
+            used(2, 2),
+            use_request(3),
+            used(3, 2),
+        ];
         assert!(holds(UsesSpentOnce::default(), &same).is_err());
         let refused = lease_event(2, LeaseAction::UseRefused);
-        let in_vain = [granted, asked(2), refused, asked(3), used(3, 1)];
+        let in_vain = [granted, use_request(2), refused, use_request(3), used(3, 1)];
         assert!(holds(UsesSpentOnce::default(), &in_vain).is_err());
     }
 }

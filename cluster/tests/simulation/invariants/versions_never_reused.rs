@@ -52,21 +52,33 @@ mod tests {
     #[test]
     fn one_value_per_version() {
         let stored = |operation, version| {
-            let answer = ClientResponse::Stored {
+            let response = ClientResponse::Stored {
                 index: operation,
                 place: 3,
                 version,
             };
-            (0, Event::Answered { operation, answer })
+            (
+                0,
+                Event::Answered {
+                    operation,
+                    answer: response,
+                },
+            )
         };
         let disclosed = |value| {
-            let answer = ClientResponse::Disclosed {
+            let response = ClientResponse::Disclosed {
                 index: 7,
                 place: 3,
                 version: 1,
                 value,
             };
-            (0, Event::Answered { operation: 5, answer })
+            (
+                0,
+                Event::Answered {
+                    operation: 5,
+                    answer: response,
+                },
+            )
         };
         let history = [stored(1, 1), stored(2, 2), disclosed(1)];
         assert!(holds(VersionsNeverReused::default(), &history).is_ok());

@@ -46,9 +46,9 @@ pub(crate) fn read_segment(file: Arc<AuditFile>) -> io::Result<()> {
     let reader = SegmentReader::new(file);
     let blocks = reader.block_count()?;
     for kind in KINDS {
-        let mut found = reader.blocks_with_range(kind, 0..=u64::MAX)?;
-        found.extend(reader.blocks_with(IndexKey { kind, key: 1 })?);
-        assert!(found.iter().all(|number| *number < blocks));
+        let mut block_numbers = reader.blocks_with_range(kind, 0..=u64::MAX)?;
+        block_numbers.extend(reader.blocks_with(IndexKey { kind, key: 1 })?);
+        assert!(block_numbers.iter().all(|number| *number < blocks));
     }
     for number in 0..blocks {
         reader.summary(number)?;

@@ -5,8 +5,8 @@ use crate::model::EndAction;
 use conclave_audit_retention::{AuditLimitAction as Setting, ExpiryAction};
 
 impl From<Setting> for AuditLimitAction {
-    fn from(at_limit: Setting) -> Self {
-        match at_limit {
+    fn from(setting: Setting) -> Self {
+        match setting {
             Setting::PruneOldest => Self::PruneOldest,
             Setting::RefuseDisclosures => Self::RefuseDisclosures,
             Setting::PruneArchived => Self::PruneArchived,
@@ -15,8 +15,8 @@ impl From<Setting> for AuditLimitAction {
 }
 
 impl From<AuditLimitAction> for Setting {
-    fn from(at_limit: AuditLimitAction) -> Self {
-        match at_limit {
+    fn from(action: AuditLimitAction) -> Self {
+        match action {
             AuditLimitAction::PruneOldest => Self::PruneOldest,
             AuditLimitAction::RefuseDisclosures => Self::RefuseDisclosures,
             AuditLimitAction::PruneArchived => Self::PruneArchived,

@@ -56,7 +56,7 @@ impl Command {
         let [step] = self.steps.as_slice() else {
             return false;
         };
-        let own = matches!(
+        let is_internal = matches!(
             step.operation,
             Operation::AllocateRaftId
                 | Operation::RaiseRules { .. }
@@ -65,7 +65,7 @@ impl Command {
                 | Operation::Tick
                 | Operation::KeepRoots
         );
-        own && self.guards.is_empty() && step.preconditions.is_empty() && step.audit.is_none()
+        is_internal && self.guards.is_empty() && step.preconditions.is_empty() && step.audit.is_none()
     }
 }
 
@@ -294,21 +294,21 @@ pub struct OperationTarget {
 impl Operation {
     /// The target that the operation specifies.
     pub fn target(&self) -> OperationTarget {
-        let named = |at: SecretRef, version: Option<Version>| OperationTarget {
-            at: Some(at),
+        let target_of = |secret_ref: SecretRef, version: Option<Version>| OperationTarget {
+            at: Some(secret_ref),
             version,
             attempts: 1,
         };
-        let nothing = OperationTarget {
+        let no_target = OperationTarget {
             at: None,
             version: None,
             attempts: 1,
         };
         match self {
             Self::Create { place, .. } | Self::Look(MetadataRead::Store(place)) => {
-                named(SecretRef::At(*place), None)
+                target_of(SecretRef::At(*place), None)
             }
-            Self::Put(put) => named(
+            Self::Put(put) => target_of(
                 SecretRef::At(put.place),
                 match put.number {
                     NumberChoice::Exactly(version) => Some(version),
@@ -316,20 +316,20 @@ impl Operation {
                 },
             ),
             Self::Activate { at, version } | Self::ConfigureVersion { at, version, .. } => {
-                named(*at, Some(*version))
+                target_of(*at, Some(*version))
             }
             // Only a single version is shown in plaintext; several are listed in the encrypted details.
             Self::ChangeVersions { at, versions, .. } | Self::ChangeKnownVersions { at, versions, .. } => {
-                named(*at, versions.first().copied().filter(|_| versions.len() == 1))
+                target_of(*at, versions.first().copied().filter(|_| versions.len() == 1))
             }
             Self::Delete { at, .. }
             | Self::Move { at, .. }
             | Self::Configure { at, .. }
-            | Self::Look(MetadataRead::Secret(at)) => named(*at, None),
-            Self::Restore { secret, .. } => named(SecretRef::Id(*secret), None),
+            | Self::Look(MetadataRead::Secret(at)) => target_of(*at, None),
+            Self::Restore { secret, .. } => target_of(SecretRef::Id(*secret), None),
             Self::Disclose { at, which, .. }
             | Self::Fetch { at, which }
-            | Self::SetExpiry { at, which, .. } => named(
+            | Self::SetExpiry { at, which, .. } => target_of(
                 *at,
                 match which {
                     VersionRef::Number(version) => Some(*version),
@@ -341,14 +341,14 @@ impl Operation {
             ),
             Self::Look(MetadataRead::Several { looks }) => OperationTarget {
                 attempts: (*looks).max(1),
-                ..nothing
+                ..no_target
             },
-            Self::Refuse(refusing) => OperationTarget {
-                at: refusing.place.map(SecretRef::At),
-                version: refusing.version,
-                attempts: refusing.attempts.max(1),
+            Self::Refuse(denial) => OperationTarget {
+                at: denial.place.map(SecretRef::At),
+                version: denial.version,
+                attempts: denial.attempts.max(1),
             },
-            Self::Reseal { secret, part, .. } => named(
+            Self::Reseal { secret, part, .. } => target_of(
                 SecretRef::Id(*secret),
                 match part {
                     CiphertextPart::Value(version) | CiphertextPart::VersionMetadata(version) => {
@@ -357,7 +357,7 @@ impl Operation {
                     CiphertextPart::Name | CiphertextPart::Metadata => None,
                 },
             ),
-            Self::ResealValue { secret, version, .. } => named(SecretRef::Id(*secret), Some(*version)),
+            Self::ResealValue { secret, version, .. } => target_of(SecretRef::Id(*secret), Some(*version)),
             Self::Look(MetadataRead::Other)
             | Self::AllocateRaftId
             | Self::RaiseRules { .. }
@@ -371,7 +371,7 @@ impl Operation {
             | Self::Redeem { .. }
             | Self::Renew { .. }
             | Self::Refill { .. }
-            | Self::Revoke { .. } => nothing,
+            | Self::Revoke { .. } => no_target,
         }
     }
 

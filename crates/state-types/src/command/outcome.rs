@@ -20,7 +20,7 @@ impl Outcome {
     /// Size of the parts that can be large: ciphertexts and version metadata.
     pub fn large_bytes(&self) -> usize {
         match self {
-            Self::Done(answers) => answers.iter().map(StepResult::large_bytes).sum(),
+            Self::Done(results) => results.iter().map(StepResult::large_bytes).sum(),
             Self::Refused { .. } => 0,
         }
     }
@@ -30,10 +30,10 @@ impl StepResult {
     /// Size of the parts that can be large: ciphertexts and version metadata.
     pub fn large_bytes(&self) -> usize {
         match self {
-            Self::Disclosed(disclosed) => {
-                disclosed.value.ciphertext.len()
-                    + disclosed.name.ciphertext.len()
-                    + optional_bytes(disclosed.metadata.as_ref())
+            Self::Disclosed(read) => {
+                read.value.ciphertext.len()
+                    + read.name.ciphertext.len()
+                    + optional_bytes(read.metadata.as_ref())
             }
             Self::Secret(view) => {
                 view.name.ciphertext.len()
@@ -41,12 +41,12 @@ impl StepResult {
                     + view.used.ranges().len() * RANGE_BYTES
                     + view.versions.iter().map(VersionView::large_bytes).sum::<usize>()
             }
-            Self::Fetched(fetched) => {
-                let value = fetched.value.as_ref();
+            Self::Fetched(fetch_result) => {
+                let value = fetch_result.value.as_ref();
                 value.map_or(0, |value| value.sealed.ciphertext.len())
-                    + fetched.name.ciphertext.len()
-                    + optional_bytes(fetched.metadata.as_ref())
-                    + fetched.version.large_bytes()
+                    + fetch_result.name.ciphertext.len()
+                    + optional_bytes(fetch_result.metadata.as_ref())
+                    + fetch_result.version.large_bytes()
             }
             Self::Lease(view) => view.content.ciphertext.len(),
             Self::Done
@@ -65,8 +65,8 @@ const RANGE_BYTES: usize = 10;
 /// Maximum encoded size of a [`VersionView`] without its metadata's ciphertext.
 const VERSION_VIEW_BYTES: usize = 128;
 
-fn optional_bytes(sealed: Option<&Ciphertext>) -> usize {
-    sealed.map_or(0, |sealed| sealed.ciphertext.len())
+fn optional_bytes(ciphertext: Option<&Ciphertext>) -> usize {
+    ciphertext.map_or(0, |ciphertext| ciphertext.ciphertext.len())
 }
 
 /// The result of a successful step.

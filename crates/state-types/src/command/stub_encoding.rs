@@ -38,16 +38,16 @@ impl<'de> Visitor<'de> for StubVisitor {
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut parts: A) -> Result<Self::Value, A::Error> {
-        let malformed = || A::Error::custom("the audit stub is malformed");
+        let malformed_error = || A::Error::custom("the audit stub is malformed");
         let has_identities = match parts.next_element::<u8>()? {
             Some(ABSENT) => return Ok(None),
             Some(PLAIN) => false,
             Some(WITH_IDENTITIES) => true,
-            _ => return Err(malformed()),
+            _ => return Err(malformed_error()),
         };
-        let mut stub: AuditStub = parts.next_element()?.ok_or_else(malformed)?;
+        let mut stub: AuditStub = parts.next_element()?.ok_or_else(malformed_error)?;
         if has_identities {
-            stub.identities = Some(parts.next_element()?.ok_or_else(malformed)?);
+            stub.identities = Some(parts.next_element()?.ok_or_else(malformed_error)?);
         }
         Ok(Some(stub))
     }

@@ -30,15 +30,17 @@ impl NumberRanges {
 
     /// Whether any number is in both sets.
     pub fn intersects(&self, other: &Self) -> bool {
-        let (mut mine, mut theirs) = (self.0.iter().peekable(), other.0.iter().peekable());
-        while let (Some(&&(a_first, a_last)), Some(&&(b_first, b_last))) = (mine.peek(), theirs.peek()) {
+        let (mut ranges, mut other_ranges) = (self.0.iter().peekable(), other.0.iter().peekable());
+        while let (Some(&&(a_first, a_last)), Some(&&(b_first, b_last))) =
+            (ranges.peek(), other_ranges.peek())
+        {
             if a_first <= b_last && b_first <= a_last {
                 return true;
             }
             if a_last < b_last {
-                mine.next();
+                ranges.next();
             } else {
-                theirs.next();
+                other_ranges.next();
             }
         }
         false
@@ -53,11 +55,11 @@ impl NumberRanges {
     pub fn nth_highest(&self, count: u32) -> Option<Version> {
         let mut before = count.checked_sub(1)?;
         for &(first, last) in self.0.iter().rev() {
-            let others_here = last - first;
-            if before <= others_here {
+            let span = last - first;
+            if before <= span {
                 return Version::new(last - before);
             }
-            before -= others_here + 1;
+            before -= span + 1;
         }
         None
     }
@@ -92,10 +94,10 @@ impl NumberRanges {
         let to = self
             .0
             .partition_point(|&(start, _)| start <= last.saturating_add(1));
-        let merged = self.0[from..to]
+        let merged_range = self.0[from..to]
             .iter()
             .fold((first, last), |(a, b), &(c, d)| (a.min(c), b.max(d)));
-        self.0.splice(from..to, [merged]);
+        self.0.splice(from..to, [merged_range]);
     }
 
     #[doc(hidden)]

@@ -68,9 +68,9 @@ impl SecretRecord {
     pub fn cached_prefix(row: &[u8]) -> Result<(Option<NameKey>, usize), CodecError> {
         /// The fields of a [`Ciphertext`].
         type Skipped = (u32, SkippedBytes, SkippedBytes, SkippedBytes);
-        let ((place, ..), length) =
+        let ((name_key, ..), length) =
             codec::decode_prefix::<(Option<NameKey>, Skipped, Option<Skipped>, SecretSettings)>(row)?;
-        Ok((place, length))
+        Ok((name_key, length))
     }
 }
 
