@@ -91,8 +91,8 @@ impl ValueSource {
     fn read_any(&self) -> Result<Zeroizing<Vec<u8>>, CliError> {
         match self.file.as_deref() {
             Some(path) if path != Path::new("-") => {
-                let named = |error: io::Error| CliError::Invalid(format!("{}: {error}", path.display()));
-                read_all(File::open(path).map_err(named)?).map_err(named)
+                let with_path = |error: io::Error| CliError::Invalid(format!("{}: {error}", path.display()));
+                read_all(File::open(path).map_err(with_path)?).map_err(with_path)
             }
             None if io::stdin().is_terminal() => prompt_twice(),
             _ => read_all(io::stdin().lock())
@@ -135,9 +135,9 @@ pub fn confirm_on_terminal(question: &str) -> Result<(), CliError> {
     let question = escape_for_person(question);
     eprint!("{question} Type \"yes\" to continue: ");
     io::stderr().flush()?;
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    if answer.trim() == "yes" {
+    let mut reply = String::new();
+    io::stdin().read_line(&mut reply)?;
+    if reply.trim() == "yes" {
         Ok(())
     } else {
         Err(CliError::Other("nothing was done".into()))
@@ -157,9 +157,9 @@ fn read_all(reader: impl Read) -> io::Result<Zeroizing<Vec<u8>>> {
 }
 
 fn prompt_twice() -> Result<Zeroizing<Vec<u8>>, CliError> {
-    let ask = |prompt: &str| rpassword::prompt_password(prompt).map(Zeroizing::new);
-    let first = ask("Value: ")?;
-    let second = ask("Value again: ")?;
+    let read_hidden = |prompt: &str| rpassword::prompt_password(prompt).map(Zeroizing::new);
+    let first = read_hidden("Value: ")?;
+    let second = read_hidden("Value again: ")?;
     if first != second {
         return Err(CliError::Invalid(
             "the two values differ; nothing was done".into(),

@@ -62,22 +62,26 @@ impl NewFile {
 
     fn open_special(path: &Path) -> io::Result<Option<Self>> {
         let standard_output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let special = |file, place| {
+        let special = |file, sink| {
             let path = path.to_owned();
-            Ok(Some(Self { path, file, place }))
+            Ok(Some(Self {
+                path,
+                file,
+                place: sink,
+            }))
         };
         if path == Path::new(STANDARD_OUTPUT) {
             return special(standard_output, Sink::StandardOutput);
         }
-        let there = match fs::metadata(path) {
+        let metadata = match fs::metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            there => there?,
+            metadata => metadata?,
         };
         // Standard output has other names, such as /dev/stdout and /dev/fd/1. A character device has no
         // offset that two writers could disagree on.
-        if !there.file_type().is_char_device() && is_same(&there, &standard_output.metadata()?) {
+        if !metadata.file_type().is_char_device() && is_same(&metadata, &standard_output.metadata()?) {
             special(standard_output, Sink::StandardOutput)
-        } else if there.is_file() {
+        } else if metadata.is_file() {
             Ok(None)
         } else {
             special(File::options().write(true).open(path)?, Sink::Special)
@@ -85,22 +89,26 @@ impl NewFile {
     }
 
     fn create_temporary(path: &Path, mode: u32) -> io::Result<Self> {
-        let mut unfinished = path.to_owned().into_os_string();
-        unfinished.push(".unfinished");
-        let unfinished = PathBuf::from(unfinished);
+        let mut temporary_path = path.to_owned().into_os_string();
+        temporary_path.push(".unfinished");
+        let temporary_path = PathBuf::from(temporary_path);
         // A leftover temporary file may have other permissions, or be a link.
-        match fs::remove_file(&unfinished) {
+        match fs::remove_file(&temporary_path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(with_path_context(&unfinished)(error));
+                return Err(with_path_context(&temporary_path)(error));
             }
             _ => {}
         }
         let mut options = File::options();
-        let file = options.write(true).create_new(true).mode(mode).open(&unfinished);
+        let file = options
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(&temporary_path);
         Ok(Self {
-            file: file.map_err(with_path_context(&unfinished))?,
+            file: file.map_err(with_path_context(&temporary_path))?,
             path: path.to_owned(),
-            place: Sink::Unfinished(unfinished),
+            place: Sink::Unfinished(temporary_path),
         })
     }
 
@@ -119,36 +127,38 @@ impl NewFile {
 
     /// Syncs the file and renames it into place, durably.
     pub fn finish(self) -> io::Result<()> {
-        let named = with_path_context(&self.path);
-        if self.file.metadata().map_err(&named)?.is_file() {
-            self.file.sync_all().map_err(&named)?;
+        let with_path = with_path_context(&self.path);
+        if self.file.metadata().map_err(&with_path)?.is_file() {
+            self.file.sync_all().map_err(&with_path)?;
         }
-        let Sink::Unfinished(unfinished) = &self.place else {
+        let Sink::Unfinished(temporary_path) = &self.place else {
             return Ok(());
         };
-        if !self.is_at(unfinished) {
+        if !self.is_at(temporary_path) {
             let reason = "another command is writing the same file";
-            return Err(named(io::Error::other(reason)));
+            return Err(with_path(io::Error::other(reason)));
         }
-        fs::rename(unfinished, &self.path).map_err(&named)?;
-        let folder = self.path.parent().filter(|folder| *folder != Path::new(""));
-        let folder = File::open(folder.unwrap_or(Path::new(".")));
-        folder.and_then(|folder| folder.sync_all()).map_err(&named)
+        fs::rename(temporary_path, &self.path).map_err(&with_path)?;
+        let directory = self.path.parent().filter(|directory| *directory != Path::new(""));
+        let directory = File::open(directory.unwrap_or(Path::new(".")));
+        directory
+            .and_then(|directory| directory.sync_all())
+            .map_err(&with_path)
     }
 
     fn is_at(&self, path: &Path) -> bool {
-        let there = fs::symlink_metadata(path);
-        matches!((there, self.file.metadata()), (Ok(there), Ok(own)) if is_same(&there, &own))
+        let metadata = fs::symlink_metadata(path);
+        matches!((metadata, self.file.metadata()), (Ok(metadata), Ok(own)) if is_same(&metadata, &own))
     }
 }
 
 impl Drop for NewFile {
     fn drop(&mut self) {
         // After `finish`, the temporary file no longer exists.
-        if let Sink::Unfinished(unfinished) = &self.place
-            && self.is_at(unfinished)
+        if let Sink::Unfinished(temporary_path) = &self.place
+            && self.is_at(temporary_path)
         {
-            let _ = fs::remove_file(unfinished);
+            let _ = fs::remove_file(temporary_path);
         }
     }
 }
@@ -240,8 +250,8 @@ mod tests {
     fn special_files_are_not_replaced() {
         let folder = tempfile::tempdir().unwrap();
         let pipe = folder.path().join("pipe");
-        let made = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
-        assert!(made.success());
+        let status = std::process::Command::new("mkfifo").arg(&pipe).status().unwrap();
+        assert!(status.success());
         let link = folder.path().join("link to pipe");
         symlink("pipe", &link).unwrap();
         for path in [&pipe, &link] {

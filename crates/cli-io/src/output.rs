@@ -65,7 +65,7 @@ impl Format {
         let line = escape_for_terminal(line, self, Reader::from_stream(&out));
         match writeln!(out, "{line}") {
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-            written => ignore_broken_pipe(written).map(|()| true),
+            write_result => ignore_broken_pipe(write_result).map(|()| true),
         }
     }
 
@@ -166,20 +166,20 @@ fn escape_for_terminal(text: &str, format: Format, reader: Reader) -> Cow<'_, st
     if !text.contains(is_harmful) {
         return text.into();
     }
-    let mut shown = String::with_capacity(text.len() + 16);
+    let mut safe_text = String::with_capacity(text.len() + 16);
     for character in text.chars() {
         if is_control(character) && format == Format::Text {
-            shown.push(char::REPLACEMENT_CHARACTER);
+            safe_text.push(char::REPLACEMENT_CHARACTER);
         } else if is_harmful(character) {
             let mut units = [0; 2];
             for unit in character.encode_utf16(&mut units) {
-                write!(shown, "\\u{unit:04x}").expect("writing to a string never fails");
+                write!(safe_text, "\\u{unit:04x}").expect("writing to a string never fails");
             }
         } else {
-            shown.push(character);
+            safe_text.push(character);
         }
     }
-    shown.into()
+    safe_text.into()
 }
 
 /// Whether a terminal would interpret this character instead of displaying it.
@@ -238,17 +238,17 @@ impl<const COLUMNS: usize> Columns<COLUMNS> {
     /// Lays out the next line.
     pub fn line(&mut self, cells: [&str; COLUMNS]) -> String {
         self.widen(&cells);
-        let padded = cells
+        let padded_cells = cells
             .iter()
             .zip(self.widths)
             .map(|(cell, width)| format!("{:width$}", escape_for_terminal(cell, Format::Text, self.reader)));
-        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        padded_cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     }
 
     fn widen(&mut self, cells: &[&str; COLUMNS]) {
         for (width, cell) in self.widths.iter_mut().zip(cells) {
-            let shown = escape_for_terminal(cell, Format::Text, self.reader);
-            *width = shown.chars().count().max(*width);
+            let safe_text = escape_for_terminal(cell, Format::Text, self.reader);
+            *width = safe_text.chars().count().max(*width);
         }
     }
 }
@@ -292,18 +292,18 @@ mod tests {
     #[test]
     fn control_characters_are_replaced() {
         for reader in READERS {
-            let shown = |text| escape_for_terminal(text, Format::Text, reader).into_owned();
-            assert_eq!(shown("a\tb\nü"), "a\tb\nü");
-            assert_eq!(shown("a\x1b[2Jb\r\u{9b}"), "a\u{fffd}[2Jb\u{fffd}\u{fffd}");
+            let escape = |text| escape_for_terminal(text, Format::Text, reader).into_owned();
+            assert_eq!(escape("a\tb\nü"), "a\tb\nü");
+            assert_eq!(escape("a\x1b[2Jb\r\u{9b}"), "a\u{fffd}[2Jb\u{fffd}\u{fffd}");
         }
     }
 
     #[test]
     fn invisible_characters_are_escaped_only_on_terminals() {
         let name = "pass\u{200d}word\u{202e}";
-        let shown = |reader| escape_for_terminal(name, Format::Text, reader).into_owned();
-        assert_eq!(shown(Reader::Person), "pass\\u200dword\\u202e");
-        assert_eq!(shown(Reader::Program), name);
+        let escape = |reader| escape_for_terminal(name, Format::Text, reader).into_owned();
+        assert_eq!(escape(Reader::Person), "pass\\u200dword\\u202e");
+        assert_eq!(escape(Reader::Program), name);
     }
 
     #[test]
@@ -311,10 +311,10 @@ mod tests {
         let text = "a\u{85}b\u{200b}\u{2028}\u{e0001}ü";
         let json = serde_json::to_string(text).unwrap();
         for reader in READERS {
-            let shown = escape_for_terminal(&json, Format::Json, reader);
-            assert!(!shown.contains(is_control));
-            assert_eq!(shown.contains(is_format_character), reader == Reader::Program);
-            assert_eq!(serde_json::from_str::<String>(&shown).unwrap(), text);
+            let safe_json = escape_for_terminal(&json, Format::Json, reader);
+            assert!(!safe_json.contains(is_control));
+            assert_eq!(safe_json.contains(is_format_character), reader == Reader::Program);
+            assert_eq!(serde_json::from_str::<String>(&safe_json).unwrap(), text);
         }
     }
 

@@ -29,10 +29,10 @@ impl Progress {
         bar.set_style(style(SPINNER));
         bar.set_message(message);
         bar.enable_steady_tick(Duration::from_millis(100));
-        let stays = format == Format::Text && bar.is_hidden();
+        let logs_lines = format == Format::Text && bar.is_hidden();
         Self {
             bar,
-            lines: stays.then(|| LineThrottle::starting_at(Instant::now())),
+            lines: logs_lines.then(|| LineThrottle::starting_at(Instant::now())),
         }
     }
 
@@ -52,9 +52,9 @@ impl Progress {
         self.bar.set_message(message);
     }
 
-    /// Shows a bar with an ETA, for `done` of `total` units of work. The total may be an estimate that changes;
+    /// Shows a bar with an ETA, for `position` of `total` units of work. The total may be an estimate that changes;
     /// 0 means that it is unknown.
-    pub fn set_position(&self, done: u64, total: u64) {
+    pub fn set_position(&self, position: u64, total: u64) {
         if total == 0 {
             if self.bar.length().is_some() {
                 self.bar.set_style(style(SPINNER));
@@ -65,16 +65,16 @@ impl Progress {
         if self.bar.length().is_none() {
             self.bar.set_style(style(BAR));
         }
-        self.bar.set_length(total.max(done));
-        self.bar.set_position(done);
+        self.bar.set_length(total.max(position));
+        self.bar.set_position(position);
     }
 
     /// A message with the percentage and the ETA, if they are known.
     fn log_line(&self, message: &str) -> String {
-        let done = self.bar.position();
-        match self.bar.length().filter(|_| done > 0) {
+        let position = self.bar.position();
+        match self.bar.length().filter(|_| position > 0) {
             Some(total) => {
-                let percent = u128::from(done) * 100 / u128::from(total);
+                let percent = u128::from(position) * 100 / u128::from(total);
                 format!("{message} ({percent}%, ETA {:#})", HumanDuration(self.bar.eta()))
             }
             None => message.to_owned(),
@@ -106,9 +106,9 @@ struct LineThrottle {
 impl LineThrottle {
     const INTERVAL: Duration = Duration::from_secs(60);
 
-    fn starting_at(began: Instant) -> Self {
+    fn starting_at(start: Instant) -> Self {
         Self {
-            next: Mutex::new(began + Self::INTERVAL),
+            next: Mutex::new(start + Self::INTERVAL),
         }
     }
 
@@ -134,8 +134,9 @@ mod tests {
     fn a_log_has_a_line_each_minute() {
         let began = Instant::now();
         let lines = LineThrottle::starting_at(began);
-        let told = (0..=300).filter(|second| lines.try_acquire(began + Duration::from_secs(*second)));
-        assert_eq!(told.collect::<Vec<_>>(), [60, 120, 180, 240, 300]);
+        let logged_seconds =
+            (0..=300).filter(|second| lines.try_acquire(began + Duration::from_secs(*second)));
+        assert_eq!(logged_seconds.collect::<Vec<_>>(), [60, 120, 180, 240, 300]);
     }
 
     #[test]

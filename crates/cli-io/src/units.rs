@@ -20,8 +20,8 @@ pub fn seconds(
     move |text: &str| {
         let seconds = count_units(text, 1).filter(|seconds| range.contains(seconds));
         seconds.ok_or_else(|| {
-            let (least, most) = (format_seconds(*range.start()), format_seconds(*range.end()));
-            format!("expected a duration from {least} to {most} in whole seconds, such as 30s or 5m")
+            let (min, max) = (format_seconds(*range.start()), format_seconds(*range.end()));
+            format!("expected a duration from {min} to {max} in whole seconds, such as 30s or 5m")
         })
     }
 }
@@ -82,13 +82,13 @@ fn parse_size(text: &str) -> Option<u64> {
         _ => return None,
     };
     let number = number.trim_end();
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits: u128 = format!("{integer}{fraction}").parse().ok()?;
     let scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
-    let scaled = digits.checked_mul(unit_bytes)?;
-    u64::try_from(scaled / scale)
+    let scaled_bytes = digits.checked_mul(unit_bytes)?;
+    u64::try_from(scaled_bytes / scale)
         .ok()
-        .filter(|_| scaled.is_multiple_of(scale))
+        .filter(|_| scaled_bytes.is_multiple_of(scale))
 }
 
 #[cfg(test)]

@@ -157,43 +157,49 @@ async fn download_backup(file: &Path, connection: &Connection, format: Format) -
     let mut download = connection.client()?.backup().await?;
     let mut output = NewFile::begin(file, 0o600)?;
     let progress = Progress::start(format, "taking a backup".to_owned());
-    let (chunks, received) = sync_channel(UNREAD_CHUNKS);
-    let verified = spawn_blocking(|| backup::verify(ChunkReader::new(received), |_, _| {}));
-    let (mut bytes, mut about_bytes) = (0, None);
+    let (chunks, receiver) = sync_channel(UNREAD_CHUNKS);
+    let verification = spawn_blocking(|| backup::verify(ChunkReader::new(receiver), |_, _| {}));
+    let (mut bytes, mut estimated_bytes) = (0, None);
     while let Some(chunk) = download.next().await? {
         if bytes == 0 {
-            about_bytes = backup::parse_header(&chunk).map(|header| header.approximate_bytes);
+            estimated_bytes = backup::parse_header(&chunk).map(|header| header.approximate_bytes);
         }
         output.write_all(&chunk)?;
         bytes += chunk.len() as u64;
-        show_progress(&progress, "taking a backup", bytes, about_bytes);
+        show_progress(&progress, "taking a backup", bytes, estimated_bytes);
         // The verifier stops at the first error, which is reported below.
         if chunks.send(chunk).is_err() {
             break;
         }
     }
     drop((progress, chunks));
-    let verified = verified
+    let verification = verification
         .await
         .map_err(|error| CliError::Other(error.to_string()))?;
-    let contents = verified.map_err(|error| backup_error(file, error))?;
+    let contents = verification.map_err(|error| backup_error(file, error))?;
     let checkpoint = Signers::default().check(&contents);
     let checkpoint = checkpoint.map_err(|reason| backup_error(file, BackupError::Unsound(reason)))?;
     let stream = output.summary_stream();
-    let replaced = if output.is_restartable() {
+    let replaced_file = if output.is_restartable() {
         target::prepare_to_replace(file, &contents.header)?
     } else {
         None
     };
     output.finish()?;
-    if let (Some(ReplacedFile::Preserved(saved)), Format::Text) = (&replaced, format) {
+    if let (Some(ReplacedFile::Preserved(saved_path)), Format::Text) = (&replaced_file, format) {
         format.print_stderr(&format!(
             "Warning: {} was not a backup of this cluster. It was saved as {}.",
             file.display(),
-            saved.display()
+            saved_path.display()
         ));
     }
-    print(&contents, &checkpoint, Origin::Download(replaced), format, stream)
+    print(
+        &contents,
+        &checkpoint,
+        Origin::Download(replaced_file),
+        format,
+        stream,
+    )
 }
 
 /// How many chunks the download may be ahead of the verifier.
@@ -206,9 +212,12 @@ struct ChunkReader {
 }
 
 impl ChunkReader {
-    fn new(received: Receiver<Bytes>) -> Self {
+    fn new(receiver: Receiver<Bytes>) -> Self {
         let rest = Bytes::new();
-        Self { received, rest }
+        Self {
+            received: receiver,
+            rest,
+        }
     }
 }
 
@@ -231,9 +240,9 @@ impl Verify {
         let source = &self.source;
         let storage = self.storage.open(&source.backup)?;
         if !source.is_directory(&storage)? {
-            let verified = read_verified(&storage, None, &source.signers, format);
-            let verified = verified.map_err(|error| backup_error(&source.backup, error))?;
-            self.print(&verified, false, format)
+            let verified_file = read_verified(&storage, None, &source.signers, format);
+            let verified_file = verified_file.map_err(|error| backup_error(&source.backup, error))?;
+            self.print(&verified_file, false, format)
         } else if source.latest {
             self.print(&source.find_latest(&storage, None, format)?, true, format)
         } else {
@@ -242,13 +251,13 @@ impl Verify {
     }
 
     fn verify_all(&self, storage: &Storage, format: Format) -> Result<(), CliError> {
-        let all = read_catalog(storage, format)?.backups;
-        let found = of_cluster(all, storage, self.source.cluster.as_deref())?;
+        let all_backups = read_catalog(storage, format)?.backups;
+        let backups = of_cluster(all_backups, storage, self.source.cluster.as_deref())?;
         let mut invalid = 0;
-        for backup in &found {
+        for backup in &backups {
             let location = backup.file.address().to_string();
             match self.source.verify_found(backup, format) {
-                Ok(verified) if format == Format::Json => self.print(&verified, true, format)?,
+                Ok(verified_file) if format == Format::Json => self.print(&verified_file, true, format)?,
                 Ok(_) => write_line(&format!("ok       {location}"))?,
                 // Retention has deleted it since the listing.
                 Err(BackupError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {}
@@ -265,7 +274,7 @@ impl Verify {
             }
         }
         if invalid > 0 {
-            let total = found.len();
+            let total = backups.len();
             return Err(CliError::Invalid(format!(
                 "{invalid} of {total} backups failed verification"
             )));
@@ -276,15 +285,20 @@ impl Verify {
         Ok(())
     }
 
-    fn print(&self, verified: &VerifiedFile, shows_location: bool, format: Format) -> Result<(), CliError> {
+    fn print(
+        &self,
+        verified_file: &VerifiedFile,
+        shows_location: bool,
+        format: Format,
+    ) -> Result<(), CliError> {
         let origin = Origin::File {
             is_signed: !self.source.signers.key.is_empty(),
-            location: shows_location.then(|| verified.file.address().to_string()),
-            skipped: verified.skipped.clone(),
+            location: shows_location.then(|| verified_file.file.address().to_string()),
+            skipped: verified_file.skipped.clone(),
         };
         print(
-            &verified.contents,
-            &verified.checkpoint,
+            &verified_file.contents,
+            &verified_file.checkpoint,
             origin,
             format,
             Stream::Output,
@@ -295,11 +309,11 @@ impl Verify {
 /// Reads a whole backup and checks its signature.
 fn read_verified(
     file: &Storage,
-    found: Option<&FoundBackup>,
+    catalog_entry: Option<&FoundBackup>,
     signers: &Signers,
     format: Format,
 ) -> Result<VerifiedFile, BackupError> {
-    let contents = read_contents(file, found, format)?;
+    let contents = read_contents(file, catalog_entry, format)?;
     Ok(VerifiedFile {
         file: file.clone(),
         checkpoint: signers.check(&contents).map_err(BackupError::Unsound)?,
@@ -308,14 +322,14 @@ fn read_verified(
     })
 }
 
-/// Reads a whole backup. If it was `found` by its name, it must be what the name says.
+/// Reads a whole backup. If it has a `catalog_entry`, it must be what its name says.
 fn read_contents(
     file: &Storage,
-    found: Option<&FoundBackup>,
+    catalog_entry: Option<&FoundBackup>,
     format: Format,
 ) -> Result<Contents, BackupError> {
     let contents = backup::verify(backup_file::open(file)?, progress(format, "verifying"))?;
-    if found.is_some_and(|found| !found.matches(&contents.header)) {
+    if catalog_entry.is_some_and(|catalog_entry| !catalog_entry.matches(&contents.header)) {
         return Err(BackupError::Unsound(
             "its name is that of another backup".to_owned(),
         ));
@@ -332,18 +346,18 @@ impl Signers {
 }
 
 /// Returns a callback that shows the progress of reading a backup.
-pub fn progress(format: Format, what: &'static str) -> impl FnMut(&Header, u64) {
-    let progress = Progress::start(format, what.to_owned());
-    move |header, bytes| show_progress(&progress, what, bytes, Some(header.approximate_bytes))
+pub fn progress(format: Format, label: &'static str) -> impl FnMut(&Header, u64) {
+    let progress = Progress::start(format, label.to_owned());
+    move |header, bytes| show_progress(&progress, label, bytes, Some(header.approximate_bytes))
 }
 
-fn show_progress(progress: &Progress, what: &str, bytes: u64, about_bytes: Option<u64>) {
-    let about = about_bytes.map(|bytes| format!(" of about {}", to_mib(bytes)));
-    progress.set_position(bytes, about_bytes.unwrap_or(0));
+fn show_progress(progress: &Progress, label: &str, bytes: u64, estimated_bytes: Option<u64>) {
+    let total_text = estimated_bytes.map(|bytes| format!(" of about {}", to_mib(bytes)));
+    progress.set_position(bytes, estimated_bytes.unwrap_or(0));
     progress.set_message(format!(
-        "{what}: {}{} MiB",
+        "{label}: {}{} MiB",
         to_mib(bytes),
-        about.unwrap_or_default()
+        total_text.unwrap_or_default()
     ));
 }
 
@@ -378,8 +392,8 @@ fn print(
     format: Format,
     stream: Stream,
 ) -> Result<(), CliError> {
-    let (is_signed, location, replaced) = match &origin {
-        Origin::Download(replaced) => (None, None, replaced.as_ref()),
+    let (is_signed, location, replaced_file) = match &origin {
+        Origin::Download(replaced_file) => (None, None, replaced_file.as_ref()),
         Origin::File {
             is_signed, location, ..
         } => (Some(*is_signed), location.clone(), None),
@@ -390,7 +404,7 @@ fn print(
         .as_ref()
         .map(seal_slot_keys_of)
         .unwrap_or_default();
-    let described = BackupSummary {
+    let summary = BackupSummary {
         location,
         skipped: match &origin {
             Origin::File { skipped, .. } => skipped.clone(),
@@ -408,36 +422,36 @@ fn print(
         seal_key_id: contents.keyring.as_ref().and_then(seal_key_id_of),
         seal_slots: slots.iter().map(|slot| slot.name.clone()).collect(),
         seal_slot_keys: crate::bootstrap::slots_to_json(&slots),
-        replaced: replaced.is_some(),
-        replaced_saved_as: match replaced {
-            Some(ReplacedFile::Preserved(saved)) => Some(saved.display().to_string()),
+        replaced: replaced_file.is_some(),
+        replaced_saved_as: match replaced_file {
+            Some(ReplacedFile::Preserved(saved_path)) => Some(saved_path.display().to_string()),
             _ => None,
         },
     };
-    format.print_to(stream, &described, || {
-        let signed = match is_signed {
+    format.print_to(stream, &summary, || {
+        let signature_note = match is_signed {
             None => String::new(),
             Some(true) => format!("\nsigned by {}", checkpoint.origin),
             Some(false) => "\nthe signature was not verified: pass --key to verify it".to_owned(),
         };
-        let seal_key = described.seal_key_id.as_deref();
+        let seal_key = summary.seal_key_id.as_deref();
         let seal_key = seal_key.map_or_else(|| "none".to_owned(), |id| describe_seal(id, &slots));
-        let replaced = match replaced {
+        let replacement_note = match replaced_file {
             Some(ReplacedFile::EarlierBackup { time_ms }) => format!("\nreplaced the backup of {}", format_time_ms(*time_ms)),
             _ => String::new(),
         };
-        let location = described.location.as_ref().map(|location| format!("{location}\n"));
+        let location = summary.location.as_ref().map(|location| format!("{location}\n"));
         let location = location.unwrap_or_default();
         format!(
-            "{location}cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}\nseal key {seal_key}{signed}{replaced}",
-            described.cluster_name,
-            described.cluster_id,
-            format_time_ms(described.time_ms),
-            described.entry,
-            described.rows,
-            to_mib(described.bytes),
-            described.audit_records,
-            described.digest,
+            "{location}cluster {:?} ({}) on {}, up to entry {}\n{} rows in {} MiB, and {} audit records\ndigest {}\nseal key {seal_key}{signature_note}{replacement_note}",
+            summary.cluster_name,
+            summary.cluster_id,
+            format_time_ms(summary.time_ms),
+            summary.entry,
+            summary.rows,
+            to_mib(summary.bytes),
+            summary.audit_records,
+            summary.digest,
         )
     })
 }

@@ -55,8 +55,8 @@ impl<R: Read> TarBackupReader<R> {
             self.padding_bytes = bytes.next_multiple_of(BLOCK_BYTES) - bytes;
             if header.starts_with(b"state.bin\0") {
                 let frame_bytes = self.skip_frame()?;
-                let left = bytes.checked_sub(frame_bytes);
-                self.left_bytes = left.ok_or_else(foreign_snapshot)?;
+                let remaining_bytes = bytes.checked_sub(frame_bytes);
+                self.left_bytes = remaining_bytes.ok_or_else(foreign_snapshot)?;
                 return Ok(());
             }
             // Older archives use this name, which Vault's clients cannot inspect.
@@ -72,13 +72,13 @@ impl<R: Read> TarBackupReader<R> {
     /// length in bytes.
     fn skip_frame(&mut self) -> io::Result<u64> {
         const VALUE_FIELD_TAG: u8 = (2 << 3) | 2;
-        let of_entry = self.skip_length()?;
+        let prefix_bytes = self.skip_length()?;
         let mut field = [0];
         self.archive.read_exact(&mut field)?;
         if field != [VALUE_FIELD_TAG] {
             return Err(foreign_snapshot());
         }
-        Ok(of_entry + 1 + self.skip_length()?)
+        Ok(prefix_bytes + 1 + self.skip_length()?)
     }
 
     fn skip_length(&mut self) -> io::Result<u64> {
@@ -94,8 +94,8 @@ impl<R: Read> TarBackupReader<R> {
     }
 
     fn skip(&mut self, bytes: u64) -> io::Result<()> {
-        let skipped = io::copy(&mut self.archive.by_ref().take(bytes), &mut io::sink())?;
-        (skipped == bytes)
+        let skipped_bytes = io::copy(&mut self.archive.by_ref().take(bytes), &mut io::sink())?;
+        (skipped_bytes == bytes)
             .then_some(())
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
@@ -140,12 +140,12 @@ mod tests {
     /// Creates an archive with a shell script, and reads the backup in it.
     fn read(script: &str) -> io::Result<Vec<u8>> {
         let folder = tempfile::tempdir().unwrap();
-        let made = Command::new("sh")
+        let output = Command::new("sh")
             .args(["-ec", script])
             .current_dir(folder.path())
             .output()
             .unwrap();
-        assert!(made.status.success(), "{made:?}");
+        assert!(output.status.success(), "{output:?}");
         let mut read = Vec::new();
         open(&Storage::directory(folder.path().join("archive")))?.read_to_end(&mut read)?;
         Ok(read)

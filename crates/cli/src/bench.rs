@@ -80,14 +80,14 @@ impl Bench {
             let fillers = self.create_clients(&targets, |target| {
                 WorkloadClient::filling(target, secrets.clone())
             });
-            let filled = run_with_progress(
+            let fill_measurement = run_with_progress(
                 format,
                 "filling",
                 Plan::of_operations(self.secrets.into()),
                 fillers,
             )
             .await;
-            fail_on_errors(&filled)?;
+            fail_on_errors(&fill_measurement)?;
         }
         // The time seeds the run, so that each run has different values and random choices.
         let started_ns = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -104,13 +104,13 @@ impl Bench {
             duration: Duration::from_secs(self.duration_s),
             operations: None,
         };
-        let measured = run_with_progress(format, "measuring", plan, callers).await;
-        let mut json = measured.json();
+        let measurement = run_with_progress(format, "measuring", plan, callers).await;
+        let mut json = measurement.json();
         json["clients"] = self.clients.into();
         json["rate"] = self.rate.into();
-        format.print(&json, || text(&measured))?;
-        if measured.operations() == 0 {
-            fail_on_errors(&measured)
+        format.print(&json, || text(&measurement))?;
+        if measurement.operations() == 0 {
+            fail_on_errors(&measurement)
         } else {
             Ok(())
         }
@@ -124,37 +124,40 @@ impl Bench {
 
 async fn run_with_progress<D: Driver>(
     format: Format,
-    what: &str,
+    label: &str,
     plan: Plan,
     drivers: Vec<D>,
 ) -> Measurement {
-    let line = ProgressLine::start(format, what.to_owned());
+    let line = ProgressLine::start(format, label.to_owned());
     let progress = Progress::default();
-    let looked_at = progress.clone();
-    let (started, operations) = (Instant::now(), plan.operations);
-    let planned = plan.warm_up.saturating_add(plan.duration);
-    let looking = async {
+    let counter = progress.clone();
+    let (start, operations) = (Instant::now(), plan.operations);
+    let total_duration = plan.warm_up.saturating_add(plan.duration);
+    let progress_loop = async {
         let mut before = 0;
         loop {
             tokio::time::sleep(PROGRESS_INTERVAL).await;
-            let now = looked_at.operations();
+            let now = counter.operations();
             let per_second = (now - before) as f64 / PROGRESS_INTERVAL.as_secs_f64();
             match operations {
                 Some(total) => line.set_position(now, total),
-                None => line.set_position(started.elapsed().as_millis() as u64, planned.as_millis() as u64),
+                None => line.set_position(
+                    start.elapsed().as_millis() as u64,
+                    total_duration.as_millis() as u64,
+                ),
             }
-            line.set_message(format!("{what}: {now} operations, {per_second:.0}/s"));
+            line.set_message(format!("{label}: {now} operations, {per_second:.0}/s"));
             before = now;
         }
     };
     tokio::select! {
         biased;
-        measured = run(plan, drivers, progress) => measured,
-        () = looking => unreachable!("the progress loop never returns"),
+        measurement = run(plan, drivers, progress) => measurement,
+        () = progress_loop => unreachable!("the progress loop never returns"),
     }
 }
 
-fn text(measured: &Measurement) -> String {
+fn text(measurement: &Measurement) -> String {
     let headings = [
         "PER SECOND",
         "OPERATIONS",
@@ -165,11 +168,11 @@ fn text(measured: &Measurement) -> String {
         "P99.9 MS",
         "MAX MS",
     ];
-    let latency = |share| format!("{:.2}", measured.latency_ms(share));
+    let latency = |share| format!("{:.2}", measurement.latency_ms(share));
     let row = [
-        format!("{:.0}", measured.per_second()),
-        measured.operations().to_string(),
-        measured.errors().to_string(),
+        format!("{:.0}", measurement.per_second()),
+        measurement.operations().to_string(),
+        measurement.errors().to_string(),
         latency(0.5),
         latency(0.9),
         latency(0.99),
@@ -178,7 +181,7 @@ fn text(measured: &Measurement) -> String {
     ];
     let mut lines = vec![table(headings, &[row])];
     lines.extend(
-        measured
+        measurement
             .reasons()
             .iter()
             .map(|(reason, times)| format!("{times} × {reason}")),
@@ -187,11 +190,11 @@ fn text(measured: &Measurement) -> String {
 }
 
 /// Fails if any request in the run failed.
-fn fail_on_errors(measured: &Measurement) -> Result<(), CliError> {
-    match measured.reasons().iter().next() {
+fn fail_on_errors(measurement: &Measurement) -> Result<(), CliError> {
+    match measurement.reasons().iter().next() {
         Some((reason, _)) => Err(CliError::Other(format!(
             "{} requests failed, for example: {reason}",
-            measured.errors()
+            measurement.errors()
         ))),
         None => Ok(()),
     }

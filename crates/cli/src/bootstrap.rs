@@ -30,11 +30,11 @@ pub fn prepare_bootstrap(
         CliError::Invalid(format!("{file}: cluster.nodes has no node {node:?}"))
     })?;
     let data_dir = config.data_dir.clone();
-    let named = |error: std::io::Error| CliError::Other(format!("{}: {error}", data_dir.display()));
-    create_data_dir(&config).map_err(named)?;
+    let with_path = |error: std::io::Error| CliError::Other(format!("{}: {error}", data_dir.display()));
+    create_data_dir(&config).map_err(with_path)?;
     // The node could not use files that root writes. A root-owned volume is fine: the node then has access
     // through its group.
-    let owner = fs::metadata(&data_dir).map_err(named)?.uid();
+    let owner = fs::metadata(&data_dir).map_err(with_path)?.uid();
     if geteuid().is_root() && owner != 0 {
         return Err(CliError::Usage(format!(
             "{} belongs to the user with id {owner}: run this as that user, so that the node can use the \
@@ -43,14 +43,14 @@ pub fn prepare_bootstrap(
         )));
     }
     let seal = ConfiguredSeal::from_config(&config);
-    let founder = RecoveryNode {
+    let node = RecoveryNode {
         address: address.to_owned(),
         cluster_name: config.cluster_name,
         node_name: config.node_name,
         data_dir,
     };
-    match founder.finish_interrupted()? {
-        None => Ok(Some((founder, seal))),
+    match node.finish_interrupted()? {
+        None => Ok(Some((node, seal))),
         Some(cluster_id) => {
             let cluster_id = cluster_id.to_string();
             format.print(&json!({"cluster_id": cluster_id}), || {
@@ -65,26 +65,29 @@ pub fn prepare_bootstrap(
 
 /// Prints the new cluster's summary and the next steps.
 pub fn report(
-    founded: &RestoreReport,
+    restore_report: &RestoreReport,
     seal: &SealCheck,
     counts: &CredentialCounts,
     format: Format,
 ) -> Result<(), CliError> {
-    let cluster_id = founded.cluster_id.to_string();
-    let digest = hex::encode(founded.digest);
-    let set_aside = founded.set_aside.as_ref().map(|path| path.display().to_string());
-    let printed = json!({
-        "cluster_id": cluster_id, "entry": founded.entry, "time_ms": founded.time_ms, "digest": digest,
-        "living_leases": founded.living_leases, "set_aside": set_aside,
+    let cluster_id = restore_report.cluster_id.to_string();
+    let digest = hex::encode(restore_report.digest);
+    let set_aside = restore_report
+        .set_aside
+        .as_ref()
+        .map(|path| path.display().to_string());
+    let summary = json!({
+        "cluster_id": cluster_id, "entry": restore_report.entry, "time_ms": restore_report.time_ms, "digest": digest,
+        "living_leases": restore_report.living_leases, "set_aside": set_aside,
         "seal_key_id": seal.seal_key_id, "seal_key_verified": seal.keyring().is_some(),
         "seal_slot_keys": slots_to_json(&seal.slots),
         "credentials": counts.to_json()
     });
-    format.print(&printed, || {
+    format.print(&summary, || {
         let mut text = format!(
             "created cluster {cluster_id} on this node, with the data up to log index {} ({})\ndigest {digest}\n",
-            founded.entry,
-            format_time_ms(founded.time_ms)
+            restore_report.entry,
+            format_time_ms(restore_report.time_ms)
         );
         text += &format!("seal key {}\n{}", seal.required_key_description(), counts.to_text());
         if let Some(path) = set_aside {

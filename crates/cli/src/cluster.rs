@@ -132,20 +132,20 @@ impl Cluster {
                     name: name.clone(),
                     timeout_ms: long.timeout_ms(),
                 };
-                let adding = async {
+                let addition = async {
                     match standby {
                         true => client.add_standby(&request).await,
                         false => client.add_member(&request).await,
                     }
                 };
-                let changed = watch_members(format, &client, format!("adding {name}"), adding).await?;
+                let response = watch_members(format, &client, format!("adding {name}"), addition).await?;
                 let role = if standby { "standby" } else { "learner" };
-                report(format, changed, |id| format!("{name} is a {role} with id {id}"))
+                report(format, response, |id| format!("{name} is a {role} with id {id}"))
             }
             Action::Promote { member, long } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Learner).await?;
-                let changed = watch_members(
+                let response = watch_members(
                     format,
                     &client,
                     format!("promoting {member}"),
@@ -153,7 +153,7 @@ impl Cluster {
                 )
                 .await?;
                 let names = MemberNames::fetch(&client, format).await;
-                report(format, changed, |id| {
+                report(format, response, |id| {
                     format!("{} is now a voter", names.label(id))
                 })
             }
@@ -166,14 +166,14 @@ impl Cluster {
                 let request = resolve_member(&client, &member, &long, RoleFilter::Any).await?;
                 let label = MemberNames::fetch(&client, format).await.label(request.id);
                 confirmation.require(&format!("Member {label} will be removed permanently."))?;
-                let changed = watch_members(
+                let response = watch_members(
                     format,
                     &client,
                     format!("removing {member}"),
                     client.remove_member(&request),
                 )
                 .await?;
-                report(format, changed, |_| format!("{label} is removed"))
+                report(format, response, |_| format!("{label} is removed"))
             }
             Action::Replace {
                 member,
@@ -186,14 +186,14 @@ impl Cluster {
                 confirmation.require(&format!(
                     "Member {label} will be removed permanently and replaced."
                 ))?;
-                let changed = watch_members(
+                let response = watch_members(
                     format,
                     &client,
                     format!("replacing {member}"),
                     client.replace_member(&request),
                 )
                 .await?;
-                report(format, changed, |id| format!("{label} is replaced by {id}"))
+                report(format, response, |id| format!("{label} is replaced by {id}"))
             }
             Action::Transfer { member, long } => {
                 let client = long.waiting_client()?;
@@ -209,7 +209,7 @@ impl Cluster {
                     to,
                     timeout_ms: long.timeout_ms(),
                 };
-                let changed = watch_members(
+                let response = watch_members(
                     format,
                     &client,
                     "transferring leadership".into(),
@@ -217,19 +217,19 @@ impl Cluster {
                 )
                 .await?;
                 let names = MemberNames::fetch(&client, format).await;
-                report(format, changed, |id| {
+                report(format, response, |id| {
                     format!("{} is now the leader", names.label(id))
                 })
             }
             Action::Verify { wait_s, connection } => {
                 let client = waiting_client(&connection, wait_s)?;
-                let look = client.with_timeout(POLL_TIMEOUT);
+                let poll_client = client.with_timeout(POLL_TIMEOUT);
                 let verification = watch(
                     format,
                     "scanning every node's state".into(),
                     client.verify(),
                     async |progress: &Progress| {
-                        let statuses = statuses(&look).await;
+                        let statuses = statuses(&poll_client).await;
                         let scans = statuses.iter().filter_map(|status| status.verification);
                         // The nodes scan concurrently, so the slowest one determines the ETA.
                         if let Some(slowest) = scans.min_by_key(|scan| scan.scanned_bytes) {
@@ -293,27 +293,27 @@ struct MemberList<'a> {
 /// Returns the leader's view of the members if it is reachable, because only the leader knows replication
 /// progress.
 async fn best_member_list(client: &Client) -> Result<ClusterMembers, ClientError> {
-    let any = client.members().await?;
-    let knows = |members: &ClusterMembers| {
+    let first_list = client.members().await?;
+    let has_progress = |members: &ClusterMembers| {
         members
             .members
             .iter()
             .any(|member| member.matched_index.is_some())
     };
-    if knows(&any) {
-        return Ok(any);
+    if has_progress(&first_list) {
+        return Ok(first_list);
     }
     for position in 0..client.addresses().len() {
-        let asked = client
+        let response = client
             .at(position)
             .with_timeout(Duration::from_secs(2))
             .members()
             .await;
-        if let Some(members) = asked.ok().filter(knows) {
+        if let Some(members) = response.ok().filter(has_progress) {
             return Ok(members);
         }
     }
-    Ok(any)
+    Ok(first_list)
 }
 
 fn row(members: &ClusterMembers, member: &MemberEntry, is_standby: bool) -> [String; 8] {
@@ -323,7 +323,7 @@ fn row(members: &ClusterMembers, member: &MemberEntry, is_standby: bool) -> [Str
         (false, false) if is_standby => "standby",
         (false, false) => "learner",
     };
-    let known = |number: Option<u64>, unit: &str| {
+    let number_cell = |number: Option<u64>, unit: &str| {
         number.map_or_else(|| "-".to_owned(), |number| format!("{number}{unit}"))
     };
     [
@@ -331,9 +331,9 @@ fn row(members: &ClusterMembers, member: &MemberEntry, is_standby: bool) -> [Str
         member.name.clone(),
         member.address.clone(),
         role.to_owned(),
-        known(member.matched_index, ""),
-        known(member.behind_bytes, " bytes"),
-        known(member.last_acknowledged_ms, " ms ago"),
+        number_cell(member.matched_index, ""),
+        number_cell(member.behind_bytes, " bytes"),
+        number_cell(member.last_acknowledged_ms, " ms ago"),
         match member.disk_below_reserve {
             Some(true) => "below its reserve",
             Some(false) => "has space",
@@ -355,18 +355,18 @@ async fn resolve_member(
     if let Ok(id) = member.parse() {
         return Ok(MemberId { id, timeout_ms });
     }
-    let mut of_name = confirmed_members(client, Duration::from_secs(long.wait_s))
+    let mut candidates = confirmed_members(client, Duration::from_secs(long.wait_s))
         .await?
         .members;
-    of_name.retain(|entry| entry.name == member);
-    if of_name.len() > 1 {
-        of_name.retain(|entry| match part {
+    candidates.retain(|entry| entry.name == member);
+    if candidates.len() > 1 {
+        candidates.retain(|entry| match part {
             RoleFilter::Any => true,
             RoleFilter::Voter => entry.voter,
             RoleFilter::Learner => !entry.voter,
         });
     }
-    let ids: Vec<u64> = of_name.iter().map(|entry| entry.id).collect();
+    let ids: Vec<u64> = candidates.iter().map(|entry| entry.id).collect();
     match ids[..] {
         [id] => Ok(MemberId { id, timeout_ms }),
         [] => Err(ClientError::NotFound(format!(
@@ -393,7 +393,7 @@ async fn confirmed_members(client: &Client, timeout: Duration) -> Result<Cluster
         }
         let node = client.at(position).with_timeout(POLL_TIMEOUT);
         match node.members().await {
-            Ok(answer) => members = answer,
+            Ok(response) => members = response,
             Err(_) => tokio::time::sleep(POLL_INTERVAL_MIN).await,
         }
     }
@@ -436,12 +436,12 @@ async fn watch_members<T>(
     message: String,
     change: impl Future<Output = Result<T, ClientError>>,
 ) -> Result<T, CliError> {
-    let look = client.with_timeout(POLL_TIMEOUT);
+    let poll_client = client.with_timeout(POLL_TIMEOUT);
     watch(format, message, change, async |progress: &Progress| {
-        let members = best_member_list(&look).await.ok()?;
+        let members = best_member_list(&poll_client).await.ok()?;
         let snapshot = |member: &MemberEntry| member.snapshot_sent_bytes.zip(member.snapshot_total_bytes);
-        let (sent, total) = members.members.iter().find_map(snapshot).unwrap_or_default();
-        progress.set_position(sent, total);
+        let (sent_bytes, total) = members.members.iter().find_map(snapshot).unwrap_or_default();
+        progress.set_position(sent_bytes, total);
         describe_learner_lag(&members)
     })
     .await
@@ -453,7 +453,7 @@ async fn watch<T>(
     format: Format,
     message: String,
     work: impl Future<Output = Result<T, ClientError>>,
-    look: impl AsyncFn(&Progress) -> Option<String>,
+    poll: impl AsyncFn(&Progress) -> Option<String>,
 ) -> Result<T, CliError> {
     let progress = Progress::start(format, message.clone());
     let mut work = std::pin::pin!(work);
@@ -468,8 +468,8 @@ async fn watch<T>(
         }
         tokio::select! {
             result = &mut work => return Ok(result?),
-            found = look(&progress) => {
-                let line = found.map_or_else(|| message.clone(), |found| format!("{message}: {found}"));
+            detail = poll(&progress) => {
+                let line = detail.map_or_else(|| message.clone(), |detail| format!("{message}: {detail}"));
                 progress.set_message(line);
             }
         }
@@ -483,11 +483,11 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The status of each configured node that responds.
 async fn statuses(client: &Client) -> Vec<Status> {
-    let asked = (0..client.addresses().len()).map(|position| {
+    let requests = (0..client.addresses().len()).map(|position| {
         let node = client.at(position);
         async move { node.status().await.ok() }
     });
-    futures::future::join_all(asked)
+    futures::future::join_all(requests)
         .await
         .into_iter()
         .flatten()
@@ -520,9 +520,13 @@ fn describe_learner_lag(members: &ClusterMembers) -> Option<String> {
     let learners = members.members.iter().filter(|member| !member.voter);
     let lines: Vec<String> = learners
         .map(|member| {
-            if let (Some(sent), Some(total)) = (member.snapshot_sent_bytes, member.snapshot_total_bytes) {
-                let (sent, total) = (to_mib(sent), to_mib(total));
-                return format!("{} has received {sent} of {total} MiB of a snapshot", member.name);
+            if let (Some(sent_bytes), Some(total)) = (member.snapshot_sent_bytes, member.snapshot_total_bytes)
+            {
+                let (sent_mib, total) = (to_mib(sent_bytes), to_mib(total));
+                return format!(
+                    "{} has received {sent_mib} of {total} MiB of a snapshot",
+                    member.name
+                );
             }
             let entries = furthest.saturating_sub(member.matched_index.unwrap_or(0));
             format!("{} is {entries} entries behind", member.name)
@@ -531,8 +535,8 @@ fn describe_learner_lag(members: &ClusterMembers) -> Option<String> {
     (!lines.is_empty()).then(|| lines.join(", "))
 }
 
-fn report(format: Format, changed: MemberChanged, text: impl FnOnce(u64) -> String) -> Result<(), CliError> {
-    format.print(&changed, || text(changed.id))
+fn report(format: Format, response: MemberChanged, text: impl FnOnce(u64) -> String) -> Result<(), CliError> {
+    format.print(&response, || text(response.id))
 }
 
 fn report_verification(format: Format, verification: &Verification) -> Result<(), CliError> {

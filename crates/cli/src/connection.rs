@@ -228,14 +228,14 @@ impl Connection {
 
     /// Applies the order of precedence. Each call reads the contexts file again, and so sees a new login.
     pub fn resolve(&self) -> Result<ResolvedConnection, CliError> {
-        let resolved = self.resolve_with(self.given_credential()?)?;
-        resolved.source.record_use();
-        if resolved.source == CredentialSource::Device
+        let connection = self.resolve_with(self.given_credential()?)?;
+        connection.source.record_use();
+        if connection.source == CredentialSource::Device
             && let Some(directory) = self.device_directory()
         {
             join::use_device_certificate(&directory);
         }
-        Ok(resolved)
+        Ok(connection)
     }
 
     /// The context that `--context` or its variable names.
@@ -251,14 +251,14 @@ impl Connection {
     /// The nodes and the CA for a context that does not exist yet, and so hides nothing. An enrolled device supplies what
     /// the options and variables omit.
     pub fn new_cluster(&self) -> Result<Settings, CliError> {
-        let given = self.cluster_from(true);
-        if let Some(settings) = self.complete_settings(&given) {
+        let given_cluster = self.cluster_from(true);
+        if let Some(settings) = self.complete_settings(&given_cluster) {
             return Ok(settings);
         }
-        let device = self.through_device(&given, &mut Some(Credential::None))?;
+        let device = self.through_device(&given_cluster, &mut Some(Credential::None))?;
         device
             .map(|device| device.settings)
-            .ok_or_else(|| given.incomplete_error())
+            .ok_or_else(|| given_cluster.incomplete_error())
     }
 
     /// The client certificate and its key in the options or variables.
@@ -311,46 +311,49 @@ impl Connection {
 
     /// Selects the cluster, and also the credential if `credential` is `None`.
     fn resolve_with(&self, mut credential: Option<Credential>) -> Result<ResolvedConnection, CliError> {
-        let given = self.given_cluster();
+        let given_cluster = self.given_cluster();
         if let Some(name) = self.context.name() {
             let contexts = ContextsFile::read_default()?;
-            return self.through_context(name, contexts.get(name)?, given, credential);
+            return self.through_context(name, contexts.get(name)?, given_cluster, credential);
         }
-        if let Some(settings) = self.complete_settings(&given) {
+        if let Some(settings) = self.complete_settings(&given_cluster) {
             // This is a complete configuration on a tailnet and in a development cluster. So the token applies only where
             // neither exists, and an unreadable contexts file is no error.
             if credential.is_none()
                 && let Ok(contexts) = ContextsFile::read_default()
                 && let Some((name, context)) = contexts.current_context()
                 && context.denies_anonymous
-                && context.has_addresses(&given.addresses)
+                && context.has_addresses(&given_cluster.addresses)
             {
-                return self.through_context(name, context, given, None);
+                return self.through_context(name, context, given_cluster, None);
             }
             return Ok(ResolvedConnection::new(
                 settings,
                 credential.unwrap_or(Credential::None),
             ));
         }
-        if let Some(device) = self.through_device(&given, &mut credential)? {
+        if let Some(device) = self.through_device(&given_cluster, &mut credential)? {
             return Ok(device);
         }
         match ContextsFile::read_default()?.current_context() {
             Some((name, context))
-                if given.addresses.is_empty() || context.has_addresses(&given.addresses) =>
+                if given_cluster.addresses.is_empty() || context.has_addresses(&given_cluster.addresses) =>
             {
-                self.through_context(name, context, given, credential)
+                self.through_context(name, context, given_cluster, credential)
             }
-            _ => Err(given.incomplete_error()),
+            _ => Err(given_cluster.incomplete_error()),
         }
     }
 
     /// The settings without a certificate, if both the addresses and the CA are given.
-    fn complete_settings(&self, given: &GivenCluster) -> Option<Settings> {
-        let authority = given.ca.clone().filter(|_| !given.addresses.is_empty())?;
+    fn complete_settings(&self, given_cluster: &GivenCluster) -> Option<Settings> {
+        let ca_path = given_cluster
+            .ca
+            .clone()
+            .filter(|_| !given_cluster.addresses.is_empty())?;
         Some(Settings {
-            addresses: given.addresses.clone(),
-            authority,
+            addresses: given_cluster.addresses.clone(),
+            authority: ca_path,
             identity: None,
             timeout: self.timeout(),
         })
@@ -364,18 +367,18 @@ impl Connection {
     /// not used if a CA is given, because the caller may mean another cluster.
     fn through_device(
         &self,
-        given: &GivenCluster,
+        given_cluster: &GivenCluster,
         credential: &mut Option<Credential>,
     ) -> Result<Option<ResolvedConnection>, CliError> {
-        let Some(directory) = self.device_directory().filter(|_| given.ca.is_none()) else {
+        let Some(directory) = self.device_directory().filter(|_| given_cluster.ca.is_none()) else {
             return Ok(None);
         };
         let Some((enrollment, certificate)) = directory.read_enrollment()? else {
             return Ok(None);
         };
         let mut settings = directory.settings(&enrollment, self.timeout());
-        if !given.addresses.is_empty() {
-            settings.addresses.clone_from(&given.addresses);
+        if !given_cluster.addresses.is_empty() {
+            settings.addresses.clone_from(&given_cluster.addresses);
         }
         if let Some(credential) = credential.take() {
             return Ok(Some(ResolvedConnection::new(settings, credential)));
@@ -394,17 +397,17 @@ impl Connection {
         &self,
         name: &str,
         context: &Context,
-        given: GivenCluster,
+        given_cluster: GivenCluster,
         credential: Option<Credential>,
     ) -> Result<ResolvedConnection, CliError> {
         let mut settings = context.settings(self.timeout());
-        if !given.addresses.is_empty() {
-            if !context.has_addresses(&given.addresses) {
-                return Err(given.foreign_addresses_error(name, context));
+        if !given_cluster.addresses.is_empty() {
+            if !context.has_addresses(&given_cluster.addresses) {
+                return Err(given_cluster.foreign_addresses_error(name, context));
             }
-            settings.addresses = given.addresses;
+            settings.addresses = given_cluster.addresses;
         }
-        if let Some(ca) = given.ca {
+        if let Some(ca) = given_cluster.ca {
             settings.authority = ca;
         }
         let credential = match (credential, &context.token, &context.certificate) {
@@ -432,18 +435,18 @@ impl Connection {
         if !matches!(&error, ClientError::Denied(message) if message == SETEC_DENIAL) {
             return error;
         }
-        let Ok(resolved) = self.resolve() else {
+        let Ok(connection) = self.resolve() else {
             return error;
         };
         let target = secret.map_or_else(|| "any secret".to_owned(), |name| format!("the secret {name:?}"));
-        if resolved.token.is_some() {
+        if connection.token.is_some() {
             return ClientError::Denied(format!(
                 "access denied: {} may not perform `{action}` on {target}; check the token's policies, which \
                  `conclave whoami` lists",
-                resolved.source
+                connection.source
             ));
         }
-        let caller = certificate_principal(&resolved.settings).unwrap_or_else(|| "this caller".to_owned());
+        let caller = certificate_principal(&connection.settings).unwrap_or_else(|| "this caller".to_owned());
         ClientError::Denied(access_denied_message(&caller, action, &target))
     }
 }
@@ -485,11 +488,11 @@ pub fn warn_if_overridden(name: &str, format: Format) {
         Some((credential.is_some(), connection.resolve_with(credential).ok()?))
     };
     let winner = match resolve() {
-        Some((true, resolved)) => resolved.source.to_string(),
-        Some((false, resolved)) => match resolved.context.as_deref() {
+        Some((true, connection)) => connection.source.to_string(),
+        Some((false, connection)) => match connection.context.as_deref() {
             Some(context) if context == name => return,
             Some(_) => "CONCLAVE_CONTEXT".to_owned(),
-            None if resolved.source == CredentialSource::Device => resolved.source.to_string(),
+            None if connection.source == CredentialSource::Device => connection.source.to_string(),
             None => "CONCLAVE_ADDRESSES".to_owned(),
         },
         None => "a CONCLAVE_ variable or the enrolled device".to_owned(),

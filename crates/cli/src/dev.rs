@@ -86,8 +86,8 @@ impl Dev {
         // Install the handlers before starting any node, so that no Ctrl-C is missed.
         let mut interrupts = signal(SignalKind::interrupt())?;
         let mut terminations = signal(SignalKind::terminate())?;
-        let folder = ClusterDirectory::open(path)?;
-        if let Some(stray) = find_orphans(folder.path()).first() {
+        let directory = ClusterDirectory::open(path)?;
+        if let Some(stray) = find_orphans(directory.path()).first() {
             return Err(CliError::Other(format!(
                 "{} is already running as process {pid}; stop it first: kill {pid}",
                 stray.name(),
@@ -95,21 +95,21 @@ impl Dev {
             )));
         }
         if self.fresh {
-            folder.clear()?;
+            directory.clear()?;
         }
-        let (layout, _ports) = self.layout(&folder)?;
+        let (layout, _ports) = self.layout(&directory)?;
         layout.set_root_token(self.root_token.as_deref())?;
         let program = std::env::current_exe()?;
         let mut nodes = Vec::new();
         for node in layout.nodes() {
             nodes.push(NodeProcess::start(&program, node, [])?);
         }
-        let announced = tokio::select! {
+        let startup_result = tokio::select! {
             result = announce(&layout, &mut nodes, &program, path, self.demo, format) => result,
             _ = interrupts.recv() => Err(CliError::Other("interrupted".into())),
             _ = terminations.recv() => Err(CliError::Other("interrupted".into())),
         };
-        if announced.is_ok() {
+        if startup_result.is_ok() {
             tokio::select! {
                 _ = interrupts.recv() => {}
                 _ = terminations.recv() => {}
@@ -119,21 +119,27 @@ impl Dev {
         stop_all(&mut nodes, &layout, format).await;
         // Without this file, `conclave dev env` reports that no cluster is running.
         let _ = std::fs::remove_file(layout.announcement());
-        announced
+        startup_result
     }
 
     /// Finds the cluster in the directory, or creates one.
-    fn layout(&self, folder: &ClusterDirectory) -> Result<(Layout, Option<Ports>), CliError> {
-        if let Some(layout) = Layout::find(folder)? {
+    fn layout(&self, directory: &ClusterDirectory) -> Result<(Layout, Option<Ports>), CliError> {
+        if let Some(layout) = Layout::find(directory)? {
             let nodes = layout.nodes().len();
-            if self.nodes.is_some_and(|wanted| usize::from(wanted) != nodes) {
+            if self
+                .nodes
+                .is_some_and(|requested_count| usize::from(requested_count) != nodes)
+            {
                 let message = format!(
                     "{} holds a cluster of {nodes} nodes; --fresh deletes it",
-                    folder.path().display()
+                    directory.path().display()
                 );
                 return Err(CliError::Usage(message));
             }
-            if self.seal.is_some_and(|wanted| wanted != layout.seal()) {
+            if self
+                .seal
+                .is_some_and(|requested_seal| requested_seal != layout.seal())
+            {
                 return Err(CliError::Usage(
                     "--seal applies only to a new cluster; add --fresh to delete the existing one".into(),
                 ));
@@ -156,29 +162,29 @@ impl Dev {
         };
         let nodes = usize::from(self.nodes.unwrap_or(DEFAULT_NODES));
         let ports = Ports::choose(choice, nodes)?;
-        let for_demo = DEMO_SETTINGS.iter().filter(|_| self.demo);
-        let for_demo = for_demo.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
+        let demo_settings = DEMO_SETTINGS.iter().filter(|_| self.demo);
+        let demo_settings = demo_settings.map(|(key, value)| ((*key).to_owned(), (*value).to_owned()));
         let options = LayoutOptions {
             nodes,
-            settings: for_demo.chain(self.settings.iter().cloned()).collect(),
+            settings: demo_settings.chain(self.settings.iter().cloned()).collect(),
             dev: true,
             seal: self.seal.unwrap_or_default(),
         };
-        Ok((Layout::make(folder, &ports, &options)?, Some(ports)))
+        Ok((Layout::make(directory, &ports, &options)?, Some(ports)))
     }
 
     /// Moves an existing cluster to other ports if `--port-base` asks for that.
     fn apply_port_base(&self, layout: Layout) -> Result<(Layout, Option<Ports>), CliError> {
-        let here: Vec<_> = layout.nodes().iter().map(|node| node.ports).collect();
+        let current_ports: Vec<_> = layout.nodes().iter().map(|node| node.ports).collect();
         let choice = match self.port_base {
             None => return Ok((layout, None)),
             // Keep the addresses stable for as long as the chosen ports are free.
-            Some(0) if Ports::are_free(&here) => return Ok((layout, None)),
+            Some(0) if Ports::are_free(&current_ports) => return Ok((layout, None)),
             Some(0) => PortChoice::Free,
             Some(base) => PortChoice::From(base),
         };
-        let ports = Ports::choose(choice, here.len())?;
-        let layout = if ports.nodes() == here {
+        let ports = Ports::choose(choice, current_ports.len())?;
+        let layout = if ports.nodes() == current_ports {
             layout
         } else {
             layout.move_to(&ports)?
@@ -203,19 +209,19 @@ async fn announce(
 ) -> Result<(), CliError> {
     let progress = Progress::start(format, format!("starting {} nodes", nodes.len()));
     let (readiness, keys) = {
-        let ends: FuturesUnordered<_> = nodes.iter_mut().map(describe_exit).collect();
-        let mut ends = ends;
+        let exits: FuturesUnordered<_> = nodes.iter_mut().map(describe_exit).collect();
+        let mut exits = exits;
         tokio::select! {
             ready = wait_until_cluster_ready(layout) => ready?,
-            Some(message) = ends.next() => return Err(CliError::Other(message)),
+            Some(message) = exits.next() => return Err(CliError::Other(message)),
         }
     };
     drop(progress);
-    let announced = layout.nodes().iter().zip(&readiness.node_ids).zip(nodes.iter());
-    let announced = announced
+    let node_infos = layout.nodes().iter().zip(&readiness.node_ids).zip(nodes.iter());
+    let node_infos = node_infos
         .map(|((node, id), process)| node.announce(*id, process.pid()))
         .collect();
-    let mut announcement = DevClusterInfo::new(layout, readiness.cluster_id, announced, keys)?;
+    let mut announcement = DevClusterInfo::new(layout, readiness.cluster_id, node_infos, keys)?;
     if is_demo {
         let _progress = Progress::start(format, "creating the demo data".into());
         fill_with_demo(&announcement).await?;
@@ -252,18 +258,18 @@ const WARNING: &str = "WARNING: this is a development cluster. Any local process
      `dev` and has ALL PERMISSIONS, on every secret and on the cluster.";
 
 async fn describe_exit(node: &mut NodeProcess) -> String {
-    let stopped = node.wait().await;
-    format!("{} {stopped}:\n{}", node.name(), node.log_tail())
+    let exit = node.wait().await;
+    format!("{} {exit}:\n{}", node.name(), node.log_tail())
 }
 
 /// Reports each node that exits and how to restart it. Never returns, and restarts nothing.
 async fn report_exits(nodes: &mut [NodeProcess], program: &Path) {
-    let mut ends: FuturesUnordered<_> = nodes
+    let mut exits: FuturesUnordered<_> = nodes
         .iter_mut()
         .map(|node| async {
-            let stopped = node.wait().await;
+            let exit = node.wait().await;
             format!(
-                "{} (process {}) {stopped} and stays down. Start it again with:\n  {} server --config {}\n\
+                "{} (process {}) {exit} and stays down. Start it again with:\n  {} server --config {}\n\
                  (Ctrl-C here stops that one, too.)",
                 node.name(),
                 node.pid(),
@@ -272,7 +278,7 @@ async fn report_exits(nodes: &mut [NodeProcess], program: &Path) {
             )
         })
         .collect();
-    while let Some(message) = ends.next().await {
+    while let Some(message) = exits.next().await {
         eprintln!("{message}");
     }
     std::future::pending().await
@@ -291,8 +297,8 @@ async fn stop_all(nodes: &mut [NodeProcess], layout: &Layout, format: Format) {
         .into_iter()
         .filter(|stray| !pids.contains(&stray.pid()));
     let others = futures::future::join_all(strays.map(|stray| stray.stop(STOP_TIMEOUT)));
-    let ours = futures::future::join_all(nodes.iter_mut().map(|node| node.stop(STOP_TIMEOUT)));
-    futures::future::join(ours, others).await;
+    let children = futures::future::join_all(nodes.iter_mut().map(|node| node.stop(STOP_TIMEOUT)));
+    futures::future::join(children, others).await;
     drop(progress);
 }
 
@@ -327,7 +333,7 @@ fn welcome_message(
         announcement.client_key.display()
     ));
     line("\nIn another terminal:".to_owned());
-    let folder = if Some(path) == default_directory().as_deref() {
+    let data_dir_option = if Some(path) == default_directory().as_deref() {
         String::new()
     } else {
         format!(
@@ -335,7 +341,10 @@ fn welcome_message(
             shell_quote(layout.announcement().parent().unwrap_or(path))
         )
     };
-    line(format!("  eval \"$({} dev env{folder})\"", shell_quote(program)));
+    line(format!(
+        "  eval \"$({} dev env{data_dir_option})\"",
+        shell_quote(program)
+    ));
     for command in [
         "printf s3cret | conclave put demo/password",
         "conclave get demo/password",
@@ -372,7 +381,7 @@ fn welcome_message(
     ));
     if let Some(link) = &announcement.console_link {
         line(format!(
-            "\nThe web console (the link works once; `conclave dev link{folder}` prints a new one):"
+            "\nThe web console (the link works once; `conclave dev link{data_dir_option}` prints a new one):"
         ));
         line(format!("  {link}"));
         line(
@@ -415,14 +424,17 @@ async fn print_link(path: &Path, format: Format) -> Result<(), CliError> {
 
 /// A shell line that adds `conclave` to `PATH`, if it is not there yet.
 fn path_line() -> String {
-    let folder = std::env::current_exe()
+    let directory = std::env::current_exe()
         .ok()
         .and_then(|program| Some(program.parent()?.to_owned()));
-    let known = |folder: &PathBuf| {
-        std::env::var_os("PATH").is_some_and(|path| std::env::split_paths(&path).any(|part| part == *folder))
+    let is_on_path = |directory: &PathBuf| {
+        std::env::var_os("PATH")
+            .is_some_and(|path| std::env::split_paths(&path).any(|part| part == *directory))
     };
-    match folder {
-        Some(folder) if !known(&folder) => format!("export PATH={}:\"$PATH\"", shell_quote(&folder)),
+    match directory {
+        Some(directory) if !is_on_path(&directory) => {
+            format!("export PATH={}:\"$PATH\"", shell_quote(&directory))
+        }
         _ => String::new(),
     }
 }
@@ -430,8 +442,8 @@ fn path_line() -> String {
 /// Quotes a path for a POSIX shell.
 fn shell_quote(path: &Path) -> String {
     let text = path.to_string_lossy();
-    let plain = |character: char| character.is_ascii_alphanumeric() || "/._-:,+@%=".contains(character);
-    if !text.is_empty() && text.chars().all(plain) {
+    let is_safe = |character: char| character.is_ascii_alphanumeric() || "/._-:,+@%=".contains(character);
+    if !text.is_empty() && text.chars().all(is_safe) {
         text.into_owned()
     } else {
         format!("'{}'", text.replace('\'', r"'\''"))

@@ -73,11 +73,14 @@ impl Devices {
                 withdraw,
                 connection,
             } => {
-                let approved = !withdraw;
-                let request = ApproveDevice { device, approved };
+                let is_approved = !withdraw;
+                let request = ApproveDevice {
+                    device,
+                    approved: is_approved,
+                };
                 let device = connection.client()?.approve_device(&request).await?;
                 format.print(&device, || {
-                    let now = if approved {
+                    let now = if is_approved {
                         "is approved"
                     } else {
                         "is no longer approved and has no access"
@@ -103,13 +106,13 @@ impl Devices {
 }
 
 async fn list_all_devices(connection: &Connection) -> Result<Vec<DeviceEntry>, CliError> {
-    let (client, mut request, mut all) = (connection.client()?, ListDevices::default(), Vec::new());
+    let (client, mut request, mut devices) = (connection.client()?, ListDevices::default(), Vec::new());
     loop {
         let page = client.devices(&request).await?;
         request.after = page.devices.last().map(|device| device.name.clone());
-        all.extend(page.devices);
+        devices.extend(page.devices);
         if !page.has_more {
-            return Ok(all);
+            return Ok(devices);
         }
     }
 }

@@ -57,16 +57,16 @@ impl Events {
         let client = follow.following.connection.client()?;
         let follower = client.follow_events_matching(&selection, request);
         print_default_mount_note(format, &selection);
-        let shown = |received: &conclave_client::Received| {
-            let change: ChangeEvent = data(received)?;
+        let row = |message: &conclave_client::Received| {
+            let change: ChangeEvent = data(message)?;
             let version = change.version.map(|version| version.to_string());
-            let kind = &received.event.kind;
+            let kind = &message.event.kind;
             let secret = match change.store {
                 Some(store) => format!("{} (in {store})", change.secret),
                 None => change.secret,
             };
             Ok([
-                received.event.time.clone(),
+                message.event.time.clone(),
                 secret,
                 version.unwrap_or_else(|| "-".to_owned()),
                 kind.rsplit('.').next().unwrap_or(kind).to_owned(),
@@ -74,7 +74,7 @@ impl Events {
         };
         follow
             .following
-            .deliver_all(follower, format, HEADINGS, shown)
+            .deliver_all(follower, format, HEADINGS, row)
             .await
     }
 }

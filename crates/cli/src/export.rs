@@ -148,18 +148,18 @@ impl Export {
     /// An export ends up in an environment, so a secret's name must not choose what runs there.
     fn check_reserved(&self, variables: &[Variable]) -> Result<(), CliError> {
         let is_rejected = |name: &String| is_reserved_variable(name) && !self.allow.contains(name);
-        let rejected: Vec<String> = variables
+        let rejections: Vec<String> = variables
             .iter()
             .filter(|variable| is_rejected(&variable.name))
             .map(|Variable { name, source, .. }| format!("\n  {name} (from {source:?}): add --allow {name}"))
             .collect();
-        if rejected.is_empty() {
+        if rejections.is_empty() {
             return Ok(());
         }
         Err(CliError::Invalid(format!(
             "nothing was exported, because anyone who can write these secrets would control the programs that load \
              them. If you intend that:{}",
-            rejected.concat()
+            rejections.concat()
         )))
     }
 }

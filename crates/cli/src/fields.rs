@@ -37,8 +37,8 @@ impl Fields {
 /// The content of one field, as [`Fields::iter`] gives it.
 pub fn select(value: &[u8], field: &str) -> Result<Zeroizing<Vec<u8>>, FieldError> {
     let fields = Fields::of(value);
-    let found = fields.iter().find(|(name, _)| name.as_str() == field);
-    match found {
+    let entry = fields.iter().find(|(name, _)| name.as_str() == field);
+    match entry {
         Some((_, content)) => Ok(content),
         None if Object::parse(value).is_ok() => Err(FieldError::Missing(field.to_owned())),
         None => Err(FieldError::NotAnObject(field.to_owned())),

@@ -20,23 +20,23 @@ impl Health {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let timeout = self.connection.timeout().min(NODE_TIMEOUT);
-        let asked = (0..client.addresses().len()).map(|position| {
+        let requests = (0..client.addresses().len()).map(|position| {
             let node = client.at(position).with_timeout(timeout);
             async move { node.health().await }
         });
-        let answers = futures::future::join_all(asked).await;
+        let responses = futures::future::join_all(requests).await;
         let addresses = client.addresses().map(|url| url.as_str().trim_end_matches('/'));
-        let mut complaints = Vec::new();
+        let mut problems = Vec::new();
         let mut is_only_refused = true;
-        for (address, answer) in addresses.zip(answers) {
-            match answer {
+        for (address, response) in addresses.zip(responses) {
+            match response {
                 Ok(health) => {
                     let line = json!({"address": address, "state": health.state});
                     let state = line["state"].as_str().unwrap_or_default();
                     format.print(&line, || format!("{address} {state}"))?;
                     if !health.state.is_ready() {
                         is_only_refused = false;
-                        complaints.push(format!("{address} is not ready: {state}"));
+                        problems.push(format!("{address} is not ready: {state}"));
                     }
                 }
                 Err(error) => {
@@ -50,7 +50,7 @@ impl Health {
                         super::status::failure_label(&error)
                     };
                     format.print(&line, || format!("{address} {state}"))?;
-                    complaints.push(match error {
+                    problems.push(match error {
                         // These errors already name the node.
                         ClientError::Denied(reason)
                         | ClientError::Unavailable(reason)
@@ -60,11 +60,11 @@ impl Health {
                 }
             }
         }
-        let complaint = complaints.join("; ");
-        match (complaints.is_empty(), is_only_refused) {
+        let message = problems.join("; ");
+        match (problems.is_empty(), is_only_refused) {
             (true, _) => Ok(()),
-            (false, true) => Err(ClientError::Denied(complaint).into()),
-            (false, false) => Err(ClientError::Unavailable(complaint).into()),
+            (false, true) => Err(ClientError::Denied(message).into()),
+            (false, false) => Err(ClientError::Unavailable(message).into()),
         }
     }
 }

@@ -144,8 +144,8 @@ impl Keys {
                     description: said.description.clone(),
                 };
                 let file = said.file()?;
-                let made = said.connection.client()?.create_auth_key(&request).await?;
-                output_key(&made, file, format)
+                let created_key = said.connection.client()?.create_auth_key(&request).await?;
+                output_key(&created_key, file, format)
             }
             Action::CreateApi { scope, said } => {
                 let scopes =
@@ -157,8 +157,8 @@ impl Keys {
                     description: said.description.clone(),
                 };
                 let file = said.file()?;
-                let made = said.connection.client()?.create_api_key(&request).await?;
-                output_key(&made, file, format)
+                let created_key = said.connection.client()?.create_api_key(&request).await?;
+                output_key(&created_key, file, format)
             }
             Action::CreateScaleway {
                 project,
@@ -173,11 +173,11 @@ impl Keys {
                     path,
                     ttl_ms: ttl.map(to_ms),
                 };
-                let made = connection.client()?.create_scaleway_key(&request).await?;
-                format.print(&made, || {
+                let created_key = connection.client()?.create_scaleway_key(&request).await?;
+                format.print(&created_key, || {
                     format!(
                         "access key: {}\nsecret key: {}\nproject:    {}",
-                        made.access_key, *made.secret_key, made.project_id
+                        created_key.access_key, *created_key.secret_key, created_key.project_id
                     )
                 })
             }
@@ -218,13 +218,13 @@ impl Keys {
                 // The ID is not repeated, because a whole key may have been pasted by mistake.
                 confirmation.ask_on_terminal(&format!("This key{devices} will be deleted permanently."))?;
                 let request = DeleteApiKey { id, with_devices };
-                let deleted = client.delete_api_key(&request).await?;
-                format.print(&deleted, || match deleted.devices {
-                    0 => format!("{} is deleted.", deleted.id),
-                    1 => format!("{} is deleted, and the machine that joined with it.", deleted.id),
+                let response = client.delete_api_key(&request).await?;
+                format.print(&response, || match response.devices {
+                    0 => format!("{} is deleted.", response.id),
+                    1 => format!("{} is deleted, and the machine that joined with it.", response.id),
                     devices => format!(
                         "{} is deleted, and {devices} machines that joined with it.",
-                        deleted.id
+                        response.id
                     ),
                 })
             }
@@ -246,23 +246,23 @@ impl KeyOptions {
 }
 
 /// Writes the key to the file, or alone to standard output so that it can be redirected.
-fn output_key(made: &CreatedKey, file: Option<NewFile>, format: Format) -> Result<(), CliError> {
+fn output_key(created_key: &CreatedKey, file: Option<NewFile>, format: Format) -> Result<(), CliError> {
     if let Some(mut file) = file {
-        file.write_all(made.key.as_bytes())?;
+        file.write_all(created_key.key.as_bytes())?;
         file.write_all(b"\n")?;
         file.finish()?;
         if format == Format::Json {
-            let rest = json!({ "id": made.id, "expires_ms": made.expires_ms });
+            let rest = json!({ "id": created_key.id, "expires_ms": created_key.expires_ms });
             return format.print(&rest, String::new);
         }
     } else {
-        format.print(made, || made.key.to_string())?;
+        format.print(created_key, || created_key.key.to_string())?;
     }
     if format == Format::Text {
-        let until = made
+        let until = created_key
             .expires_ms
             .map(|time_ms| format!(", valid until {}", format_time_ms(time_ms)));
-        print_stderr(&format!("Key {}{}.", made.id, until.unwrap_or_default()));
+        print_stderr(&format!("Key {}{}.", created_key.id, until.unwrap_or_default()));
     }
     Ok(())
 }
@@ -277,9 +277,9 @@ fn row(key: &ApiKeyEntry) -> [String; 7] {
             "scaleway",
             format!("{} {path} of project {project_id}", permission.as_str()),
         ),
-        KeyCapabilities::Auth(enrols) => ("auth", describe_auth_key(enrols)),
-        KeyCapabilities::Api(rights) => ("api", describe_api_key(rights)),
-        KeyCapabilities::Client(rights) => ("client", describe_api_key(rights)),
+        KeyCapabilities::Auth(capabilities) => ("auth", describe_auth_key(capabilities)),
+        KeyCapabilities::Api(permissions) => ("api", describe_api_key(permissions)),
+        KeyCapabilities::Client(permissions) => ("client", describe_api_key(permissions)),
     };
     [
         key.id.clone(),
@@ -292,18 +292,18 @@ fn row(key: &ApiKeyEntry) -> [String; 7] {
     ]
 }
 
-fn describe_auth_key(enrols: &AuthKeyCapabilities) -> String {
-    let count = if enrols.reusable {
+fn describe_auth_key(capabilities: &AuthKeyCapabilities) -> String {
+    let count = if capabilities.reusable {
         "machines"
     } else {
         "one machine"
     };
     let flags = [
-        (enrols.ephemeral, "ephemeral"),
-        (enrols.preauthorized, "preauthorized"),
+        (capabilities.ephemeral, "ephemeral"),
+        (capabilities.preauthorized, "preauthorized"),
     ];
     let flags = flags.iter().filter(|(is_so, _)| *is_so).map(|(_, word)| *word);
-    let tags = enrols.tags.iter().map(Tag::as_str);
+    let tags = capabilities.tags.iter().map(Tag::as_str);
     [count]
         .into_iter()
         .chain(flags)
@@ -312,14 +312,19 @@ fn describe_auth_key(enrols: &AuthKeyCapabilities) -> String {
         .join(" ")
 }
 
-fn describe_api_key(rights: &TailnetPermissions) -> String {
-    let tags = rights.tags.iter().map(ToString::to_string);
-    rights.scopes.texts().chain(tags).collect::<Vec<_>>().join(" ")
+fn describe_api_key(permissions: &TailnetPermissions) -> String {
+    let tags = permissions.tags.iter().map(ToString::to_string);
+    permissions
+        .scopes
+        .texts()
+        .chain(tags)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 impl From<ScalewayPermission> for Permission {
-    fn from(may: ScalewayPermission) -> Self {
-        match may {
+    fn from(permission: ScalewayPermission) -> Self {
+        match permission {
             ScalewayPermission::Read => Self::Read,
             ScalewayPermission::Write => Self::Write,
             ScalewayPermission::Full => Self::Full,

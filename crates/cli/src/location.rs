@@ -151,9 +151,9 @@ pub async fn explain_not_found(
     match error {
         ClientError::NotFound(mut message) => {
             // setec's API does not name the secret.
-            let quoted = format!("{name:?}");
-            if location.is_default() && !message.contains(&quoted) {
-                message = format!("{message}: {quoted}");
+            let quoted_name = format!("{name:?}");
+            if location.is_default() && !message.contains(&quoted_name) {
+                message = format!("{message}: {quoted_name}");
             }
             ClientError::NotFound(with_hint(message, mount_hint(client, location, name).await))
         }

@@ -51,9 +51,9 @@ impl Mount {
                 })
             }
             Action::Removed { connection } => {
-                let removed = connection.client()?.removed_mounts().await?;
-                let rows: Vec<_> = removed.mounts.iter().map(row).collect();
-                format.print(&removed, || {
+                let response = connection.client()?.removed_mounts().await?;
+                let rows: Vec<_> = response.mounts.iter().map(row).collect();
+                format.print(&response, || {
                     table(
                         ["PATH", "TYPE", "ACCESSOR", "DISABLED", "RESTORABLE UNTIL"],
                         &rows,
@@ -61,8 +61,8 @@ impl Mount {
                 })
             }
             Action::Restore { mount, connection } => {
-                let restored = connection.client()?.restore_mount(&mount).await?;
-                format.print(&restored, || format!("{} is mounted again.", restored.path))
+                let response = connection.client()?.restore_mount(&mount).await?;
+                format.print(&response, || format!("{} is mounted again.", response.path))
             }
         }
     }

@@ -149,15 +149,15 @@ impl PkiDirectory {
     /// file is lost.
     fn store(
         &self,
-        issued: &IssuedCertificate,
+        issued_certificate: &IssuedCertificate,
         file: &str,
         name: &str,
         validity: Validity,
         format: Format,
     ) -> Result<(), CliError> {
         let (certificate, key) = (self.pem(file), self.key(file));
-        issued.write(&certificate, &key)?;
-        let der = CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes())
+        issued_certificate.write(&certificate, &key)?;
+        let der = CertificateDer::from_pem_slice(issued_certificate.certificate_pem.as_bytes())
             .map_err(|error| CliError::Other(error.to_string()))?;
         let fingerprint = Fingerprint::of(&der);
         let until = Timestamp::try_from(validity.until).map_or_else(|_| "?".to_owned(), format_date);
@@ -166,9 +166,9 @@ impl PkiDirectory {
             certificate.display()
         );
         let path = self.path.join(ISSUED_LIST_FILE);
-        let noted = OpenOptions::new().append(true).create(true).open(&path);
-        noted
-            .and_then(|mut noted| noted.write_all(line.as_bytes()))
+        let list_file = OpenOptions::new().append(true).create(true).open(&path);
+        list_file
+            .and_then(|mut list_file| list_file.write_all(line.as_bytes()))
             .map_err(|error| CliError::Other(format!("{}: {error}", path.display())))?;
         format.print(
             &json!({"certificate": certificate, "key": key, "fingerprint": fingerprint.to_string()}),
@@ -188,34 +188,34 @@ fn read_certificate(path: &Path) -> Result<String, String> {
     if size_bytes > CERTIFICATE_BYTES_MAX {
         return Err(format!("has more than {CERTIFICATE_BYTES_MAX} bytes"));
     }
-    let chain = files::pem::certificates(path).map_err(|fault| fault.reason)?;
+    let chain = files::pem::certificates(path).map_err(|error| error.reason)?;
     Ok(chain.first().map(|leaf| encode_pem(leaf)).unwrap_or_default())
 }
 
 fn encode_pem(certificate: &[u8]) -> String {
-    let encoded = BASE64_STANDARD.encode(certificate);
-    format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n")
+    let base64 = BASE64_STANDARD.encode(certificate);
+    format!("-----BEGIN CERTIFICATE-----\n{base64}\n-----END CERTIFICATE-----\n")
 }
 
 /// Queries every node, because each knows only the certificates presented to it. Reports nodes that do not
 /// respond.
 async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
     let client = connection.client()?;
-    let asked = client.addresses().enumerate().map(|(position, address)| {
+    let requests = client.addresses().enumerate().map(|(position, address)| {
         let (node, address) = (
             client.at(position),
             address.as_str().trim_end_matches('/').to_owned(),
         );
         async move { (address, node.certificates().await) }
     });
-    let mut known: BTreeMap<String, KnownCertificate> = BTreeMap::new();
-    let (mut answers, mut failure) = (0, None);
-    for (address, answer) in futures::future::join_all(asked).await {
-        match answer {
+    let mut certificates: BTreeMap<String, KnownCertificate> = BTreeMap::new();
+    let (mut response_count, mut failure) = (0, None);
+    for (address, response) in futures::future::join_all(requests).await {
+        match response {
             Ok(list) => {
-                answers += 1;
+                response_count += 1;
                 for certificate in list.certificates {
-                    known
+                    certificates
                         .entry(certificate.fingerprint.clone())
                         .and_modify(|other| merge(other, &certificate))
                         .or_insert(certificate);
@@ -227,15 +227,15 @@ async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
             }
         }
     }
-    if let Some(error) = failure.filter(|_| answers == 0) {
+    if let Some(error) = failure.filter(|_| response_count == 0) {
         return Err(error.into());
     }
     match format {
-        Format::Json => known
+        Format::Json => certificates
             .values()
             .try_for_each(|certificate| format.print(certificate, String::new)),
         Format::Text => {
-            let rows: Vec<_> = known.into_values().map(row).collect();
+            let rows: Vec<_> = certificates.into_values().map(row).collect();
             write_line(&table(
                 [
                     "FINGERPRINT",
@@ -253,35 +253,38 @@ async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
 }
 
 /// Merges two nodes' views of a certificate: the most recent use, and the sum of open connections.
-fn merge(one: &mut KnownCertificate, other: &KnownCertificate) {
-    let open_connections = one.open_connections + other.open_connections;
-    let (revoked, revoked_ms) = (one.revoked || other.revoked, one.revoked_ms.or(other.revoked_ms));
+fn merge(target: &mut KnownCertificate, other: &KnownCertificate) {
+    let open_connections = target.open_connections + other.open_connections;
+    let (is_revoked, revoked_ms) = (
+        target.revoked || other.revoked,
+        target.revoked_ms.or(other.revoked_ms),
+    );
     // A node's own certificate has no source address.
     let order =
         |certificate: &KnownCertificate| (certificate.shown_from.is_some(), certificate.last_shown_ms);
-    if order(other) > order(one) {
-        *one = other.clone();
+    if order(other) > order(target) {
+        *target = other.clone();
     }
-    one.open_connections = open_connections;
-    (one.revoked, one.revoked_ms) = (revoked, revoked_ms);
+    target.open_connections = open_connections;
+    (target.revoked, target.revoked_ms) = (is_revoked, revoked_ms);
 }
 
 fn row(certificate: KnownCertificate) -> [String; 7] {
     let time = |time_ms: Option<u64>| time_ms.and_then(timestamp);
-    let or_none = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
+    let or_dash = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let second = |time: Timestamp| format!("{time:.0}");
-    let revoked = time(certificate.revoked_ms).map(second);
+    let revocation_time = time(certificate.revoked_ms).map(second);
     [
         certificate.fingerprint,
-        or_none(certificate.name),
+        or_dash(certificate.name),
         if certificate.revoked {
-            revoked.unwrap_or_else(|| "yes".to_owned())
+            revocation_time.unwrap_or_else(|| "yes".to_owned())
         } else {
             "-".to_owned()
         },
-        or_none(time(certificate.expires_ms).map(format_date)),
-        or_none(time(certificate.last_shown_ms).map(second)),
-        or_none(certificate.shown_from),
+        or_dash(time(certificate.expires_ms).map(format_date)),
+        or_dash(time(certificate.last_shown_ms).map(second)),
+        or_dash(certificate.shown_from),
         certificate.open_connections.to_string(),
     ]
 }
@@ -315,15 +318,15 @@ impl Pki {
                         "The certificate will be revoked on every node. This cannot be undone.",
                     )?;
                 }
-                let revoked = client.revoke_certificate(&request).await?;
-                format.print(&revoked, || {
-                    let name = revoked.name.as_deref().unwrap_or("unknown name");
-                    let since = if revoked.was_revoked {
+                let response = client.revoke_certificate(&request).await?;
+                format.print(&response, || {
+                    let name = response.name.as_deref().unwrap_or("unknown name");
+                    let since = if response.was_revoked {
                         "was revoked before"
                     } else {
                         "is revoked"
                     };
-                    format!("the certificate of {name} {since}: {}", revoked.fingerprint)
+                    format!("the certificate of {name} {since}: {}", response.fingerprint)
                 })
             }
             Action::Rotate {
@@ -337,9 +340,9 @@ impl Pki {
                         .ask_on_terminal("Every device will lose its access until it joins again.")?;
                 }
                 let request = RotateAuthority { after_leak };
-                let rotated = client.rotate_authority(&request).await?;
-                format.print(&rotated, || {
-                    let until = rotated.earlier_until_ms.and_then(timestamp);
+                let response = client.rotate_authority(&request).await?;
+                format.print(&response, || {
+                    let until = response.earlier_until_ms.and_then(timestamp);
                     let earlier = match until {
                         Some(until) => format!("certificates from earlier CAs stay valid until {until:.0}"),
                         None => "certificates from earlier CAs are no longer accepted".to_owned(),
@@ -354,9 +357,9 @@ impl Pki {
             } => {
                 create_private(&folder.path)?;
                 for (kind, name) in [(CaKind::Nodes, NODE_CA), (CaKind::Clients, CLIENT_CA)] {
-                    let authority =
+                    let ca =
                         CertificateAuthority::generate(kind, &cluster.cluster_name, Validity::days(days))?;
-                    authority.write(&folder.pem(name), &folder.key(name))?;
+                    ca.write(&folder.pem(name), &folder.key(name))?;
                     format.print(
                         &json!({"certificate": folder.pem(name), "key": folder.key(name)}),
                         || {
@@ -379,12 +382,12 @@ impl Pki {
             } => {
                 let node_name = NodeName::new(&cluster.cluster_name, &name)
                     .map_err(|error| CliError::Invalid(error.to_string()))?;
-                let authority = folder.load(CaKind::Nodes, NODE_CA)?;
+                let ca = folder.load(CaKind::Nodes, NODE_CA)?;
                 let api = format!("{name}-api");
                 let validity = Validity::days(days);
-                let node = authority.issue_node(&node_name, validity)?;
+                let node = ca.issue_node(&node_name, validity)?;
                 folder.store(&node, &name, &node_name.to_string(), validity, format)?;
-                let server = authority.issue_api_server(&hosts, validity)?;
+                let server = ca.issue_api_server(&hosts, validity)?;
                 folder.store(
                     &server,
                     &api,
@@ -403,10 +406,10 @@ impl Pki {
                     CliError::Invalid(format!("{principal:?} is not uri:…, email:…, dns:… or cn:…"))
                 })?;
                 let validity = Validity::days(days);
-                let issued = folder
+                let issued_certificate = folder
                     .load(CaKind::Clients, CLIENT_CA)?
                     .issue_client(&name, validity)?;
-                folder.store(&issued, &file, &name.to_string(), validity, format)
+                folder.store(&issued_certificate, &file, &name.to_string(), validity, format)
             }
         }
     }
@@ -415,10 +418,10 @@ impl Pki {
 const NODE_CA: &str = "node-ca";
 const CLIENT_CA: &str = "client-ca";
 
-fn create_private(folder: &Path) -> Result<(), CliError> {
-    match DirBuilder::new().recursive(true).mode(0o700).create(folder) {
+fn create_private(directory: &Path) -> Result<(), CliError> {
+    match DirBuilder::new().recursive(true).mode(0o700).create(directory) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
-            Err(CliError::Other(format!("{}: {error}", folder.display())))
+            Err(CliError::Other(format!("{}: {error}", directory.display())))
         }
         _ => Ok(()),
     }

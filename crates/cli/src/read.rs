@@ -109,9 +109,9 @@ impl List {
         let location = self.location.resolve(&self.connection)?;
         let prefix = self.prefix.as_deref().unwrap_or_default();
         let has_token = self.connection.resolve()?.token.is_some();
-        let listed = list(&client, &location, prefix, has_token).await;
-        let (secrets, unlisted) =
-            listed.map_err(|error| self.connection.explain_denial(error, "list", None))?;
+        let listing = list(&client, &location, prefix, has_token).await;
+        let (secrets, list_omissions) =
+            listing.map_err(|error| self.connection.explain_denial(error, "list", None))?;
         format.print(&secrets, || {
             if secrets.is_empty() {
                 String::new()
@@ -125,7 +125,7 @@ impl List {
                 )
             }
         })?;
-        omissions::report(&unlisted, format);
+        omissions::report(&list_omissions, format);
         if format == Format::Json {
             return Ok(());
         }
@@ -156,15 +156,15 @@ async fn list(
         return Ok((secrets.collect(), Vec::new()));
     }
     let listing = client.store(location).listing(prefix).await?;
-    let mut unlisted = Omission::in_listing(prefix, &listing);
-    unlisted.retain(|omission| omission.reason == OmissionReason::ListDenied);
+    let mut list_omissions = Omission::in_listing(prefix, &listing);
+    list_omissions.retain(|omission| omission.reason == OmissionReason::ListDenied);
     let secrets = listing.secrets.into_iter().map(SummaryRow::from);
-    Ok((secrets.collect(), unlisted))
+    Ok((secrets.collect(), list_omissions))
 }
 
-async fn mention_other_mounts(client: &Client, listed: &Location) {
-    let mounts = location::kv_mounts(client, listed).await;
-    let others = mounts.iter().filter(|mount| !location::selects(listed, mount));
+async fn mention_other_mounts(client: &Client, location: &Location) {
+    let mounts = location::kv_mounts(client, location).await;
+    let others = mounts.iter().filter(|mount| !location::selects(location, mount));
     let mut paths: Vec<String> = others.map(location::full_path).collect();
     if paths.is_empty() {
         return;
@@ -192,8 +192,8 @@ impl Info {
                         "The node runs an older version of Conclave, which reports only version numbers.",
                     );
                 }
-                described => {
-                    let details = &target.explain("info", described).await?;
+                description => {
+                    let details = &target.explain("info", description).await?;
                     let summary = SummaryRow::from(details);
                     if !is_long {
                         return print_summary(summary);
@@ -256,9 +256,9 @@ impl Get {
             (None, None) => SecretSelector::new(&self.name, self.version),
         };
         let values = target.store().get_many(&[selector]).await?;
-        Ok(values.first().map(|found| SecretValue {
-            value: Zeroizing::new(found.bytes().to_vec()),
-            version: found.version,
+        Ok(values.first().map(|secret| SecretValue {
+            value: Zeroizing::new(secret.bytes().to_vec()),
+            version: secret.version,
         }))
     }
 }
@@ -308,9 +308,9 @@ impl From<SecretSummary> for SummaryRow {
 impl From<&SecretDescription> for SummaryRow {
     fn from(secret: &SecretDescription) -> Self {
         let versions = secret.versions.iter();
-        let held = versions
+        let live_versions = versions
             .filter(|version| matches!(version.state, VersionStatus::Enabled | VersionStatus::Disabled));
-        let versions: Vec<u32> = held.map(|version| version.version).collect();
+        let versions: Vec<u32> = live_versions.map(|version| version.version).collect();
         Self {
             name: secret.name.clone(),
             // As in a listing, a deleted version does not count as active.

@@ -34,17 +34,18 @@ pub struct Recover {
 impl Recover {
     pub fn run(self, format: Format) -> Result<(), CliError> {
         let shares = self.credentials.unseal_keys()?;
-        let Some((founder, configured)) = bootstrap::prepare_bootstrap(&self.source, format)? else {
+        let Some((recovery_node, configured_seal)) = bootstrap::prepare_bootstrap(&self.source, format)?
+        else {
             return Ok(());
         };
-        let node = founder.node_name.clone();
-        let survivor = Survivor::find(founder)?;
+        let node = recovery_node.node_name.clone();
+        let survivor = Survivor::find(recovery_node)?;
         let (cluster_id, LogPosition { term, index }) = (survivor.cluster_id(), survivor.last_entry());
         if format == Format::Text {
-            let committed = survivor.last_known_committed();
+            let commit_index = survivor.last_known_committed();
             eprintln!(
                 "{node} has the log of cluster {cluster_id} up to entry {index} of term {term}, and knows \
-                 that it is committed up to entry {committed}.\nWrites that were acknowledged without \
+                 that it is committed up to entry {commit_index}.\nWrites that were acknowledged without \
                  this node will be lost. If several nodes are left, recover the one with the highest term \
                  and, among those, the highest entry.\nNever start the other nodes on their old data \
                  again: they could continue as the old cluster."
@@ -54,10 +55,10 @@ impl Recover {
             .credentials
             .retention(CredentialRetention::WithOrWithoutExpiry);
         let mut progress = Some(Progress::start(format, "reading the log".to_owned()));
-        let mut reviewed = None;
-        let founded = survivor.recover_reviewed(|view: &StateView| {
+        let mut review_outcome = None;
+        let restore_report = survivor.recover_reviewed(|view: &StateView| {
             // A wrong key is only a warning here: the node's data is no less readable after the recovery than before.
-            let seal = configured.check(view, shares)?;
+            let seal = configured_seal.check(view, shares)?;
             let (selection, counts) = survivors.select(view, &seal)?;
             drop(progress.take());
             format.print_stderr(&describe_age(view.time_ms()));
@@ -68,12 +69,12 @@ impl Recover {
             self.confirmation
                 .require("A new cluster will be bootstrapped on this node alone.")?;
             progress = Some(Progress::start(format, "recovering".to_owned()));
-            reviewed = Some((seal, counts));
+            review_outcome = Some((seal, counts));
             Ok::<_, CliError>(selection)
         })?;
         drop(progress);
-        let (seal, counts) = reviewed.expect("a recovery is reviewed before it takes effect");
-        bootstrap::report(&founded, &seal, &counts, format)
+        let (seal, counts) = review_outcome.expect("a recovery is reviewed before it takes effect");
+        bootstrap::report(&restore_report, &seal, &counts, format)
     }
 }
 

@@ -73,10 +73,8 @@ impl Repair {
         repair.repair_locally()?;
         repair.fetch_from_members().await?;
         // Buckets and key services are reached with runtimes of their own.
-        let finishing = tokio::task::spawn_blocking(move || self.finish(repair, &seal, format));
-        finishing
-            .await
-            .map_err(|error| CliError::Other(error.to_string()))?
+        let task = tokio::task::spawn_blocking(move || self.finish(repair, &seal, format));
+        task.await.map_err(|error| CliError::Other(error.to_string()))?
     }
 
     fn options(&self, node: RecoveryNode) -> Result<RepairOptions, CliError> {
@@ -105,7 +103,7 @@ impl Repair {
         seal: &ConfiguredSeal,
         format: Format,
     ) -> Result<(), CliError> {
-        let (mut searched, mut has_read_all) = (Vec::new(), true);
+        let (mut search_notes, mut has_read_all) = (Vec::new(), true);
         for source in &self.from {
             let is_readable = self.copy_from(&mut repair, source, format)?;
             has_read_all &= is_readable;
@@ -114,12 +112,12 @@ impl Repair {
             } else {
                 "may have a copy, but a backup could not be read"
             };
-            searched.push(format!("{} {result}", source.display()));
+            search_notes.push(format!("{} {result}", source.display()));
         }
         repair.repair_locally()?;
         for file in repair.repaired() {
-            let printed = json!({"repaired": file.name, "source": file.source});
-            format.print(&printed, || {
+            let summary = json!({"repaired": file.name, "source": file.source});
+            format.print(&summary, || {
                 format!("repaired {} from {}", file.name, file.source)
             })?;
         }
@@ -135,7 +133,7 @@ impl Repair {
             .map(|(name, reply)| format!("{name} {reply}"));
         let problems = corrupt
             .chain(replies)
-            .chain(searched)
+            .chain(search_notes)
             .collect::<Vec<_>>()
             .join("\n");
         if !self.record_lost {
@@ -211,8 +209,8 @@ impl Repair {
         let retention = self
             .credentials
             .retention(CredentialRetention::WithOrWithoutExpiry);
-        let mut reviewed = None;
-        let founded = survivor.recover_reviewed(|view: &StateView| {
+        let mut review_outcome = None;
+        let restore_report = survivor.recover_reviewed(|view: &StateView| {
             let seal = seal.check(view, shares)?;
             if let Some(problem) = seal.problem() {
                 let key = seal.required_key_description();
@@ -220,9 +218,9 @@ impl Repair {
                 return Err(CliError::Usage(message));
             }
             let (selection, counts) = retention.select(view, &seal)?;
-            let lost = lost_ranges(view)?;
+            let ranges = lost_ranges(view)?;
             if format == Format::Text {
-                for range in &lost {
+                for range in &ranges {
                     let (first_leaf, last_leaf) = (range.first_leaf, range.end_leaf - 1);
                     let until = format_time_ms(range.last_ms);
                     eprintln!("lost: audit entries {first_leaf} to {last_leaf}, logged up to {until}");
@@ -232,14 +230,14 @@ impl Repair {
             self.confirmation.require(
                 "The loss will be recorded permanently, and a new cluster will be bootstrapped on this node alone.",
             )?;
-            reviewed = Some((seal, counts, lost));
+            review_outcome = Some((seal, counts, ranges));
             Ok(selection)
         })?;
-        let (seal, counts, lost) = reviewed.expect("a recovery is reviewed before it takes effect");
+        let (seal, counts, ranges) = review_outcome.expect("a recovery is reviewed before it takes effect");
         if format == Format::Json {
-            format.print(&json!({"lost": lost}), String::new)?;
+            format.print(&json!({"lost": ranges}), String::new)?;
         }
-        bootstrap::report(&founded, &seal, &counts, format)
+        bootstrap::report(&restore_report, &seal, &counts, format)
     }
 }
 

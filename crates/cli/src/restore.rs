@@ -40,11 +40,13 @@ impl Restore {
         let storage = options.open(&self.backup.backup)?;
         let cluster_name = self.backup.latest.then(|| options.load()).transpose()?;
         let cluster_name = cluster_name.map(|config| config.cluster_name);
-        let chosen = self.backup.choose(storage, cluster_name.as_deref(), format)?;
-        let path = chosen.file.address().to_path();
-        let backup = backup_file::open(&chosen.file).map_err(|error| backup_error(&path, error.into()))?;
+        let chosen_file = self.backup.choose(storage, cluster_name.as_deref(), format)?;
+        let path = chosen_file.file.address().to_path();
+        let backup =
+            backup_file::open(&chosen_file.file).map_err(|error| backup_error(&path, error.into()))?;
         let shares = self.credentials.unseal_keys()?;
-        let Some((founder, configured)) = bootstrap::prepare_bootstrap(&self.source, format)? else {
+        let Some((recovery_node, configured_seal)) = bootstrap::prepare_bootstrap(&self.source, format)?
+        else {
             return Ok(());
         };
         let survivors = self.credentials.retention(if self.keep_credentials {
@@ -52,10 +54,10 @@ impl Restore {
         } else {
             CredentialRetention::WithoutExpiry
         });
-        let accept = |contents: &Contents| self.backup.check(&chosen, contents);
-        let mut reviewed = None;
+        let accept = |contents: &Contents| self.backup.check(&chosen_file, contents);
+        let mut review_outcome = None;
         let review = |view: &StateView| {
-            let seal = configured.check(view, shares)?;
+            let seal = configured_seal.check(view, shares)?;
             if let KeyringAccess::WrongSeal(reason) = &seal.access {
                 return Err(CliError::Invalid(format!(
                     "{} needs seal key {}, but {reason}. Configure the seal key that the cluster had when the backup \
@@ -66,17 +68,18 @@ impl Restore {
             }
             let (selection, counts) = survivors.select(view, &seal)?;
             seal.warn(format);
-            reviewed = Some((seal, counts));
+            review_outcome = Some((seal, counts));
             Ok(selection)
         };
-        let founded = founder.restore_reviewed(backup, progress(format, "restoring"), accept, review);
-        let founded = founded.map_err(|error| match error {
+        let restore_report =
+            recovery_node.restore_reviewed(backup, progress(format, "restoring"), accept, review);
+        let restore_report = restore_report.map_err(|error| match error {
             // The error already names its file.
             BackupError::Io(error) => error.into(),
             unsound @ BackupError::Unsound(_) => backup_error(&path, unsound),
         })??;
-        let (seal, counts) = reviewed.expect("a restore is reviewed before it takes effect");
+        let (seal, counts) = review_outcome.expect("a restore is reviewed before it takes effect");
         seal.warn_about_earlier_keys(format);
-        bootstrap::report(&founded, &seal, &counts, format)
+        bootstrap::report(&restore_report, &seal, &counts, format)
     }
 }

@@ -136,9 +136,9 @@ impl Seal {
                         (id, stream)
                     }
                     None => {
-                        let made = KeyFile::generate(&file);
+                        let key_id = KeyFile::generate(&file);
                         (
-                            made.map_err(|error| CliError::Other(error.to_string()))?,
+                            key_id.map_err(|error| CliError::Other(error.to_string()))?,
                             Stream::Output,
                         )
                     }
@@ -148,24 +148,24 @@ impl Seal {
                 })
             }
             Action::Status { connection } => {
-                let answers =
+                let responses =
                     query_each_node(
                         &connection.client()?,
                         |node| async move { node.seal_status().await },
                     )
                     .await;
-                show(&answers, format)?;
-                require_all_responses(answers).map(drop)
+                show(&responses, format)?;
+                require_all_responses(responses).map(drop)
             }
             Action::Retry { connection } => {
-                let answers =
+                let responses =
                     query_each_node(
                         &connection.client()?,
                         |node| async move { node.seal_retry().await },
                     )
                     .await;
-                show(&answers, format)?;
-                require_all_unsealed(&require_all_responses(answers)?)
+                show(&responses, format)?;
+                require_all_unsealed(&require_all_responses(responses)?)
             }
             Action::Rotate {
                 wait,
@@ -253,7 +253,7 @@ fn earlier_backups_warning(previous_key_id: Option<String>) -> String {
 /// Explains the plain-text 404 of a node that does not have this route.
 fn explain_missing_route(error: ClientError) -> ClientError {
     match error {
-        ClientError::Other(said) if said.contains("404") => ClientError::Invalid(
+        ClientError::Other(message) if message.contains("404") => ClientError::Invalid(
             "the node runs a version that cannot replace these keys; upgrade every node first".to_owned(),
         ),
         other => other,
@@ -269,24 +269,27 @@ struct NodeResponse {
 /// Sends a request to each configured node.
 async fn query_each_node<F: Future<Output = Result<SealStatus, ClientError>>>(
     client: &Client,
-    ask: impl Fn(Client) -> F,
+    query: impl Fn(Client) -> F,
 ) -> Vec<NodeResponse> {
-    let answers =
-        futures::future::join_all((0..client.addresses().len()).map(|position| ask(client.at(position))))
+    let responses =
+        futures::future::join_all((0..client.addresses().len()).map(|position| query(client.at(position))))
             .await;
     let addresses = client
         .addresses()
         .map(|url| url.as_str().trim_end_matches('/').to_owned());
     addresses
-        .zip(answers)
-        .map(|(address, answer)| NodeResponse { address, answer })
+        .zip(responses)
+        .map(|(address, response)| NodeResponse {
+            address,
+            answer: response,
+        })
         .collect()
 }
 
-fn show(answers: &[NodeResponse], format: Format) -> Result<(), CliError> {
+fn show(responses: &[NodeResponse], format: Format) -> Result<(), CliError> {
     match format {
         Format::Json => {
-            for NodeResponse { address, answer } in answers {
+            for NodeResponse { address, answer } in responses {
                 let line = match answer {
                     Ok(status) => json!({"address": address, "seal": status}),
                     Err(error) => json!({"address": address, "error": error.to_string()}),
@@ -296,7 +299,7 @@ fn show(answers: &[NodeResponse], format: Format) -> Result<(), CliError> {
             Ok(())
         }
         Format::Text => {
-            let rows: Vec<_> = answers
+            let rows: Vec<_> = responses
                 .iter()
                 .map(|node| row(&node.address, &node.answer))
                 .collect();
@@ -306,8 +309,8 @@ fn show(answers: &[NodeResponse], format: Format) -> Result<(), CliError> {
 }
 
 /// Returns each node's address and seal status, or the first error.
-fn require_all_responses(answers: Vec<NodeResponse>) -> Result<Vec<(String, SealStatus)>, CliError> {
-    answers
+fn require_all_responses(responses: Vec<NodeResponse>) -> Result<Vec<(String, SealStatus)>, CliError> {
+    responses
         .into_iter()
         .map(|node| Ok((node.address, node.answer?)))
         .collect()
@@ -317,8 +320,8 @@ fn require_all_unsealed(nodes: &[(String, SealStatus)]) -> Result<(), CliError> 
     let without_keys: Vec<String> = nodes
         .iter()
         .filter_map(|(address, status)| match (&status.reason, &status.waits_for) {
-            (None, Some(what)) => Some(format!(
-                "{address} is not sealed but is waiting, and retrying its seal key does not help: {what}"
+            (None, Some(dependency)) => Some(format!(
+                "{address} is not sealed but is waiting, and retrying its seal key does not help: {dependency}"
             )),
             (reason, _) if status.sealed => {
                 let reason = reason.as_deref().unwrap_or("the node gave no reason");
@@ -336,16 +339,20 @@ fn require_all_unsealed(nodes: &[(String, SealStatus)]) -> Result<(), CliError> 
 
 /// A node's seal state in one word. A node that waits for the keyring is not reported as sealed, because its
 /// seal key is fine.
-pub(super) fn seal_state(sealed: bool, reason: Option<&String>, waits_for: Option<&String>) -> &'static str {
-    match (reason, waits_for) {
+pub(super) fn seal_state(
+    is_sealed: bool,
+    reason: Option<&String>,
+    dependency: Option<&String>,
+) -> &'static str {
+    match (reason, dependency) {
         (None, Some(_)) => "waiting",
-        _ if sealed => "sealed",
+        _ if is_sealed => "sealed",
         _ => "unsealed",
     }
 }
 
-fn row(address: &str, answer: &Result<SealStatus, ClientError>) -> [String; 5] {
-    match answer {
+fn row(address: &str, response: &Result<SealStatus, ClientError>) -> [String; 5] {
+    match response {
         Err(error) => [
             address.to_owned(),
             "?".into(),
@@ -373,9 +380,9 @@ fn describe_reencryption(status: &SealStatus) -> String {
         None => "no re-encryption is running on this node".to_owned(),
         Some(reseal) if reseal.finished => format!("all data is encrypted with key term {}", reseal.key_term),
         Some(reseal) => {
-            let (seen, replaced) = (reseal.secrets_seen, reseal.parts_resealed);
+            let (secret_count, ciphertext_count) = (reseal.secrets_seen, reseal.parts_resealed);
             format!(
-                "re-encrypting with key term {}: {seen} secrets scanned, {replaced} ciphertexts replaced",
+                "re-encrypting with key term {}: {secret_count} secrets scanned, {ciphertext_count} ciphertexts replaced",
                 reseal.key_term
             )
         }
@@ -389,7 +396,7 @@ const POLL_INTERVAL_MAX: Duration = Duration::from_secs(2);
 /// Polls all nodes, because each reports only its own re-encryption.
 async fn wait_until_reencrypted(
     client: &Client,
-    rotated: &SealStatus,
+    rotation_status: &SealStatus,
     format: Format,
 ) -> Result<SealStatus, CliError> {
     let progress = Progress::start(format, "re-encrypting".into());
@@ -399,7 +406,7 @@ async fn wait_until_reencrypted(
         for position in 0..client.addresses().len() {
             let node = client.at(position).with_timeout(Duration::from_secs(2));
             if let Ok(status) = node.seal_status().await {
-                if reencryption_term(&status) >= rotated.key_term {
+                if reencryption_term(&status) >= rotation_status.key_term {
                     progress.set_message(describe_reencryption(&status));
                 }
                 nodes.push(status);
@@ -411,7 +418,7 @@ async fn wait_until_reencrypted(
             )
             .into());
         }
-        if let Some(status) = completed_rotation_status(rotated, nodes) {
+        if let Some(status) = completed_rotation_status(rotation_status, nodes) {
             return Ok(status);
         }
         tokio::time::sleep(backoff.pause()).await;
@@ -421,16 +428,17 @@ async fn wait_until_reencrypted(
 /// Returns the finishing node's status once the rotation is complete: one node has finished, none is still
 /// working, and every unsealed node has the new key. A node that did no work for this rotation may still
 /// report an earlier one.
-fn completed_rotation_status(rotated: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> {
-    let has_old_keys = |status: &SealStatus| status.key_term.is_some() && status.key_term < rotated.key_term;
+fn completed_rotation_status(rotation_status: &SealStatus, nodes: Vec<SealStatus>) -> Option<SealStatus> {
+    let has_old_keys =
+        |status: &SealStatus| status.key_term.is_some() && status.key_term < rotation_status.key_term;
     if nodes.iter().any(has_old_keys) {
         return None;
     }
-    let mut at_work = nodes;
-    at_work.retain(|status| reencryption_term(status) >= rotated.key_term);
+    let mut rotated_nodes = nodes;
+    rotated_nodes.retain(|status| reencryption_term(status) >= rotation_status.key_term);
     let has_finished = |status: &SealStatus| status.reseal.as_ref().is_some_and(|reseal| reseal.finished);
-    let all_have = at_work.iter().all(has_finished);
-    at_work
+    let all_have = rotated_nodes.iter().all(has_finished);
+    rotated_nodes
         .into_iter()
         .max_by_key(reencryption_term)
         .filter(|_| all_have)
@@ -487,8 +495,11 @@ mod tests {
         let row = row("a", &Ok(waiting.clone()));
         assert_eq!((row[1].as_str(), row[4].as_str()), ("waiting", help));
         let failure = require_all_unsealed(&[("a".to_owned(), waiting)]).unwrap_err();
-        let said = failure.to_string();
-        assert!(said.contains("a is not sealed") && said.contains(help), "{said}");
+        let message = failure.to_string();
+        assert!(
+            message.contains("a is not sealed") && message.contains(help),
+            "{message}"
+        );
     }
 
     #[test]

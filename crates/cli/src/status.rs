@@ -23,32 +23,32 @@ pub struct Status {
 impl Status {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
-        let asked = (0..client.addresses().len()).map(|position| {
+        let requests = (0..client.addresses().len()).map(|position| {
             // A node that is down must not delay the output for long.
             let node = client
                 .at(position)
                 .with_timeout(self.connection.timeout().min(NODE_TIMEOUT));
             async move { node.status().await }
         });
-        let answers = futures::future::join_all(asked).await;
+        let responses = futures::future::join_all(requests).await;
         let addresses: Vec<String> = client
             .addresses()
             .map(|url| url.as_str().trim_end_matches('/').to_owned())
             .collect();
-        let standbys = fetch_standbys(&client, &answers).await;
-        let backups = BackupStatuses::fetch(&client, &answers).await;
-        let as_standby = |answer: &Result<NodeStatus, ClientError>| {
-            let id = answer.as_ref().ok()?.node_id?;
+        let standbys = fetch_standbys(&client, &responses).await;
+        let backups = BackupStatuses::fetch(&client, &responses).await;
+        let find_standby = |response: &Result<NodeStatus, ClientError>| {
+            let id = response.as_ref().ok()?.node_id?;
             standbys.get(id)
         };
         match format {
             Format::Json => {
-                for (position, (address, answer)) in addresses.iter().zip(&answers).enumerate() {
-                    let mut line = match answer {
+                for (position, (address, response)) in addresses.iter().zip(&responses).enumerate() {
+                    let mut line = match response {
                         Ok(status) => json!({"address": address, "status": status}),
                         Err(error) => json!({"address": address, "error": error.to_string()}),
                     };
-                    if let Some(standby) = as_standby(answer) {
+                    if let Some(standby) = find_standby(response) {
                         line["standby"] = json!(standby);
                     }
                     if let Some(backups) = backups.of_node(position) {
@@ -60,11 +60,11 @@ impl Status {
             Format::Text => {
                 let rows: Vec<_> = addresses
                     .iter()
-                    .zip(&answers)
-                    .map(|(address, answer)| row(address, answer, as_standby(answer).is_some()))
+                    .zip(&responses)
+                    .map(|(address, response)| row(address, response, find_standby(response).is_some()))
                     .collect();
                 super::output::write_line(&table(HEADINGS, &rows))?;
-                for (address, notes) in addresses.iter().zip(answers.iter().map(node_warnings)) {
+                for (address, notes) in addresses.iter().zip(responses.iter().map(node_warnings)) {
                     for note in notes {
                         super::output::write_line(&format!("{address}: {note}"))?;
                     }
@@ -72,7 +72,7 @@ impl Status {
                 for standby in &standbys.standbys {
                     super::output::write_line(&super::standby::describe(standby))?;
                 }
-                if let Some(seal) = super::seal::fetch_slots(&client, &answers).await {
+                if let Some(seal) = super::seal::fetch_slots(&client, &responses).await {
                     for line in super::seal::summarize_slots(&seal, seal.slots.len() > 1) {
                         super::output::write_line(&line)?;
                     }
@@ -83,59 +83,62 @@ impl Status {
                 for (address, failure) in backups.failures(&addresses) {
                     super::output::write_line(&format!("{address}: {failure}"))?;
                 }
-                if let Some(note) = differing_grants(&addresses, &answers) {
+                if let Some(note) = differing_grants(&addresses, &responses) {
                     super::output::write_line(&note)?;
                 }
-                if let Some(note) = pending_upgrade(&client, &answers).await {
+                if let Some(note) = pending_upgrade(&client, &responses).await {
                     super::output::write_line(&note)?;
                 }
             }
         }
-        overall_result(answers).map_err(CliError::from)
+        overall_result(responses).map_err(CliError::from)
     }
 }
 
 /// The standbys according to the leader, or otherwise to the first node that responded.
-pub(super) async fn fetch_standbys(client: &Client, answers: &[Result<NodeStatus, ClientError>]) -> Standbys {
-    let is_leader = |answer: &Result<NodeStatus, ClientError>| {
-        answer
+pub(super) async fn fetch_standbys(
+    client: &Client,
+    responses: &[Result<NodeStatus, ClientError>],
+) -> Standbys {
+    let is_leader = |response: &Result<NodeStatus, ClientError>| {
+        response
             .as_ref()
             .is_ok_and(|status| status.role == NodeRole::Leader)
     };
-    let leader = answers.iter().position(is_leader);
-    match leader.or_else(|| answers.iter().position(Result::is_ok)) {
+    let leader = responses.iter().position(is_leader);
+    match leader.or_else(|| responses.iter().position(Result::is_ok)) {
         Some(position) => super::standby::fetch(&client.at(position)).await,
         None => Standbys::default(),
     }
 }
 
 /// Succeeds if any node responded. Otherwise returns the most informative error.
-fn overall_result(answers: Vec<Result<NodeStatus, ClientError>>) -> Result<(), ClientError> {
-    let mut errors = Vec::with_capacity(answers.len());
-    for answer in answers {
-        match answer {
+fn overall_result(responses: Vec<Result<NodeStatus, ClientError>>) -> Result<(), ClientError> {
+    let mut errors = Vec::with_capacity(responses.len());
+    for response in responses {
+        match response {
             Ok(_) => return Ok(()),
             Err(error) => errors.push(error),
         }
     }
     // An error response says more than no response.
-    let telling = |error: &ClientError| match error {
+    let priority = |error: &ClientError| match error {
         ClientError::Denied(_) | ClientError::Invalid(_) | ClientError::NotFound(_) => 3,
         ClientError::Other(_) => 2,
         ClientError::OutcomeUnknown(_) => 1,
         ClientError::Unavailable(_) => 0,
     };
-    errors.sort_by_key(telling);
+    errors.sort_by_key(priority);
     errors.pop().map_or(Ok(()), |error| Err(error.of_reading()))
 }
 
 /// Names the members that keep the state machine version from being raised. Only upgraded nodes can tell.
 pub(super) async fn pending_upgrade(
     client: &Client,
-    answers: &[Result<NodeStatus, ClientError>],
+    responses: &[Result<NodeStatus, ClientError>],
 ) -> Option<String> {
-    for (position, answer) in answers.iter().enumerate() {
-        if answer
+    for (position, response) in responses.iter().enumerate() {
+        if response
             .as_ref()
             .is_ok_and(|status| status.rules_version < NEWEST_STATE_MACHINE_VERSION)
         {
@@ -154,18 +157,21 @@ pub(super) async fn pending_upgrade(
 /// no error.
 pub(super) fn differing_grants(
     addresses: &[String],
-    answers: &[Result<NodeStatus, ClientError>],
+    responses: &[Result<NodeStatus, ClientError>],
 ) -> Option<String> {
-    let mut holders: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (address, status) in addresses.iter().zip(answers) {
+    let mut addresses_by_digest: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (address, status) in addresses.iter().zip(responses) {
         if let Ok(status) = status {
-            holders.entry(&status.grants_digest).or_default().push(address);
+            addresses_by_digest
+                .entry(&status.grants_digest)
+                .or_default()
+                .push(address);
         }
     }
-    if holders.len() < 2 {
+    if addresses_by_digest.len() < 2 {
         return None;
     }
-    let sides: Vec<String> = holders
+    let sides: Vec<String> = addresses_by_digest
         .iter()
         .map(|(digest, addresses)| format!("{} on {}", short_digest(digest), addresses.join(", ")))
         .collect();
@@ -197,9 +203,9 @@ const HEADINGS: [&str; 11] = [
     "STATE-MACHINE",
 ];
 
-fn row(address: &str, answer: &Result<NodeStatus, ClientError>, is_standby: bool) -> [String; 11] {
+fn row(address: &str, response: &Result<NodeStatus, ClientError>, is_standby: bool) -> [String; 11] {
     let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    match answer {
+    match response {
         Err(error) => {
             let mut row: [String; 11] = std::array::from_fn(|_| "-".to_owned());
             address.clone_into(&mut row[0]);
@@ -254,8 +260,8 @@ fn role(role: NodeRole) -> &'static str {
 }
 
 /// The warnings to print below the table for one node.
-pub(super) fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<String> {
-    let status = match answer {
+pub(super) fn node_warnings(response: &Result<NodeStatus, ClientError>) -> Vec<String> {
+    let status = match response {
         Err(error) => return vec![error.to_string()],
         Ok(status) => status,
     };
@@ -275,7 +281,12 @@ pub(super) fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<Str
             .as_ref()
             .map(|reason| format!("sealed: {reason}")),
     );
-    notes.extend(status.waits_for.as_ref().map(|what| format!("waits: {what}")));
+    notes.extend(
+        status
+            .waits_for
+            .as_ref()
+            .map(|dependency| format!("waits: {dependency}")),
+    );
     notes.extend(status.seal_warning.clone());
     notes.extend(
         status
@@ -286,8 +297,8 @@ pub(super) fn node_warnings(answer: &Result<NodeStatus, ClientError>) -> Vec<Str
     notes.extend(status.grants_warning.clone());
     notes.extend(status.reload_errors.iter().cloned());
     if let Some(progress) = status.verification {
-        let (scanned, total) = (progress.scanned_bytes, progress.total_bytes);
-        notes.push(format!("verifying: {scanned} of about {total} bytes read"));
+        let (scanned_bytes, total) = (progress.scanned_bytes, progress.total_bytes);
+        notes.push(format!("verifying: {scanned_bytes} of about {total} bytes read"));
     }
     if status.joint && !status.removed {
         notes.push("a membership change is in progress (joint consensus)".to_owned());
@@ -363,8 +374,8 @@ pub(super) mod tests {
         let mut alone = status("a");
         assert_eq!(node_warnings(&Ok(alone.clone())), Vec::<String>::new());
         alone.quorum_lost = true;
-        let said = node_warnings(&Ok(alone));
-        assert!(said[0].contains("no majority"), "{said:?}");
+        let warnings = node_warnings(&Ok(alone));
+        assert!(warnings[0].contains("no majority"), "{warnings:?}");
     }
 
     #[test]

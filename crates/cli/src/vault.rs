@@ -25,7 +25,7 @@ enum Action {
 impl Vault {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let Action::RootToken { connection } = self.action;
-        let made = connection.client()?.make_root_token().await?;
-        format.print(&made, || made.token.to_string())
+        let response = connection.client()?.make_root_token().await?;
+        format.print(&response, || response.token.to_string())
     }
 }

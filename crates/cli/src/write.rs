@@ -122,7 +122,7 @@ impl CreateVersion {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
         let value = self.value.read_for(&self.name)?;
-        let created = match target.setec() {
+        let create_result = match target.setec() {
             Some(client) => client.create_version(&self.name, self.number, &value).await,
             None => {
                 let store = target.store();
@@ -132,7 +132,7 @@ impl CreateVersion {
                     .map(drop)
             }
         };
-        target.explain("create-version", created).await?;
+        target.explain("create-version", create_result).await?;
         self.value.warn_if_empty(&value, self.number, format);
         format.print(&json!({"name": self.name, "version": self.number}), || {
             format!("version {} is active", self.number)
@@ -143,7 +143,7 @@ impl CreateVersion {
 impl Activate {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
-        let activated = match (self.cas, target.setec()) {
+        let activate_result = match (self.cas, target.setec()) {
             (Some(cas), _) => {
                 target
                     .store()
@@ -153,7 +153,7 @@ impl Activate {
             (None, Some(client)) => client.activate(&self.name, self.number).await,
             (None, None) => target.store().activate(&self.name, self.number).await,
         };
-        target.explain("activate", activated).await?;
+        target.explain("activate", activate_result).await?;
         format.print(&json!({"name": self.name, "active_version": self.number}), || {
             format!("version {} is active", self.number)
         })
@@ -186,12 +186,12 @@ impl Delete {
         }
         self.confirmation
             .require(&format!("Every version of {target} will be destroyed."))?;
-        let deleted = match target.setec() {
+        let delete_result = match target.setec() {
             Some(client) => client.delete_if_exists(&self.name).await,
             None => target.store().delete(&self.name).await.map(Some),
         };
-        let deleted = target.explain("delete", deleted).await?;
-        let text = match deleted {
+        let was_deleted = target.explain("delete", delete_result).await?;
+        let text = match was_deleted {
             Some(true) => "deleted",
             Some(false) if self.name.contains('*') => {
                 "nothing was deleted: no secret has this name, and `delete` takes no patterns"
@@ -199,10 +199,10 @@ impl Delete {
             Some(false) => "nothing was deleted: no secret has this name",
             None => "no secret has this name now; whether one had it before is unknown",
         };
-        format.print(&json!({"name": self.name, "deleted": deleted}), || {
+        format.print(&json!({"name": self.name, "deleted": was_deleted}), || {
             text.to_owned()
         })?;
-        if deleted == Some(false)
+        if was_deleted == Some(false)
             && format == Format::Text
             && let Some(hint) = target.mount_hint().await
         {
@@ -220,11 +220,11 @@ impl DeleteVersion {
         }
         self.confirmation
             .require(&format!("Version {} of {target} will be destroyed.", self.number))?;
-        let destroyed = match target.setec() {
+        let destroy_result = match target.setec() {
             Some(client) => client.delete_version(&self.name, self.number).await,
             None => target.store().destroy_version(&self.name, self.number).await,
         };
-        target.explain("delete-version", destroyed).await?;
+        target.explain("delete-version", destroy_result).await?;
         format.print(
             &json!({"name": self.name, "version": self.number, "deleted": true}),
             || format!("version {} is deleted", self.number),
@@ -234,16 +234,16 @@ impl DeleteVersion {
 
 /// Soft-deletes these versions, or the active one if there are none.
 async fn soft_delete(target: &SecretTarget<'_>, numbers: &[u32], format: Format) -> Result<(), CliError> {
-    let deleted = target.store().soft_delete(target.name, numbers).await;
-    let deleted = target.explain("delete", deleted).await?;
-    format.print(&json!({"name": target.name, "soft_deleted": deleted}), || {
+    let versions = target.store().soft_delete(target.name, numbers).await;
+    let versions = target.explain("delete", versions).await?;
+    format.print(&json!({"name": target.name, "soft_deleted": versions}), || {
         report_versions(
-            &deleted,
+            &versions,
             "soft-deleted",
             "nothing was deleted: the version is already deleted, or does not exist",
         )
     })?;
-    if let (Format::Text, [version]) = (format, deleted.as_slice()) {
+    if let (Format::Text, [version]) = (format, versions.as_slice()) {
         print_stderr(&format!(
             "To restore it: {} {version}",
             target.command("undelete")
@@ -255,11 +255,11 @@ async fn soft_delete(target: &SecretTarget<'_>, numbers: &[u32], format: Format)
 impl Undelete {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
-        let restored = target.store().undelete(&self.name, &self.numbers).await;
-        let restored = target.explain("delete", restored).await?;
-        format.print(&json!({"name": self.name, "restored": restored}), || {
+        let versions = target.store().undelete(&self.name, &self.numbers).await;
+        let versions = target.explain("delete", versions).await?;
+        format.print(&json!({"name": self.name, "restored": versions}), || {
             report_versions(
-                &restored,
+                &versions,
                 "restored",
                 "nothing was restored: there is no such soft-deleted version",
             )
@@ -267,11 +267,11 @@ impl Undelete {
     }
 }
 
-/// Says that these versions are now in `state`, or returns `if_none`.
-fn report_versions(versions: &[u32], state: &str, if_none: &str) -> String {
+/// Says that these versions are now in `state`, or returns `empty_message`.
+fn report_versions(versions: &[u32], state: &str, empty_message: &str) -> String {
     let numbers: Vec<String> = versions.iter().map(u32::to_string).collect();
     match numbers.as_slice() {
-        [] => if_none.to_owned(),
+        [] => empty_message.to_owned(),
         [number] => format!("version {number} is {state}"),
         numbers => format!("versions {} are {state}", numbers.join(", ")),
     }

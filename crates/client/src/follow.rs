@@ -200,8 +200,8 @@ impl Follower {
                 "" => None,
                 json => Some(parse_event(json)?),
             };
-            if let Some(received) = &event {
-                check_log(&mut self.log_name, &received.event.source)?;
+            if let Some(message) = &event {
+                check_log(&mut self.log_name, &message.event.source)?;
             }
             let Some(after) = block.id else {
                 if event.as_ref().and_then(closing_reason) == Some(ClosingReason::Finished) {
@@ -263,7 +263,7 @@ pub(super) async fn connect_with(
     loop {
         let mut reasons = Vec::new();
         // A rejected client certificate is fatal only if every node rejects it.
-        let mut refusals = Vec::new();
+        let mut rejections = Vec::new();
         for _ in 0..client.addresses.len() {
             let position = client.preferred.load(Ordering::Relaxed) % client.addresses.len();
             let address = &client.addresses[position];
@@ -273,14 +273,14 @@ pub(super) async fn connect_with(
                 Err(OpenError::Here(reason)) => reasons.push(format!("{}: {reason}", origin(address))),
                 Err(OpenError::Certificate(reason)) => {
                     let reason = format!("{}: {reason}", origin(address));
-                    refusals.push(ClientError::Denied(reason.clone()));
+                    rejections.push(ClientError::Denied(reason.clone()));
                     reasons.push(reason);
                 }
             }
             client.preferred.store(position + 1, Ordering::Relaxed);
         }
-        if refusals.len() == client.addresses.len()
-            && let Some(error) = refusals.into_iter().next()
+        if rejections.len() == client.addresses.len()
+            && let Some(error) = rejections.into_iter().next()
         {
             return Err(error);
         }
@@ -301,7 +301,7 @@ async fn open(
     let url = address
         .join(&format!("{ROOT}/{target}"))
         .expect("an origin and an absolute path are a URL");
-    let refused = |error: reqwest::Error| OpenError::Here(outbound::describe(error));
+    let to_error = |error: reqwest::Error| OpenError::Here(outbound::describe(error));
     let slow = |_| OpenError::Here("the request timed out".to_owned());
     let request = match json {
         None => client.http.get(url),
@@ -311,8 +311,8 @@ async fn open(
             .header(CONTENT_TYPE, "application/json")
             .body(json.clone()),
     };
-    let asking = timeout(OPEN_TIMEOUT, request.send());
-    let mut response = match asking.await.map_err(slow)? {
+    let pending_response = timeout(OPEN_TIMEOUT, request.send());
+    let mut response = match pending_response.await.map_err(slow)? {
         Ok(response) => response,
         Err(error) => {
             return Err(match client.certificate_rejection(address, &error).await {
@@ -331,7 +331,7 @@ async fn open(
         && let Some(chunk) = timeout(OPEN_TIMEOUT, response.chunk())
             .await
             .map_err(slow)?
-            .map_err(refused)?
+            .map_err(to_error)?
     {
         body.extend_from_slice(&chunk);
     }
@@ -384,10 +384,10 @@ fn parse_event(json: &str) -> Result<Received, ClientError> {
     })
 }
 
-fn closing_reason(received: &Received) -> Option<ClosingReason> {
-    if received.event.kind != ClosingEvent::KIND {
+fn closing_reason(message: &Received) -> Option<ClosingReason> {
+    if message.event.kind != ClosingEvent::KIND {
         return None;
     }
-    let closing: ClosingEvent = serde_json::from_value(received.event.data.clone()).ok()?;
-    Some(closing.reason)
+    let closing_event: ClosingEvent = serde_json::from_value(message.event.data.clone()).ok()?;
+    Some(closing_event.reason)
 }

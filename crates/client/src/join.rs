@@ -26,14 +26,14 @@ impl Client {
     /// Enrolls this device with an auth key. If it awaits approval, repeat the same request until it returns
     /// a certificate.
     pub async fn join(&self, request: &Join) -> Result<JoinResponse, ClientError> {
-        let joining = self.post_json("join", request, Repetition::Harmless);
-        joining.await.map_err(ClientError::of_reading)
+        let response = self.post_json("join", request, Repetition::Harmless);
+        response.await.map_err(ClientError::of_reading)
     }
 
     /// Returns this device's next certificate. Requires its current certificate.
     pub async fn renew(&self, request: &Renew) -> Result<IssuedDeviceCertificate, ClientError> {
-        let renewing = self.post_json("renew", request, Repetition::Harmless);
-        renewing.await.map_err(ClientError::of_reading)
+        let response = self.post_json("renew", request, Repetition::Harmless);
+        response.await.map_err(ClientError::of_reading)
     }
 
     /// Returns this device's record, and marks the device as in use. Requires its certificate.

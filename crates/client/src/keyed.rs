@@ -56,7 +56,7 @@ pub struct KeyedAnswer {
 impl KeyedClient {
     /// Creates a client of another server, such as a Vault to import from.
     ///
-    /// The server's certificate is verified with `authority`, or with the system's CAs if that is `None`.
+    /// The server's certificate is verified with `ca_path`, or with the system's CAs if that is `None`.
     /// Proxy settings in the environment apply.
     ///
     /// # Errors
@@ -64,12 +64,12 @@ impl KeyedClient {
     /// `allow_http` is set.
     pub fn of_server(
         address: &str,
-        authority: Option<&Path>,
+        ca_path: Option<&Path>,
         allow_http: bool,
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let address = parse_server(address, allow_http)?;
-        let http = outbound::server_client_builder(&address, ServerTrust::from_file(authority)?);
+        let http = outbound::server_client_builder(&address, ServerTrust::from_file(ca_path)?);
         Ok(Self {
             client: Client::from_builder(http, [address].into(), None, timeout)?,
             headers: HeaderMap::new(),
@@ -102,22 +102,22 @@ impl KeyedClient {
         self
     }
 
-    /// Adds a header to every request. Returns `None` if `presented` is not a valid header value.
+    /// Adds a header to every request. Returns `None` if `credential` is not a valid header value.
     ///
     /// # Panics
     /// If `header` is not a valid lower-case header name.
-    pub fn presenting(mut self, header: &'static str, presented: &str) -> Option<Self> {
-        let mut presented = HeaderValue::from_str(presented).ok()?;
-        presented.set_sensitive(true);
-        self.headers.insert(HeaderName::from_static(header), presented);
+    pub fn presenting(mut self, header: &'static str, credential: &str) -> Option<Self> {
+        let mut credential = HeaderValue::from_str(credential).ok()?;
+        credential.set_sensitive(true);
+        self.headers.insert(HeaderName::from_static(header), credential);
         Some(self)
     }
 
     /// Sends a GET to an absolute path, and retries while the server is busy, sealed or unreachable. Other
     /// error statuses are returned as a [`KeyedAnswer`].
     pub async fn get(&self, path: &str) -> Result<KeyedAnswer, ClientError> {
-        let asked = self.send_request(Method::GET, path, Bytes::new(), Repetition::Harmless);
-        asked.await.map_err(ClientError::of_reading)
+        let response = self.send_request(Method::GET, path, Bytes::new(), Repetition::Harmless);
+        response.await.map_err(ClientError::of_reading)
     }
 
     /// Sends `body` as JSON. The request is retried like [`Self::get`], so **it must be idempotent**.
@@ -206,8 +206,8 @@ impl KeyedAnswer {
     /// Parses the body as JSON, whatever the status. Errors never quote the body.
     pub fn read<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ClientError> {
         serde_json::from_slice(&self.body).map_err(|error| {
-            let place = format!("line {}, column {}", error.line(), error.column());
-            ClientError::Other(format!("cannot parse the server's response ({place})"))
+            let location = format!("line {}, column {}", error.line(), error.column());
+            ClientError::Other(format!("cannot parse the server's response ({location})"))
         })
     }
 
@@ -258,8 +258,8 @@ pub(super) fn error_message(body: &[u8]) -> String {
         #[serde(default)]
         message: Option<String>,
     }
-    let reasons = serde_json::from_slice::<ErrorMessages>(body).map(|parsed| {
-        let reasons = parsed.errors.into_iter().chain(parsed.message);
+    let reasons = serde_json::from_slice::<ErrorMessages>(body).map(|messages| {
+        let reasons = messages.errors.into_iter().chain(messages.message);
         reasons.collect::<Vec<_>>().join("; ")
     });
     let text = match reasons {

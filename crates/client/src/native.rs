@@ -403,8 +403,8 @@ impl Client {
         body: Bytes,
         repetition: Repetition,
     ) -> Result<T, ClientError> {
-        let answer = self.send_native(method, path, body, repetition).await?;
-        serde_json::from_slice(&answer)
+        let response_body = self.send_native(method, path, body, repetition).await?;
+        serde_json::from_slice(&response_body)
             .map_err(|error| ClientError::Other(format!("cannot parse the node's response: {error}")))
     }
 

@@ -48,13 +48,13 @@ impl Omission {
         let start = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
         let directories = listing.denied_directories.iter().map(String::as_str);
         let directories = directories.chain(listing.is_list_denied.then_some(start));
-        let deleted = listing
+        let deleted_secrets = listing
             .secrets
             .iter()
             .filter(|secret| secret.active.is_none() && !secret.is_metadata_hidden);
-        let deleted = deleted.map(|secret| Self::new(&secret.name, OmissionReason::NoValue));
+        let deleted_secrets = deleted_secrets.map(|secret| Self::new(&secret.name, OmissionReason::NoValue));
         let directories = directories.map(|directory| Self::new(directory, OmissionReason::ListDenied));
-        directories.chain(deleted).collect()
+        directories.chain(deleted_secrets).collect()
     }
 
     fn new(name: &str, reason: OmissionReason) -> Self {

@@ -83,13 +83,13 @@ impl<Row: ReportRow> Report<Row> {
         let Some(lines) = &mut self.lines else {
             return Ok(None);
         };
-        let interrupted =
+        let incomplete_error =
             |reason: &str| ClientError::Unavailable(format!("the report is incomplete: {reason}"));
         let line = match timeout(STREAM_READ_TIMEOUT, lines.next()).await {
             Ok(Some(Ok(line))) => line,
-            Ok(Some(Err(error))) => return Err(interrupted(&error.to_string())),
-            Ok(None) => return Err(interrupted("the node closed the connection")),
-            Err(_) => return Err(interrupted("the node stopped sending")),
+            Ok(Some(Err(error))) => return Err(incomplete_error(&error.to_string())),
+            Ok(None) => return Err(incomplete_error("the node closed the connection")),
+            Err(_) => return Err(incomplete_error("the node stopped sending")),
         };
         match serde_json::from_str::<ReportLine<Row>>(&line) {
             Ok(ReportLine::Error(error)) => Err(error_from_code(error.code, error.message)),

@@ -151,8 +151,8 @@ impl Client {
     }
 
     async fn read(&self, method: &str, body: Bytes) -> Result<Response, ClientError> {
-        let answered = self.call(method, body, Repetition::Harmless).await;
-        answered.map_err(ClientError::of_reading)
+        let response = self.call(method, body, Repetition::Harmless).await;
+        response.map_err(ClientError::of_reading)
     }
 
     async fn call(&self, method: &str, body: Bytes, repetition: Repetition) -> Result<Response, ClientError> {
@@ -224,10 +224,10 @@ pub(super) fn end_with_value(frame: &str, value: &[u8]) -> Bytes {
     let mut body = Zeroizing::new(Vec::with_capacity(frame.len() + base64_length + 2));
     body.extend_from_slice(frame.as_bytes());
     body.resize(frame.len() + base64_length, 0);
-    let written = STANDARD
+    let written_bytes = STANDARD
         .encode_slice(value, &mut body[frame.len()..])
         .expect("the buffer has base64's length");
-    debug_assert_eq!(written, base64_length);
+    debug_assert_eq!(written_bytes, base64_length);
     body.extend_from_slice(b"\"}");
     Bytes::from_owner(body)
 }
@@ -248,14 +248,14 @@ fn decode_value(response: &Response) -> Result<SecretValue, ClientError> {
     let refuse = |reason: &dyn std::fmt::Display| {
         ClientError::Other(format!("cannot parse the node's response: {reason}"))
     };
-    let encoded: ValueResponse<'_> =
+    let value_response: ValueResponse<'_> =
         serde_json::from_slice(&response.body).map_err(|error| refuse(&error))?;
     // Go writes an empty byte slice as "" or null.
-    let base64 = encoded.value.as_deref().unwrap_or_default();
+    let base64 = value_response.value.as_deref().unwrap_or_default();
     let value = STANDARD.decode(base64).map_err(|error| refuse(&error))?;
     Ok(SecretValue {
         value: Zeroizing::new(value),
-        version: encoded.version,
+        version: value_response.version,
     })
 }
 

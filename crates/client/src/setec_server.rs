@@ -8,18 +8,18 @@ impl Client {
     /// Creates a client of an upstream setec server, which supports only the basic secret methods, such as
     /// [`Self::list`] and [`Self::get`].
     ///
-    /// The server's certificate is verified with `authority`, or with the system's CAs if that is `None`.
+    /// The server's certificate is verified with `ca_path`, or with the system's CAs if that is `None`.
     /// Proxy settings in the environment apply, because some hosts reach their tailnet only through a proxy.
     ///
     /// # Errors
     /// The address or the CA file cannot be used.
     pub fn of_setec_server(
         address: &str,
-        authority: Option<&Path>,
+        ca_path: Option<&Path>,
         timeout: Duration,
     ) -> Result<Self, SettingsError> {
         let address = parse_address(address)?;
-        let http = outbound::server_client_builder(&address, ServerTrust::from_file(authority)?);
+        let http = outbound::server_client_builder(&address, ServerTrust::from_file(ca_path)?);
         Self::from_builder(http, [address].into(), None, timeout)
     }
 }

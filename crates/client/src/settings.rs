@@ -56,8 +56,8 @@ impl Settings {
 }
 
 impl From<FileError> for SettingsError {
-    fn from(fault: FileError) -> Self {
-        Self(fault.to_string())
+    fn from(error: FileError) -> Self {
+        Self(error.to_string())
     }
 }
 
@@ -77,13 +77,13 @@ pub(super) fn parse_server(address: &str, allow_http: bool) -> Result<reqwest::U
 
 fn parse(address: &str, schemes: &[&str]) -> Result<reqwest::Url, SettingsError> {
     let address = address.trim().trim_end_matches('/');
-    let spelled = if address.contains("://") {
+    let full_address = if address.contains("://") {
         address.to_owned()
     } else {
         format!("https://{address}")
     };
     let refuse = |reason: &str| SettingsError(format!("address {address:?}: {reason}"));
-    let url = reqwest::Url::parse(&spelled).map_err(|error| refuse(&error.to_string()))?;
+    let url = reqwest::Url::parse(&full_address).map_err(|error| refuse(&error.to_string()))?;
     if !schemes.contains(&url.scheme()) {
         return Err(refuse(&format!("the scheme must be {}", schemes.join(" or "))));
     }

@@ -267,7 +267,7 @@ impl StoreClient {
             Err(error) if options.cas.is_none() && self.can_use_setec(&error) => {
                 self.put_through_setec(name, value, options.activate).await
             }
-            written => written,
+            response => response,
         }
     }
 
@@ -316,7 +316,7 @@ impl StoreClient {
             Err(ClientError::Invalid(reason)) if reason.contains(UNKNOWN_FIELD) => {
                 Err(ClientError::Other(NEEDS_NEWER_NODE.to_owned()))
             }
-            changed => changed.map(drop),
+            response => response.map(drop),
         }
     }
 
@@ -360,7 +360,7 @@ impl StoreClient {
         };
         match self.activate_checked(name, to, from).await {
             Err(error) if error.needs_newer_node() => self.activate(name, to).await?,
-            activated => activated?,
+            response => response?,
         }
         Ok(Rollback { from, to })
     }
@@ -386,8 +386,8 @@ impl StoreClient {
     /// Permanently destroys a version that is not active. Requires `delete`. **Not idempotent.**
     pub async fn destroy_version(&self, name: &str, version: u32) -> Result<(), ClientError> {
         let request = self.version_request(name, version);
-        let changed = self.change_versions("store/destroy-version", &request, Repetition::Harmful);
-        changed.await.map(drop)
+        let response = self.change_versions("store/destroy-version", &request, Repetition::Harmful);
+        response.await.map(drop)
     }
 
     /// Permanently destroys a secret with all its versions, and returns whether it existed. Requires `delete`. **Not
@@ -425,8 +425,8 @@ impl StoreClient {
         request: &impl Serialize,
         repetition: Repetition,
     ) -> Result<Vec<u32>, ClientError> {
-        let changed: VersionsChanged = self.client.post_new_route(route, request, repetition).await?;
-        Ok(changed.versions)
+        let response: VersionsChanged = self.client.post_new_route(route, request, repetition).await?;
+        Ok(response.versions)
     }
 
     fn secret_request(&self, name: &str) -> SecretRequest {
@@ -454,8 +454,8 @@ impl StoreClient {
     }
 
     async fn list_through_setec(&self, prefix: &str) -> Result<Vec<SecretSummary>, ClientError> {
-        let listed = self.client.list().await?.into_iter();
-        let summaries = listed
+        let secrets = self.client.list().await?.into_iter();
+        let summaries = secrets
             .filter(|secret| secret.name.starts_with(prefix))
             .map(|secret| {
                 let mut summary = SecretSummary::default();
@@ -481,16 +481,17 @@ impl StoreClient {
 
     async fn get_one_through_setec(&self, secret: SecretSelector) -> Result<Option<NamedValue>, ClientError> {
         let name = secret.name;
-        let found = match secret.unless_version {
+        let secret_value = match secret.unless_version {
             Some(version) => self.client.get_if_changed(&name, version).await,
             None => self.client.get(&name, secret.version).await.map(Some),
         };
-        let found = found.map_err(|error| match error {
+        let secret_value = secret_value.map_err(|error| match error {
             ClientError::NotFound(reason) => ClientError::NotFound(format!("{reason}: {name:?}")),
             ClientError::Denied(reason) => ClientError::Denied(format!("{reason}: {name:?}")),
             error => error,
         })?;
-        Ok(found.map(|found| NamedValue::new(name, found.version, found.value.into())))
+        Ok(secret_value
+            .map(|secret_value| NamedValue::new(name, secret_value.version, secret_value.value.into())))
     }
 
     async fn put_through_setec(
@@ -499,17 +500,17 @@ impl StoreClient {
         value: &[u8],
         activate: bool,
     ) -> Result<VersionWritten, ClientError> {
-        let mut written = VersionWritten::default();
-        (written.version, written.is_new) = (self.client.put(name, value).await?, true);
-        written.is_active = if activate {
-            self.client.activate(name, written.version).await?;
+        let mut response = VersionWritten::default();
+        (response.version, response.is_new) = (self.client.put(name, value).await?, true);
+        response.is_active = if activate {
+            self.client.activate(name, response.version).await?;
             true
         } else {
             // The caller may lack `info`. Version 1 is a secret's first, which is always activated.
             let info = self.client.info(name).await;
-            info.map_or(1, |info| info.active_version) == written.version
+            info.map_or(1, |info| info.active_version) == response.version
         };
-        Ok(written)
+        Ok(response)
     }
 }
 

@@ -34,16 +34,18 @@ pub(super) async fn explain(
     error: &reqwest::Error,
     tls: Option<&Arc<ClientConfig>>,
 ) -> Option<CertificateRejection> {
-    let said = match (tls_error(error), tls) {
-        (Some(said), _) => Some(said),
+    let cause = match (tls_error(error), tls) {
+        (Some(cause), _) => Some(cause),
         (None, Some(tls)) if !error.is_connect() && !error.is_timeout() => {
             probe_tls_alert(address, tls.clone()).await
         }
         _ => None,
     };
-    let own = tls.and_then(|tls| own_certificate(tls));
-    match said? {
-        TlsError::AlertReceived(alert) => describe_alert(alert, own.as_ref()).map(CertificateRejection::Ours),
+    let client_certificate = tls.and_then(|tls| own_certificate(tls));
+    match cause? {
+        TlsError::AlertReceived(alert) => {
+            describe_alert(alert, client_certificate.as_ref()).map(CertificateRejection::Ours)
+        }
         TlsError::InvalidCertificate(error) => {
             let reason = certificate_problem(&error);
             Some(CertificateRejection::Nodes(format!(
@@ -59,12 +61,12 @@ async fn probe_tls_alert(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsErr
     let host = address.host_str()?.trim_matches(['[', ']']);
     let port = address.port_or_known_default()?;
     let name = ServerName::try_from(host.to_owned()).ok()?;
-    let listening = async {
+    let probe = async {
         let stream = TcpStream::connect((host, port)).await?;
         let mut stream = TlsConnector::from(tls).connect(name, stream).await?;
         stream.read_u8().await
     };
-    let error = timeout(ALERT_TIMEOUT, listening).await.ok()?.err()?;
+    let error = timeout(ALERT_TIMEOUT, probe).await.ok()?.err()?;
     tls_error(&error)
 }
 
@@ -75,12 +77,15 @@ fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {
 }
 
 /// Describes an alert. Returns `None` if it is not about the client certificate.
-fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>) -> Option<String> {
-    let own = own.map(CertificateDer::as_ref);
-    let parsed = own.and_then(|own| X509Certificate::from_der(own).ok());
-    let parsed = parsed.as_ref().map(|(_, parsed)| parsed);
-    let said = match alert {
-        AlertDescription::CertificateExpired => match parsed.and_then(describe_validity_problem) {
+fn describe_alert(
+    alert: AlertDescription,
+    client_certificate: Option<&CertificateDer<'static>>,
+) -> Option<String> {
+    let der = client_certificate.map(CertificateDer::as_ref);
+    let certificate = der.and_then(|der| X509Certificate::from_der(der).ok());
+    let certificate = certificate.as_ref().map(|(_, certificate)| certificate);
+    let description = match alert {
+        AlertDescription::CertificateExpired => match certificate.and_then(describe_validity_problem) {
             Some(reason) => format!("the client certificate {reason}"),
             None => "the client certificate is expired or not yet valid by the node's clock, but valid by \
                  this host's; check both clocks"
@@ -97,8 +102,8 @@ fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>
         | AlertDescription::UnsupportedCertificate
         | AlertDescription::CertificateUnknown
         | AlertDescription::AccessDenied => {
-            let unnamed = own.and_then(|own| CertificateSubject::from_der(own).err());
-            match unnamed {
+            let subject_error = der.and_then(|der| CertificateSubject::from_der(der).err());
+            match subject_error {
                 Some(reason) => format!("the client certificate was rejected: {reason}"),
                 None if alert == AlertDescription::UnsupportedCertificate => {
                     "the client certificate lacks the extended key usage clientAuth".to_owned()
@@ -108,7 +113,7 @@ fn describe_alert(alert: AlertDescription, own: Option<&CertificateDer<'static>>
         }
         _ => return None,
     };
-    Some(said)
+    Some(description)
 }
 
 fn describe_validity_problem(certificate: &X509Certificate<'_>) -> Option<String> {
@@ -158,8 +163,8 @@ mod tests {
             (AlertDescription::UnsupportedCertificate, "clientAuth"),
             (AlertDescription::BadCertificate, "was rejected"),
         ] {
-            let said = describe_alert(alert, Some(&own)).expect("words");
-            assert!(said.contains(part), "{said}");
+            let description = describe_alert(alert, Some(&own)).expect("words");
+            assert!(description.contains(part), "{description}");
         }
         assert_eq!(describe_alert(AlertDescription::InternalError, Some(&own)), None);
     }
@@ -172,8 +177,9 @@ mod tests {
             (now + DAY, now + 3 * DAY, "is not valid before"),
         ] {
             let own = certificate(Validity { from, until });
-            let said = describe_alert(AlertDescription::CertificateExpired, Some(&own)).expect("words");
-            assert!(said.contains(part), "{said}");
+            let description =
+                describe_alert(AlertDescription::CertificateExpired, Some(&own)).expect("words");
+            assert!(description.contains(part), "{description}");
         }
     }
 }

@@ -222,16 +222,20 @@ impl Client {
         loop {
             let mut wait = jittered(backoff.pause());
             // A rejected client certificate is fatal only if every node rejects it.
-            let mut refusals = Vec::new();
+            let mut rejections = Vec::new();
             for offset in 0..self.addresses.len() {
                 let position = (first + offset) % self.addresses.len();
                 let address = &self.addresses[position];
-                let left = deadline.saturating_duration_since(Instant::now());
-                if left.is_zero() {
+                let remaining = deadline.saturating_duration_since(Instant::now());
+                if remaining.is_zero() {
                     break;
                 }
                 match self
-                    .attempt(address, &request, self.attempt_timeout(left, request.repetition))
+                    .attempt(
+                        address,
+                        &request,
+                        self.attempt_timeout(remaining, request.repetition),
+                    )
                     .await
                 {
                     Attempt::Answered(response) => {
@@ -244,7 +248,7 @@ impl Client {
                     }
                     Attempt::Refused(error) => {
                         reasons.insert(position, error.to_string());
-                        refusals.push(error);
+                        rejections.push(error);
                     }
                     Attempt::Unknown(reason) => {
                         let reason = format!("{}: {reason}", origin(address));
@@ -257,8 +261,8 @@ impl Client {
                     }
                 }
             }
-            if refusals.len() == self.addresses.len()
-                && let Some(error) = refusals.into_iter().next()
+            if rejections.len() == self.addresses.len()
+                && let Some(error) = rejections.into_iter().next()
             {
                 return Err(if perhaps_done {
                     ClientError::OutcomeUnknown(error.to_string())
@@ -281,11 +285,11 @@ impl Client {
     /// The timeout of one attempt: all remaining time if the request cannot be retried, and otherwise a
     /// fraction, so that a node that hangs leaves time for the others. By default that is 6 s, and a node
     /// reports within 5 s why it cannot serve.
-    fn attempt_timeout(&self, left: Duration, repetition: Repetition) -> Duration {
+    fn attempt_timeout(&self, remaining: Duration, repetition: Repetition) -> Duration {
         match repetition {
-            Repetition::Harmful => left,
-            Repetition::Harmless if self.addresses.len() == 1 => left,
-            Repetition::Harmless => left.min((self.timeout * 2 / 5).max(ATTEMPT_TIMEOUT_MIN)),
+            Repetition::Harmful => remaining,
+            Repetition::Harmless if self.addresses.len() == 1 => remaining,
+            Repetition::Harmless => remaining.min((self.timeout * 2 / 5).max(ATTEMPT_TIMEOUT_MIN)),
         }
     }
 
@@ -293,14 +297,14 @@ impl Client {
         let url = address
             .join(&request.path)
             .expect("an origin and an absolute path are a URL");
-        let sending = self
+        let pending_response = self
             .http
             .request(request.method.clone(), url)
             .headers(request.headers.clone())
             .body(request.body.clone())
             .timeout(time)
             .send();
-        let response = match sending.await {
+        let response = match pending_response.await {
             Ok(response) => response,
             Err(error) => return self.classify_request_error(address, error).await,
         };

@@ -88,8 +88,8 @@ impl DevClusterInfo {
     }
 
     /// Reads the file from a development cluster's directory.
-    pub fn read(folder: &Path) -> Result<Self, DevError> {
-        let path = folder.join("dev.json");
+    pub fn read(directory: &Path) -> Result<Self, DevError> {
+        let path = directory.join("dev.json");
         let text = fs::read_to_string(&path)
             .map_err(|error| DevError::at(&path, format!("{error} (is `conclave dev` running?)")))?;
         serde_json::from_str(&text).map_err(|error| DevError::at(&path, error))
@@ -104,7 +104,7 @@ impl DevClusterInfo {
     pub fn environment(&self) -> Vec<(&'static str, String)> {
         let addresses: Vec<&str> = self.nodes.iter().map(|node| node.api.as_str()).collect();
         let path = |path: &Path| path.to_string_lossy().into_owned();
-        let ours = [
+        let native_variables = [
             ("CONCLAVE_ADDRESSES", addresses.join(",")),
             ("CONCLAVE_CA", path(&self.ca)),
             ("CONCLAVE_CLIENT_CERT", path(&self.client_cert)),
@@ -114,7 +114,11 @@ impl DevClusterInfo {
         let vaults = vaults.into_iter().filter(|_| !self.root_token.is_empty());
         let scaleways = self.scaleway.iter();
         let scaleways = scaleways.flat_map(|access| access.environment(self.first_address()));
-        ours.into_iter().chain(vaults).chain(scaleways).collect()
+        native_variables
+            .into_iter()
+            .chain(vaults)
+            .chain(scaleways)
+            .collect()
     }
 
     fn first_address(&self) -> String {

@@ -33,7 +33,7 @@ async fn link_at(client: &TokenClient, root_token: &str) -> Result<Option<String
     let request = client
         .request(Method::POST, path)
         .header("x-vault-wrap-ttl", LINK_TTL);
-    let wrapped = expect_success(path, request.json(&json!({ "token": root_token }))).await?;
-    let code = text_at(&wrapped, "/wrap_info/token")?;
+    let response = expect_success(path, request.json(&json!({ "token": root_token }))).await?;
+    let code = text_at(&response, "/wrap_info/token")?;
     Ok(Some(format!("{}/ui/#code={code}", client.address)))
 }

@@ -82,7 +82,11 @@ impl LayoutOptions {
 
 impl Layout {
     /// Creates a cluster's files in an empty directory.
-    pub fn make(folder: &ClusterDirectory, ports: &Ports, options: &LayoutOptions) -> Result<Self, DevError> {
+    pub fn make(
+        directory: &ClusterDirectory,
+        ports: &Ports,
+        options: &LayoutOptions,
+    ) -> Result<Self, DevError> {
         if options.nodes == 0
             || options.nodes > LayoutOptions::MOST_NODES
             || options.nodes != ports.nodes().len()
@@ -93,10 +97,10 @@ impl Layout {
                 LayoutOptions::MOST_NODES
             )));
         }
-        let layout = Self::from_ports(folder.path(), options.seal, ports.nodes());
-        let authorities = create_shared_files(&layout)?;
+        let layout = Self::from_ports(directory.path(), options.seal, ports.nodes());
+        let ca = create_shared_files(&layout)?;
         for node in &layout.nodes {
-            create_node_files(&layout, node, &authorities, options)?;
+            create_node_files(&layout, node, &ca, options)?;
         }
         if options.dev {
             layout.set_root_token(None)?;
@@ -105,10 +109,10 @@ impl Layout {
     }
 
     /// Finds the files of an existing cluster. Returns `None` if there is none.
-    pub fn find(folder: &ClusterDirectory) -> Result<Option<Self>, DevError> {
+    pub fn find(directory: &ClusterDirectory) -> Result<Option<Self>, DevError> {
         let (mut ports, mut seal) = (Vec::new(), Seal::Keyfile);
         loop {
-            let config = folder.path().join(node_name(ports.len())).join(CONFIG);
+            let config = directory.path().join(node_name(ports.len())).join(CONFIG);
             if !config.exists() {
                 break;
             }
@@ -122,17 +126,17 @@ impl Layout {
                 seal = Seal::Shamir;
             }
         }
-        Ok((!ports.is_empty()).then(|| Self::from_ports(folder.path(), seal, &ports)))
+        Ok((!ports.is_empty()).then(|| Self::from_ports(directory.path(), seal, &ports)))
     }
 
     /// Changes the nodes' ports. All nodes must be stopped.
     pub fn move_to(&self, ports: &Ports) -> Result<Self, DevError> {
-        let moved = Self::from_ports(&self.folder, self.seal, ports.nodes());
-        assert_eq!(moved.nodes.len(), self.nodes.len(), "each node gets ports");
-        for node in &moved.nodes {
-            let wrong = |error: String| DevError::at(&node.config, error);
+        let new_layout = Self::from_ports(&self.folder, self.seal, ports.nodes());
+        assert_eq!(new_layout.nodes.len(), self.nodes.len(), "each node gets ports");
+        for node in &new_layout.nodes {
+            let config_error = |error: String| DevError::at(&node.config, error);
             let mut config = read_config(&node.config)?;
-            let nodes: Vec<Table> = moved.nodes.iter().map(address).collect();
+            let nodes: Vec<Table> = new_layout.nodes.iter().map(address).collect();
             for (section, key, value) in [
                 ("api", "listen", listen_address(node.ports.api).into()),
                 ("cluster", "listen", listen_address(node.ports.cluster).into()),
@@ -143,24 +147,24 @@ impl Layout {
                     .entry(section)
                     .or_insert_with(|| Table::new().into())
                     .as_table_mut();
-                let section = section.ok_or_else(|| wrong(format!("{key} has no section")))?;
+                let section = section.ok_or_else(|| config_error(format!("{key} has no section")))?;
                 section.insert(key.to_owned(), value);
             }
             write_config(&node.config, &config)?;
         }
-        Ok(moved)
+        Ok(new_layout)
     }
 
     /// Sets the root token. With `None`, an existing token is kept or a new one is generated. All nodes must
     /// be stopped.
-    pub fn set_root_token(&self, chosen: Option<&str>) -> Result<(), DevError> {
+    pub fn set_root_token(&self, custom_token: Option<&str>) -> Result<(), DevError> {
         let path = self.root_token_file();
-        let written = match chosen {
+        let write_result = match custom_token {
             Some(token) => RootToken::write(token, &path),
             None if path.exists() => Ok(()),
             None => RootToken::write(&new_token(), &path),
         };
-        written.map_err(|error| DevError::at(&path, error))?;
+        write_result.map_err(|error| DevError::at(&path, error))?;
         for node in &self.nodes {
             let mut config = read_config(&node.config)?;
             // A cluster that an older version created does not have this key.
@@ -177,7 +181,7 @@ impl Layout {
 
     /// Reads the root token.
     pub fn root_token(&self) -> Result<Zeroizing<String>, DevError> {
-        RootToken::text_in(&self.root_token_file()).map_err(|fault| DevError(fault.to_string()))
+        RootToken::text_in(&self.root_token_file()).map_err(|error| DevError(error.to_string()))
     }
 
     /// The path of the root token.
@@ -248,20 +252,20 @@ impl Layout {
         self.folder.join("dev.json")
     }
 
-    fn from_ports(folder: &Path, seal: Seal, ports: &[NodePorts]) -> Self {
+    fn from_ports(directory: &Path, seal: Seal, ports: &[NodePorts]) -> Self {
         let node = |(position, ports): (usize, &NodePorts)| {
             let name = node_name(position);
-            let own = folder.join(&name);
+            let node_directory = directory.join(&name);
             NodeLayout {
                 name,
-                config: own.join(CONFIG),
-                data_dir: own.join(DATA),
-                log: own.join("node.log"),
+                config: node_directory.join(CONFIG),
+                data_dir: node_directory.join(DATA),
+                log: node_directory.join("node.log"),
                 ports: *ports,
             }
         };
         Self {
-            folder: folder.to_owned(),
+            folder: directory.to_owned(),
             seal,
             nodes: ports.iter().enumerate().map(node).collect(),
         }
@@ -319,19 +323,19 @@ pub(super) fn node_name(position: usize) -> String {
 }
 
 fn create_shared_files(layout: &Layout) -> Result<CertificateAuthority, DevError> {
-    let folder = layout.folder();
+    let directory = layout.folder();
     let validity = Validity::days(VALID_DAYS);
     let nodes = CertificateAuthority::generate(CaKind::Nodes, CLUSTER_NAME, validity)?;
-    nodes.write(&folder.join("ca.pem"), &folder.join("node-ca.key"))?;
+    nodes.write(&directory.join("ca.pem"), &directory.join("node-ca.key"))?;
     let clients = CertificateAuthority::generate(CaKind::Clients, CLUSTER_NAME, validity)?;
-    clients.write(&folder.join("client-ca.pem"), &folder.join("client-ca.key"))?;
+    clients.write(&directory.join("client-ca.pem"), &directory.join("client-ca.key"))?;
     let client = ClientName::parse(CLIENT).expect("the name is a URI");
-    write(&clients.issue_client(&client, validity)?, folder, "client")?;
+    write(&clients.issue_client(&client, validity)?, directory, "client")?;
     if layout.seal == Seal::Keyfile {
         let seal_key = layout.seal_key();
         generate_seal_key(&seal_key).map_err(|error| DevError::at(&seal_key, error))?;
     }
-    let grants = folder.join("grants.toml");
+    let grants = directory.join("grants.toml");
     fs::write(&grants, GRANTS).map_err(|error| DevError::at(&grants, error))?;
     Ok(nodes)
 }
@@ -339,25 +343,25 @@ fn create_shared_files(layout: &Layout) -> Result<CertificateAuthority, DevError
 fn create_node_files(
     layout: &Layout,
     node: &NodeLayout,
-    authority: &CertificateAuthority,
+    ca: &CertificateAuthority,
     options: &LayoutOptions,
 ) -> Result<(), DevError> {
-    let own = node
+    let node_directory = node
         .config
         .parent()
         .expect("a configuration file has a parent directory");
     DirBuilder::new()
         .mode(0o700)
-        .create(own)
-        .map_err(|error| DevError::at(own, error))?;
+        .create(node_directory)
+        .map_err(|error| DevError::at(node_directory, error))?;
     let (hosts, validity) = (
         ["127.0.0.1".to_owned(), "localhost".to_owned()],
         Validity::days(VALID_DAYS),
     );
     let name = NodeName::new(CLUSTER_NAME, &node.name).map_err(|error| DevError(error.to_string()))?;
-    write(&authority.issue_node(&name, validity)?, own, "node")?;
-    write(&authority.issue_api_server(&hosts, validity)?, own, "api")?;
-    let mut config = config(layout, node, own, options.dev);
+    write(&ca.issue_node(&name, validity)?, node_directory, "node")?;
+    write(&ca.issue_api_server(&hosts, validity)?, node_directory, "api")?;
+    let mut config = config(layout, node, node_directory, options.dev);
     for (key, value) in &options.settings {
         apply_override(&mut config, key, value)?;
     }
@@ -392,7 +396,7 @@ fn address(node: &NodeLayout) -> Table {
     ])
 }
 
-fn config(layout: &Layout, node: &NodeLayout, own: &Path, dev: bool) -> Table {
+fn config(layout: &Layout, node: &NodeLayout, node_directory: &Path, dev: bool) -> Table {
     let path = |path: PathBuf| path.to_string_lossy().into_owned();
     let nodes: Vec<Table> = layout.nodes.iter().map(address).collect();
     let seal = match layout.seal {
@@ -426,11 +430,11 @@ fn config(layout: &Layout, node: &NodeLayout, own: &Path, dev: bool) -> Table {
         (
             "tls",
             table([
-                ("api_certificate", path(own.join("api.pem")).into()),
-                ("api_private_key", path(own.join("api.key")).into()),
+                ("api_certificate", path(node_directory.join("api.pem")).into()),
+                ("api_private_key", path(node_directory.join("api.key")).into()),
                 ("client_authority", path(layout.client_authority().0).into()),
-                ("node_certificate", path(own.join("node.pem")).into()),
-                ("node_private_key", path(own.join("node.key")).into()),
+                ("node_certificate", path(node_directory.join("node.pem")).into()),
+                ("node_private_key", path(node_directory.join("node.key")).into()),
                 ("node_authority", path(layout.ca_certificate()).into()),
             ])
             .into(),
@@ -449,10 +453,10 @@ fn table<const N: usize>(entries: [(&str, Value); N]) -> Table {
 
 /// Sets a key: as TOML if the text is valid TOML, otherwise as a string.
 fn apply_override(config: &mut Table, key: &str, text: &str) -> Result<(), DevError> {
-    let parsed = toml::from_str::<Table>(&format!("value = {text}"))
+    let toml_value = toml::from_str::<Table>(&format!("value = {text}"))
         .ok()
         .and_then(|mut table| table.remove("value"));
-    let value = parsed.unwrap_or_else(|| text.into());
+    let value = toml_value.unwrap_or_else(|| text.into());
     let (sections, last) = key
         .rsplit_once('.')
         .map_or((None, key), |(sections, last)| (Some(sections), last));
@@ -467,10 +471,10 @@ fn apply_override(config: &mut Table, key: &str, text: &str) -> Result<(), DevEr
     Ok(())
 }
 
-fn write(issued: &IssuedCertificate, folder: &Path, name: &str) -> Result<(), DevError> {
-    Ok(issued.write(
-        &folder.join(format!("{name}.pem")),
-        &folder.join(format!("{name}.key")),
+fn write(certificate: &IssuedCertificate, directory: &Path, name: &str) -> Result<(), DevError> {
+    Ok(certificate.write(
+        &directory.join(format!("{name}.pem")),
+        &directory.join(format!("{name}.key")),
     )?)
 }
 
@@ -523,20 +527,22 @@ mod tests {
                 Some(node.name.as_str())
             );
         }
-        let found = Layout::find(&folder).expect("a layout").expect("a layout");
-        assert_eq!(found.nodes(), layout.nodes());
+        let stored_layout = Layout::find(&folder).expect("a layout").expect("a layout");
+        assert_eq!(stored_layout.nodes(), layout.nodes());
 
         // A chosen token is kept afterwards.
         for chosen in [Some("root"), None] {
-            found.set_root_token(chosen).expect("the file is written");
-            assert_eq!(*found.root_token().expect("a root token"), "root");
+            stored_layout.set_root_token(chosen).expect("the file is written");
+            assert_eq!(*stored_layout.root_token().expect("a root token"), "root");
         }
 
         // Moving to other ports changes nothing else.
         let elsewhere = Ports::choose(PortChoice::Free, 3).expect("free ports");
-        let moved = found.move_to(&elsewhere).expect("the files are rewritten");
-        let found = Layout::find(&folder).expect("a layout").expect("a layout");
-        assert_eq!(found.nodes(), moved.nodes());
+        let moved = stored_layout
+            .move_to(&elsewhere)
+            .expect("the files are rewritten");
+        let stored_layout = Layout::find(&folder).expect("a layout").expect("a layout");
+        assert_eq!(stored_layout.nodes(), moved.nodes());
         for (node, ports) in moved.nodes().iter().zip(elsewhere.nodes()) {
             let read = config::load(&node.config, &[]).expect("a configuration");
             assert_eq!(node.ports, *ports);

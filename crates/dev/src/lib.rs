@@ -47,17 +47,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Atomically replaces a file with mode 0600.
 fn write_private(path: &Path, line: &str) -> Result<(), DevError> {
-    let beside = path.with_extension("json.new");
-    let named = |error: std::io::Error| DevError::at(path, error);
+    let temporary_path = path.with_extension("json.new");
+    let with_path = |error: std::io::Error| DevError::at(path, error);
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .open(&beside)
-        .map_err(named)?;
-    file.write_all(format!("{line}\n").as_bytes()).map_err(named)?;
-    fs::rename(&beside, path).map_err(named)
+        .open(&temporary_path)
+        .map_err(with_path)?;
+    file.write_all(format!("{line}\n").as_bytes())
+        .map_err(with_path)?;
+    fs::rename(&temporary_path, path).map_err(with_path)
 }
 
 /// A development cluster could not be created or started. The message names the file, port or node.

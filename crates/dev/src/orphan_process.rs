@@ -25,16 +25,16 @@ pub struct OrphanProcess {
 }
 
 /// Finds the running nodes of a cluster directory, regardless of who started them.
-pub fn find_orphans(folder: &Path) -> Vec<OrphanProcess> {
+pub fn find_orphans(directory: &Path) -> Vec<OrphanProcess> {
     (0..)
         .map(super::layout::node_name)
-        .take_while(|name| folder.join(name).is_dir())
-        .filter_map(|name| find(folder, name))
+        .take_while(|name| directory.join(name).is_dir())
+        .filter_map(|name| find(directory, name))
         .collect()
 }
 
-fn find(folder: &Path, name: String) -> Option<OrphanProcess> {
-    let lock = folder.join(&name).join(super::layout::DATA).join(LOCK);
+fn find(directory: &Path, name: String) -> Option<OrphanProcess> {
+    let lock = directory.join(&name).join(super::layout::DATA).join(LOCK);
     let pid = lock_holder(&lock)?;
     let process = pidfd_open(pid, PidfdFlags::empty()).ok()?;
     // Process IDs are reused, so the pidfd refers to the node only if that process still holds the lock.
@@ -130,8 +130,8 @@ mod tests {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let mut said = BufReader::new(child.stdout.take().unwrap()).lines();
-        assert!(said.any(|line| line.unwrap().contains(HELD)));
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        assert!(lines.any(|line| line.unwrap().contains(HELD)));
         child
     }
 

@@ -60,7 +60,7 @@ impl Ports {
     }
 
     fn from_base(base: u16, nodes: usize) -> Result<Self, DevError> {
-        let chosen: Vec<NodePorts> = (0..nodes)
+        let node_ports: Vec<NodePorts> = (0..nodes)
             .map(|node| {
                 let first = usize::from(base) + PORT_STRIDE * node;
                 u16::try_from(first + 2).ok().map(|last| NodePorts {
@@ -74,11 +74,11 @@ impl Ports {
         if base == 0 {
             return Err(DevError("the base port must not be 0".into()));
         }
-        for port in chosen.iter().flat_map(NodePorts::all) {
+        for port in node_ports.iter().flat_map(NodePorts::all) {
             check_free(port)?;
         }
         Ok(Self {
-            nodes: chosen,
+            nodes: node_ports,
             _held: Vec::new(),
         })
     }
@@ -90,12 +90,12 @@ impl Ports {
             .step_by(PORT_STRIDE)
             .take(range.len() / PORT_STRIDE)
             .collect();
-        let needed = nodes.div_ceil(NODES_PER_BLOCK).max(1);
-        let candidates: Vec<&[u16]> = blocks.windows(needed).collect();
+        let block_count = nodes.div_ceil(NODES_PER_BLOCK).max(1);
+        let candidates: Vec<&[u16]> = blocks.windows(block_count).collect();
         if candidates.is_empty() {
             return Err(DevError(format!(
                 "the port range is too small for {} ports",
-                needed * PORT_STRIDE
+                block_count * PORT_STRIDE
             )));
         }
         // Start at a random block, so that clusters that start concurrently rarely collide.
@@ -104,8 +104,8 @@ impl Ports {
             .map_err(|error| DevError(format!("cannot get random bytes: {error}")))?;
         let start = usize::try_from(u64::from_ne_bytes(random) % candidates.len() as u64).unwrap_or(0);
         for firsts in candidates[start..].iter().chain(&candidates[..start]) {
-            let held: Result<Vec<_>, _> = firsts.iter().copied().map(bind).collect();
-            let Ok(held) = held else { continue };
+            let listeners: Result<Vec<_>, _> = firsts.iter().copied().map(bind).collect();
+            let Ok(listeners) = listeners else { continue };
             let nodes: Vec<NodePorts> = firsts
                 .iter()
                 .flat_map(|first| (first + 1..).step_by(3).take(NODES_PER_BLOCK))
@@ -117,7 +117,10 @@ impl Ports {
                 })
                 .collect();
             if Self::are_free(&nodes) {
-                return Ok(Self { nodes, _held: held });
+                return Ok(Self {
+                    nodes,
+                    _held: listeners,
+                });
             }
         }
         Err(DevError("no block of free ports was found".into()))
@@ -188,9 +191,9 @@ mod tests {
 
     #[test]
     fn a_base_gives_the_documented_ports() {
-        // The block is reserved while `held` exists, so its ports can serve as a base.
-        let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
-        let base = held.nodes()[0].api;
+        // The block is reserved while `reservation` exists, so its ports can serve as a base.
+        let reservation = Ports::choose(PortChoice::Free, 12).expect("free ports");
+        let base = reservation.nodes()[0].api;
         let ports = Ports::choose(PortChoice::From(base), 3).expect("the block is free");
         assert_eq!(
             ports.nodes()[2],
@@ -204,9 +207,9 @@ mod tests {
 
     #[test]
     fn a_port_in_use_is_reported() {
-        let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
-        let base = held.nodes()[0].api;
-        let _taken = bind(base + 11).expect("the block is free");
+        let reservation = Ports::choose(PortChoice::Free, 12).expect("free ports");
+        let base = reservation.nodes()[0].api;
+        let _listener = bind(base + 11).expect("the block is free");
         let error = Ports::choose(PortChoice::From(base), 3).expect_err("one is taken");
         assert!(error.0.contains(&(base + 11).to_string()), "{error}");
         assert!(Ports::choose(PortChoice::From(65_530), 3).is_err());

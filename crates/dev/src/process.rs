@@ -109,7 +109,7 @@ impl NodeProcess {
     pub async fn stop(&mut self, grace: Duration) -> NodeExit {
         self.signal(Signal::TERM);
         match tokio::time::timeout(grace, self.wait()).await {
-            Ok(stopped) => stopped,
+            Ok(exit) => exit,
             Err(_) => {
                 self.signal(Signal::KILL);
                 self.wait().await

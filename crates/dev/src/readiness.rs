@@ -48,13 +48,13 @@ pub async fn wait_until_ready(layout: &Layout, time: Duration) -> Result<Readine
 /// The leader's position in the layout, if a node promptly reports that it is the leader.
 pub async fn find_leader(layout: &Layout) -> Option<usize> {
     let client = client(layout).ok()?.with_timeout(FIND_TIMEOUT);
-    let asked = (0..layout.nodes().len()).map(|position| {
+    let requests = (0..layout.nodes().len()).map(|position| {
         let node = client.at(position);
         async move { (position, node.health().await) }
     });
-    let mut answers: FuturesUnordered<_> = asked.collect();
-    while let Some((position, answer)) = answers.next().await {
-        if answer.is_ok_and(|health| health.state == HealthState::Leader) {
+    let mut responses: FuturesUnordered<_> = requests.collect();
+    while let Some((position, response)) = responses.next().await {
+        if response.is_ok_and(|health| health.state == HealthState::Leader) {
             return Some(position);
         }
     }
@@ -80,47 +80,48 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Whether every node responds, is unsealed and has a quorum.
 async fn all_are_healthy(client: &Client, layout: &Layout) -> bool {
-    let asked = (0..layout.nodes().len()).map(|position| async move { client.at(position).health().await });
-    let answers = futures::future::join_all(asked).await;
-    answers.into_iter().all(|answer| {
-        answer.is_ok_and(|health| !matches!(health.state, HealthState::Sealed | HealthState::NoQuorum))
+    let requests =
+        (0..layout.nodes().len()).map(|position| async move { client.at(position).health().await });
+    let responses = futures::future::join_all(requests).await;
+    responses.into_iter().all(|response| {
+        response.is_ok_and(|health| !matches!(health.state, HealthState::Sealed | HealthState::NoQuorum))
     })
 }
 
 async fn check_readiness(client: &Client, layout: &Layout) -> Result<Readiness, String> {
-    let answers = futures::future::join_all(
+    let responses = futures::future::join_all(
         (0..layout.nodes().len()).map(|position| async move { client.at(position).status().await }),
     )
     .await;
     let mut clusters = BTreeSet::new();
     let mut leaders = BTreeSet::new();
     let mut node_ids = Vec::new();
-    let mut lacking = Vec::new();
-    for (node, answer) in layout.nodes().iter().zip(answers) {
-        match answer {
-            Err(error) => lacking.push(format!("{}: {error}", node.name)),
+    let mut problems = Vec::new();
+    for (node, response) in layout.nodes().iter().zip(responses) {
+        match response {
+            Err(error) => problems.push(format!("{}: {error}", node.name)),
             Ok(status) => match (status.cluster_id, status.node_id, status.leader_id) {
                 _ if status.sealed || status.waits_for.is_some() => {
-                    let what = match status.sealed_reason {
+                    let problem = match status.sealed_reason {
                         Some(reason) => format!("sealed: {reason}"),
                         None => status.waits_for.unwrap_or_default(),
                     };
-                    lacking.push(format!("{}: {what}", node.name));
+                    problems.push(format!("{}: {problem}", node.name));
                 }
                 (Some(cluster), Some(id), Some(leader)) => {
                     clusters.insert(cluster);
                     leaders.insert(leader);
                     node_ids.push(id);
                 }
-                _ => lacking.push(format!(
+                _ => problems.push(format!(
                     "{}: has not joined a cluster with a leader yet",
                     node.name
                 )),
             },
         }
     }
-    if !lacking.is_empty() {
-        return Err(lacking.join("; "));
+    if !problems.is_empty() {
+        return Err(problems.join("; "));
     }
     if clusters.len() != 1 || leaders.len() != 1 {
         return Err("the nodes do not agree on cluster and leader yet".to_owned());

@@ -30,18 +30,18 @@ impl ScalewayCredentials {
     /// Returns the keys of a running cluster. Creates them if they do not exist or were deleted.
     pub async fn of(layout: &Layout) -> Result<Self, DevError> {
         let client = readiness::client(layout)?.with_timeout(REQUEST_TIMEOUT);
-        let refused = |error| DevError(format!("cannot create the Scaleway API keys: {error}"));
+        let to_error = |error| DevError(format!("cannot create the Scaleway API keys: {error}"));
         let path = layout.scaleway_keys();
-        if let Some(kept) = Self::read(&path)? {
-            let living = client.api_keys().await.map_err(refused)?.keys;
-            let lives = |id: &str| living.iter().any(|key| key.id == id);
-            if lives(&kept.access_key) && lives(&kept.read_only_access_key) {
-                return Ok(kept);
+        if let Some(stored_keys) = Self::read(&path)? {
+            let active_keys = client.api_keys().await.map_err(to_error)?.keys;
+            let is_active = |id: &str| active_keys.iter().any(|key| key.id == id);
+            if is_active(&stored_keys.access_key) && is_active(&stored_keys.read_only_access_key) {
+                return Ok(stored_keys);
             }
         }
-        let full = create_key(&client, Permission::Full).await.map_err(refused)?;
-        let read_only = create_key(&client, Permission::Read).await.map_err(refused)?;
-        let made = Self {
+        let full = create_key(&client, Permission::Full).await.map_err(to_error)?;
+        let read_only = create_key(&client, Permission::Read).await.map_err(to_error)?;
+        let new_keys = Self {
             access_key: full.access_key,
             secret_key: full.secret_key.to_string(),
             read_only_access_key: read_only.access_key,
@@ -49,9 +49,9 @@ impl ScalewayCredentials {
             project_id: full.project_id,
             region: ScalewaySection::DEFAULT_REGION.to_owned(),
         };
-        let json = serde_json::to_string(&made).expect("strings are serializable");
+        let json = serde_json::to_string(&new_keys).expect("strings are serializable");
         write_private(&path, &json)?;
-        Ok(made)
+        Ok(new_keys)
     }
 
     fn read(path: &Path) -> Result<Option<Self>, DevError> {

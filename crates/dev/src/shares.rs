@@ -32,14 +32,14 @@ pub async fn unseal_with_shares(layout: &Layout, time: Duration) -> Result<Vec<S
         Some(keys) => keys,
         None => {
             let first = &layout.nodes()[0];
-            let made = retry_until(deadline, async || operator.initialize(first).await).await;
+            let init_result = retry_until(deadline, async || operator.initialize(first).await).await;
             // If an earlier run was stopped between initializing and storing the keys, they are lost.
             let hint = |DevError(reason)| {
                 DevError(format!(
                     "{reason}; if its unseal keys are lost, recreate the cluster with --fresh"
                 ))
             };
-            let keys = made.map_err(hint)?;
+            let keys = init_result.map_err(hint)?;
             write_private(&path, &json!(keys).to_string())?;
             keys
         }
@@ -65,7 +65,7 @@ async fn retry_until<T>(
 ) -> Result<T, DevError> {
     loop {
         match attempt().await {
-            Ok(done) => return Ok(done),
+            Ok(output) => return Ok(output),
             Err(reason) if Instant::now() >= deadline => return Err(DevError(reason)),
             Err(_) => tokio::time::sleep(RETRY_INTERVAL).await,
         }
@@ -86,9 +86,9 @@ impl OperatorClient {
     }
 
     async fn initialize(&self, node: &NodeLayout) -> Result<Vec<String>, String> {
-        let wanted = json!({ "secret_shares": SHARES, "secret_threshold": THRESHOLD });
-        let made = self.send_request(node, "init", wanted).await?;
-        let keys = made["keys_base64"].as_array().into_iter().flatten();
+        let request = json!({ "secret_shares": SHARES, "secret_threshold": THRESHOLD });
+        let response = self.send_request(node, "init", request).await?;
+        let keys = response["keys_base64"].as_array().into_iter().flatten();
         Ok(keys.filter_map(Value::as_str).map(str::to_owned).collect())
     }
 
@@ -99,7 +99,7 @@ impl OperatorClient {
             match self.send_request(node, "unseal", json!({ "key": key })).await {
                 Ok(status) if status["sealed"] == false => return Ok(()),
                 Ok(_) => {}
-                Err(refused) => reason = refused,
+                Err(error) => reason = error,
             }
         }
         Err(format!("{} stays sealed: {reason}", node.name))
@@ -107,17 +107,17 @@ impl OperatorClient {
 
     async fn send_request(&self, node: &NodeLayout, path: &str, body: Value) -> Result<Value, String> {
         let url = format!("{}/v1/sys/{path}", node.api());
-        let answer = self.0.put(url).json(&body).send().await;
-        let answer = answer.map_err(|error| format!("{}: {}", node.name, outbound::describe(error)))?;
-        let is_done = answer.status().is_success();
-        let said: Value = answer.json().await.map_err(|error| error.to_string())?;
+        let response = self.0.put(url).json(&body).send().await;
+        let response = response.map_err(|error| format!("{}: {}", node.name, outbound::describe(error)))?;
+        let is_done = response.status().is_success();
+        let json: Value = response.json().await.map_err(|error| error.to_string())?;
         if is_done {
-            Ok(said)
+            Ok(json)
         } else {
             Err(format!(
                 "{}: {}",
                 node.name,
-                said["errors"][0].as_str().unwrap_or_default()
+                json["errors"][0].as_str().unwrap_or_default()
             ))
         }
     }

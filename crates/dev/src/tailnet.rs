@@ -20,14 +20,14 @@ const REMAINING_TTL_MIN: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// expires soon.
 pub async fn api_key_file(layout: &Layout) -> Result<PathBuf, DevError> {
     let client = readiness::client(layout)?.with_timeout(REQUEST_TIMEOUT);
-    let refused = |error| DevError(format!("cannot create the Tailscale API key: {error}"));
+    let to_error = |error| DevError(format!("cannot create the Tailscale API key: {error}"));
     let path = layout.api_key();
     if let Some(id) = stored_key_id(&path)? {
-        let living = client.api_keys().await.map_err(refused)?.keys;
-        let lasts = |ends_ms: u64| Duration::from_millis(ends_ms) > now() + REMAINING_TTL_MIN;
-        if living
+        let active_keys = client.api_keys().await.map_err(to_error)?.keys;
+        let has_enough_ttl = |ends_ms: u64| Duration::from_millis(ends_ms) > now() + REMAINING_TTL_MIN;
+        if active_keys
             .iter()
-            .any(|key| key.id == id && key.expires_ms.is_none_or(lasts))
+            .any(|key| key.id == id && key.expires_ms.is_none_or(has_enough_ttl))
         {
             return Ok(path);
         }
@@ -37,8 +37,8 @@ pub async fn api_key_file(layout: &Layout) -> Result<PathBuf, DevError> {
         description: "conclave dev".to_owned(),
         ..CreateApiKey::default()
     };
-    let made = client.create_api_key(&request).await.map_err(refused)?;
-    write_private(&path, &made.key)?;
+    let created_key = client.create_api_key(&request).await.map_err(to_error)?;
+    write_private(&path, &created_key.key)?;
     Ok(path)
 }
 

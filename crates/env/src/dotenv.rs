@@ -110,9 +110,9 @@ impl<'a> Parser<'a> {
             self.take_line();
         }
         let line = self.line;
-        let at_line = |reason: String| FileContentError::at(line, reason);
-        let name = self.name().map_err(at_line)?.to_owned();
-        let (value, warning) = self.value().map_err(at_line)?;
+        let line_error = |reason: String| FileContentError::at(line, reason);
+        let name = self.name().map_err(line_error)?.to_owned();
+        let (value, warning) = self.value().map_err(line_error)?;
         Ok(Some(Entry {
             name,
             value,
@@ -146,8 +146,8 @@ impl<'a> Parser<'a> {
         let (value, warning) = match self.rest.chars().next() {
             Some('\'') => (self.single_quoted()?, None),
             Some('"') => {
-                let quoted = self.double_quoted()?;
-                (unescape(quoted), double_quoted_warning(quoted))
+                let raw_value = self.double_quoted()?;
+                (unescape(raw_value), double_quoted_warning(raw_value))
             }
             Some('#') if has_space => (Zeroizing::default(), None),
             _ => {
@@ -155,8 +155,8 @@ impl<'a> Parser<'a> {
                 (Zeroizing::new(value.to_owned()), unquoted_warning(value))
             }
         };
-        let trailing = self.take_line().trim_start();
-        if trailing.is_empty() || trailing.starts_with('#') {
+        let trailing_text = self.take_line().trim_start();
+        if trailing_text.is_empty() || trailing_text.starts_with('#') {
             Ok((value, warning))
         } else if self.line == line {
             Err(
@@ -190,10 +190,10 @@ impl<'a> Parser<'a> {
         self.take_line();
         let mut is_open = true;
         while let Some(next) = self.rest.strip_prefix('\n').map(first_line) {
-            let begins = next.starts_with(PEM_BEGIN);
+            let is_begin_line = next.starts_with(PEM_BEGIN);
             // Without this check, a block that lacks its last line would swallow the assignments up to the next block.
             let is_misplaced = is_open && next.contains(PEM_BEGIN);
-            if is_misplaced || !(is_open || begins) {
+            if is_misplaced || !(is_open || is_begin_line) {
                 break;
             }
             is_open = !next.trim_start().starts_with(PEM_END);
@@ -225,13 +225,13 @@ impl<'a> Parser<'a> {
         self.take(1);
         let mut is_escaped = false;
         let length = self.rest.bytes().position(|byte| {
-            let closes = byte == b'"' && !is_escaped;
+            let is_closing_quote = byte == b'"' && !is_escaped;
             is_escaped = byte == b'\\' && !is_escaped;
-            closes
+            is_closing_quote
         });
-        let quoted = self.take(length.ok_or("the double quote is never closed")?);
+        let raw_value = self.take(length.ok_or("the double quote is never closed")?);
         self.take(1);
-        Ok(quoted)
+        Ok(raw_value)
     }
 
     /// Takes the rest of the line, without the line feed.
@@ -245,16 +245,16 @@ impl<'a> Parser<'a> {
     }
 
     fn take(&mut self, length_bytes: usize) -> &'a str {
-        let (taken, rest) = self.rest.split_at(length_bytes);
-        self.line += taken.matches('\n').count();
+        let (prefix, rest) = self.rest.split_at(length_bytes);
+        self.line += prefix.matches('\n').count();
         self.rest = rest;
-        taken
+        prefix
     }
 }
 
-fn unescape(quoted: &str) -> Zeroizing<String> {
-    let mut value = Zeroizing::new(String::with_capacity(quoted.len()));
-    let mut characters = quoted.chars();
+fn unescape(raw_value: &str) -> Zeroizing<String> {
+    let mut value = Zeroizing::new(String::with_capacity(raw_value.len()));
+    let mut characters = raw_value.chars();
     while let Some(character) = characters.next() {
         if character != '\\' {
             value.push(character);
@@ -278,14 +278,14 @@ fn expansion_warning(value: &str) -> Option<&'static str> {
     (value.contains("${") || value.contains("$(")).then_some("`${...}` and `$(...)` are not expanded")
 }
 
-fn double_quoted_warning(quoted: &str) -> Option<&'static str> {
+fn double_quoted_warning(raw_value: &str) -> Option<&'static str> {
     if [r"\t", r"\\", "\\\""]
         .into_iter()
-        .any(|escape| quoted.contains(escape))
+        .any(|escape| raw_value.contains(escape))
     {
         Some(r#"`\t`, `\\` and `\"` are escapes, although Node's dotenv keeps their backslash"#)
     } else {
-        expansion_warning(quoted)
+        expansion_warning(raw_value)
     }
 }
 
@@ -300,17 +300,17 @@ fn unquoted_warning(value: &str) -> Option<&'static str> {
 }
 
 fn with_line_feeds(text: &str) -> Zeroizing<String> {
-    let mut converted = Zeroizing::new(String::with_capacity(text.len()));
+    let mut output = Zeroizing::new(String::with_capacity(text.len()));
     let mut previous = '\n';
     for character in text.chars() {
         match character {
-            '\r' => converted.push('\n'),
+            '\r' => output.push('\n'),
             '\n' if previous == '\r' => {}
-            other => converted.push(other),
+            other => output.push(other),
         }
         previous = character;
     }
-    converted
+    output
 }
 
 fn before_comment(line: &str) -> &str {

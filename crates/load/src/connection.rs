@@ -44,7 +44,7 @@ impl Target {
         let mut tls = settings.tls()?;
         tls.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         let tls = Arc::new(tls);
-        let of = |url: reqwest::Url| {
+        let to_target = |url: reqwest::Url| {
             let host = url.host_str().unwrap_or_default();
             let port = url.port_or_known_default().unwrap_or(443);
             let bare = host.trim_start_matches('[').trim_end_matches(']').to_owned();
@@ -57,7 +57,7 @@ impl Target {
                 token: None,
             })
         };
-        settings.base_urls()?.into_iter().map(of).collect()
+        settings.base_urls()?.into_iter().map(to_target).collect()
     }
 
     /// The same target, to which every request presents this Vault token.
@@ -78,8 +78,8 @@ impl Target {
     pub async fn connect(&self) -> Result<TlsStream<TcpStream>, String> {
         let tcp = TcpStream::connect(&self.authority).await.map_err(to_message)?;
         tcp.set_nodelay(true).map_err(to_message)?;
-        let connected = TlsConnector::from(self.tls.clone()).connect(self.server.clone(), tcp);
-        connected.await.map_err(to_message)
+        let handshake = TlsConnector::from(self.tls.clone()).connect(self.server.clone(), tcp);
+        handshake.await.map_err(to_message)
     }
 
     async fn connect_http(&self) -> Result<SendRequest<Full<Bytes>>, String> {
@@ -119,13 +119,13 @@ impl Connection {
     /// # Errors
     /// No complete response arrived. The next request uses a new connection.
     pub async fn send(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {
-        let answered = timeout(REQUEST_TIMEOUT, self.try_send(request, body)).await;
-        let answer = answered.unwrap_or_else(|_| Err("no answer for 60 s".into()));
-        if answer.is_err() {
+        let response = timeout(REQUEST_TIMEOUT, self.try_send(request, body)).await;
+        let response = response.unwrap_or_else(|_| Err("no answer for 60 s".into()));
+        if response.is_err() {
             self.sender = None;
             tokio::time::sleep(RECONNECT_DELAY).await;
         }
-        answer
+        response
     }
 
     async fn try_send(&mut self, request: Builder, body: Bytes) -> Result<(StatusCode, Bytes), String> {

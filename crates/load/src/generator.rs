@@ -72,56 +72,56 @@ impl Progress {
 /// Runs the plan with these drivers, and returns the combined measurements.
 pub async fn run<D: Driver>(plan: Plan, drivers: Vec<D>, progress: Progress) -> Measurement {
     let next = Arc::new(AtomicU64::new(0));
-    let started = Instant::now();
+    let run_start = Instant::now();
     let mut clients = JoinSet::new();
     for driver in drivers {
         let (next, progress) = (next.clone(), progress.clone());
-        clients.spawn(run_driver(plan, started, driver, next, progress));
+        clients.spawn(run_driver(plan, run_start, driver, next, progress));
     }
-    let mut whole = Measurement::new(plan.duration);
-    while let Some(ended) = clients.join_next().await {
-        match ended {
-            Ok(measured) => whole.add(&measured),
+    let mut total = Measurement::new(plan.duration);
+    while let Some(task_result) = clients.join_next().await {
+        match task_result {
+            Ok(measurement) => total.add(&measurement),
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
     }
-    whole
+    total
 }
 
 async fn run_driver<D: Driver>(
     plan: Plan,
-    started: Instant,
+    run_start: Instant,
     mut driver: D,
     next: Arc<AtomicU64>,
     progress: Progress,
 ) -> Measurement {
-    let counted_from = started + plan.warm_up;
+    let counted_from = run_start + plan.warm_up;
     let until = counted_from + plan.duration;
-    let mut measured = Measurement::new(plan.duration);
+    let mut measurement = Measurement::new(plan.duration);
     loop {
         let number = next.fetch_add(1, Ordering::Relaxed);
         if plan.operations.is_some_and(|operations| number >= operations) {
-            return measured;
+            return measurement;
         }
         let start = match plan.pace {
             Pace::Closed => Instant::now(),
-            Pace::Open { per_second } => started + Duration::from_secs_f64(number as f64 / per_second),
+            Pace::Open { per_second } => run_start + Duration::from_secs_f64(number as f64 / per_second),
         };
         if start >= until {
-            return measured;
+            return measurement;
         }
         // The timer rounds up to a millisecond, which a closed loop would count as latency.
         if plan.pace != Pace::Closed {
             tokio::time::sleep_until(start).await;
         }
         let outcome = driver.perform(number).await;
-        let ended = Instant::now();
+        let end = Instant::now();
         progress.0.fetch_add(1, Ordering::Relaxed);
         // In a closed loop, counting an operation that finishes after the period would overstate the rate.
-        let counts = start >= counted_from && (plan.pace != Pace::Closed || ended <= until);
+        let counts = start >= counted_from && (plan.pace != Pace::Closed || end <= until);
         match outcome {
-            Ok(()) if counts => measured.succeeded(ended - start),
-            Err(reason) if counts => measured.failed(reason),
+            Ok(()) if counts => measurement.succeeded(end - start),
+            Err(reason) if counts => measurement.failed(reason),
             _ => {}
         }
     }

@@ -57,8 +57,8 @@ mod tests {
                 let driver = RecordingDriver(secrets.clone(), reached.clone());
                 let drivers = vec![RandomSampler::new(driver, number)];
                 run(Plan::of_operations(10_000), drivers, Progress::default()).await;
-                let found = reached.lock().unwrap().len();
-                assert!(found.abs_diff(expected) < 150, "{found} instead of {expected}");
+                let count = reached.lock().unwrap().len();
+                assert!(count.abs_diff(expected) < 150, "{count} instead of {expected}");
             }
         }
     }

@@ -122,27 +122,28 @@ impl WorkloadClient {
             .value(number.map(|number| self.run.wrapping_add(number)));
         let value = STANDARD.encode(value);
         let body = format!(r#"{{"Name":{name},"Value":"{value}"}}"#);
-        let (status, answer) = self.connection.post("/api/put", body.into()).await?;
-        check_status(status, &answer)
+        let (status, response_body) = self.connection.post("/api/put", body.into()).await?;
+        check_status(status, &response_body)
     }
 
     async fn get(&mut self, index: usize) -> Result<(), String> {
         let body = format!(r#"{{"Name":{}}}"#, Value::from(self.secrets.name(index)));
-        let (status, answer) = self.connection.post("/api/get", body.into()).await?;
-        check_status(status, &answer)
+        let (status, response_body) = self.connection.post("/api/get", body.into()).await?;
+        check_status(status, &response_body)
     }
 
     async fn poll(&mut self, index: usize) -> Result<(), String> {
         let name = Value::from(self.secrets.name(index));
         let version = self.secrets.active[index].load(Ordering::Relaxed);
         let body = format!(r#"{{"Name":{name},"Version":{version},"UpdateIfChanged":true}}"#);
-        let (status, answer) = self.connection.post("/api/get", body.into()).await?;
+        let (status, response_body) = self.connection.post("/api/get", body.into()).await?;
         if status == StatusCode::NOT_MODIFIED {
             return Ok(());
         }
-        check_status(status, &answer)?;
-        let answer: PollResponse = serde_json::from_slice(&answer).map_err(|error| error.to_string())?;
-        self.secrets.active[index].store(answer.version, Ordering::Relaxed);
+        check_status(status, &response_body)?;
+        let response: PollResponse =
+            serde_json::from_slice(&response_body).map_err(|error| error.to_string())?;
+        self.secrets.active[index].store(response.version, Ordering::Relaxed);
         Err("a poll was answered with a value: it had changed".into())
     }
 }
@@ -177,11 +178,11 @@ fn scattered(number: u64, count: u64) -> u64 {
     ((u128::from(hash) * u128::from(count)) >> 64) as u64
 }
 
-fn check_status(status: StatusCode, answer: &Bytes) -> Result<(), String> {
+fn check_status(status: StatusCode, response_body: &Bytes) -> Result<(), String> {
     if status == StatusCode::OK {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(answer);
+    let text = String::from_utf8_lossy(response_body);
     Err(format!("{}: {}", status.as_u16(), text.trim()))
 }
 

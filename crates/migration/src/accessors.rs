@@ -33,13 +33,13 @@ impl AccessorMap {
     /// A policy's text with the destination's accessors, also where they are parameter values.
     pub fn rewrite(&self, text: &str) -> String {
         let is_separator = |letter: char| !(letter.is_ascii_alphanumeric() || matches!(letter, '_' | '-'));
-        let mut rewritten = String::with_capacity(text.len());
+        let mut output = String::with_capacity(text.len());
         for piece in text.split_inclusive(is_separator) {
             let word = piece.trim_end_matches(is_separator);
-            rewritten.push_str(self.0.get(word).map_or(word, String::as_str));
-            rewritten.push_str(&piece[word.len()..]);
+            output.push_str(self.0.get(word).map_or(word, String::as_str));
+            output.push_str(&piece[word.len()..]);
         }
-        rewritten
+        output
     }
 }
 

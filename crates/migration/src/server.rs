@@ -77,14 +77,16 @@ impl Server {
         let http = KeyedClient::of_cluster(client).queueing_when_rate_limited();
         let with_token =
             |token: &str| Self::new(http.clone(), token, "").map_err(|error| ClientError::Other(error.0));
-        let lasting = with_token(&client.make_root_token().await?.token)?;
-        let wanted = json!({
+        let bootstrap_server = with_token(&client.make_root_token().await?.token)?;
+        let request = json!({
             "display_name": "import", "no_parent": true, "policies": ["root"], "renewable": true, "period": ttl
         });
-        let made = lasting.write("auth/token/create", &wanted).await;
+        let response = bootstrap_server.write("auth/token/create", &request).await;
         // Revoke the token without an expiry immediately, even if creating the other one failed.
-        lasting.write("auth/token/revoke-self", &json!({})).await?;
-        let CreateTokenResponse { auth } = made?.expect()?;
+        bootstrap_server
+            .write("auth/token/revoke-self", &json!({}))
+            .await?;
+        let CreateTokenResponse { auth } = response?.expect()?;
         with_token(&auth.client_token)
     }
 
@@ -116,11 +118,11 @@ impl Server {
 
     /// Reads the data at a path. Returns `None` for 404.
     pub async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<Option<T>, ClientError> {
-        let answer = self.get(path).await?;
-        if answer.status == StatusCode::NOT_FOUND {
+        let response = self.get(path).await?;
+        if response.status == StatusCode::NOT_FOUND {
             return Ok(None);
         }
-        match answer.expect() {
+        match response.expect() {
             Ok(Envelope { data }) => Ok(Some(data)),
             Err(ClientError::Other(reason)) => Err(ClientError::Other(format!("{path}: {reason}"))),
             Err(error) => Err(error),
@@ -134,30 +136,30 @@ impl Server {
             after => format!("&after={}", utf8_percent_encode(after, NON_ALPHANUMERIC)),
         };
         let path = format!("{path}?list=true&limit={PAGE_NAMES}{behind}");
-        let found: Option<Keys> = self.read(&path).await?;
-        let names = found.map(|found| found.keys).unwrap_or_default();
+        let listing: Option<Keys> = self.read(&path).await?;
+        let names = listing.map(|listing| listing.keys).unwrap_or_default();
         Ok(Page::new(names, after, PAGE_NAMES))
     }
 
     /// Lists all names below a path. Returns `None` if the token may not list them.
     pub async fn names(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
-        let (mut all, mut after) = (Vec::new(), Some(String::new()));
+        let (mut names, mut after) = (Vec::new(), Some(String::new()));
         while let Some(last) = after {
             let page = match self.list(path, &last).await {
                 Err(ClientError::Denied(_)) => return Ok(None),
                 page => page?,
             };
-            all.extend(page.names);
+            names.extend(page.names);
             after = page.last;
         }
-        Ok(Some(all))
+        Ok(Some(names))
     }
 
     /// Like [`Self::names`], in one request. Conclave's pages of entities and tokens are not sorted by name.
     pub async fn names_at_once(&self, path: &str) -> Result<Option<Vec<String>>, ClientError> {
         match self.read::<Keys>(&format!("{path}?list=true")).await {
             Err(ClientError::Denied(_)) => Ok(None),
-            found => Ok(Some(found?.map(|found| found.keys).unwrap_or_default())),
+            listing => Ok(Some(listing?.map(|listing| listing.keys).unwrap_or_default())),
         }
     }
 
@@ -175,19 +177,19 @@ impl Server {
 
     /// Writes to a path.
     pub async fn write(&self, path: &str, body: &impl Serialize) -> Result<KeyedAnswer, ClientError> {
-        let answer = self.http.post(&format!("/v1/{path}"), body).await?;
-        match answer.status.is_success() {
-            true => Ok(answer),
-            false => Err(answer.refusal()),
+        let response = self.http.post(&format!("/v1/{path}"), body).await?;
+        match response.status.is_success() {
+            true => Ok(response),
+            false => Err(response.refusal()),
         }
     }
 
     /// Deletes a path, which need not exist.
     pub async fn delete(&self, path: &str) -> Result<(), ClientError> {
-        let answer = self.http.delete(&format!("/v1/{path}")).await?;
-        match answer.status.is_success() || answer.status == StatusCode::NOT_FOUND {
+        let response = self.http.delete(&format!("/v1/{path}")).await?;
+        match response.status.is_success() || response.status == StatusCode::NOT_FOUND {
             true => Ok(()),
-            false => Err(answer.refusal()),
+            false => Err(response.refusal()),
         }
     }
 
@@ -197,11 +199,11 @@ impl Server {
         path: &str,
         body: &impl Serialize,
     ) -> Result<Option<T>, ClientError> {
-        let answer = self.http.post(&format!("/v1/{path}"), body).await?;
-        if [StatusCode::NO_CONTENT, StatusCode::NOT_FOUND].contains(&answer.status) {
+        let response = self.http.post(&format!("/v1/{path}"), body).await?;
+        if [StatusCode::NO_CONTENT, StatusCode::NOT_FOUND].contains(&response.status) {
             return Ok(None);
         }
-        answer.expect().map(|Envelope { data }| data)
+        response.expect().map(|Envelope { data }| data)
     }
 
     /// The mounts in the namespace that the token has access to.
@@ -212,12 +214,12 @@ impl Server {
 }
 
 impl Page {
-    /// Interprets the response to a request for `most` names after `after`. HashiCorp Vault has no
+    /// Interprets the response to a request for `limit` names after `after`. HashiCorp Vault has no
     /// pagination, and returns all names each time.
-    fn new(mut names: Vec<String>, after: &str, most: usize) -> Self {
-        let given = names.len();
+    fn new(mut names: Vec<String>, after: &str, limit: usize) -> Self {
+        let received_count = names.len();
         names.retain(|name| name.as_str() > after);
-        let may_have_more = given == most && names.len() == given;
+        let may_have_more = received_count == limit && names.len() == received_count;
         Self {
             last: names.last().filter(|_| may_have_more).cloned(),
             names,
@@ -233,8 +235,8 @@ pub fn full_path(namespace: &str, path: &str) -> String {
     }
 }
 
-fn invalid_header(what: &str) -> String {
-    format!("the {what} contains characters that are not allowed in an HTTP header")
+fn invalid_header(subject: &str) -> String {
+    format!("the {subject} contains characters that are not allowed in an HTTP header")
 }
 
 /// The warnings in the response to a write, which may have no body.
@@ -271,9 +273,9 @@ mod tests {
 
     #[test]
     fn listing_ends_with_or_without_pagination() {
-        let page = |given: &[&str], after: &str| {
-            let given = given.iter().map(|name| (*name).to_owned()).collect();
-            let Page { names, last } = Page::new(given, after, 3);
+        let page = |page_names: &[&str], after: &str| {
+            let page_names = page_names.iter().map(|name| (*name).to_owned()).collect();
+            let Page { names, last } = Page::new(page_names, after, 3);
             (names.join(" "), last)
         };
         let more = |last: &str| Some(last.to_owned());

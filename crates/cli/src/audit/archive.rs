@@ -68,9 +68,9 @@ impl Archive {
                 first_leaf: OnceLock::new(),
             };
             let archive = audit::Archive::in_storage(storage.clone(), may_begin);
-            let archived = spawn_blocking(move || archive.catch_up(&cluster)).await;
-            let archived = archived.map_err(|error| CliError::Other(error.to_string()))?;
-            if let Ok(ArchiveProgress { missing, .. }) = &archived {
+            let archive_result = spawn_blocking(move || archive.catch_up(&cluster)).await;
+            let archive_result = archive_result.map_err(|error| CliError::Other(error.to_string()))?;
+            if let Ok(ArchiveProgress { missing, .. }) = &archive_result {
                 may_begin = false;
                 if let Some(missing) = missing {
                     let (first, last) = (missing.start, missing.end - 1);
@@ -80,12 +80,12 @@ impl Archive {
                 }
             }
             let Some(pause) = self.every else {
-                let ArchiveProgress { records, .. } = archived?;
+                let ArchiveProgress { records, .. } = archive_result?;
                 return format.print(&AuditArchived { records }, || {
                     format!("{records} records are archived")
                 });
             };
-            match archived {
+            match archive_result {
                 Ok(_) => {}
                 Err(error) if is_transient(&error, storage.is_bucket()) => {
                     print_stderr(&format!("conclave: {error}; will retry"))
@@ -115,12 +115,12 @@ impl ArchiveSource for ClusterAuditSource {
     type Error = ClientError;
 
     fn keys(&self) -> Result<VerifierKeys, ClientError> {
-        let known = self.runtime.block_on(self.client.audit_key())?;
+        let response = self.runtime.block_on(self.client.audit_key())?;
         Ok(VerifierKeys {
-            log: known.key,
-            former_logs: known.former_logs,
-            nodes: known.nodes,
-            former: known.former,
+            log: response.key,
+            former_logs: response.former_logs,
+            nodes: response.nodes,
+            former: response.former,
         })
     }
 
@@ -129,10 +129,10 @@ impl ArchiveSource for ClusterAuditSource {
             secret: None,
             previous_size,
         };
-        let made = self.runtime.block_on(self.client.audit_checkpoint(&request))?;
+        let response = self.runtime.block_on(self.client.audit_checkpoint(&request))?;
         Ok(SignedCheckpoint {
-            note: made.checkpoint,
-            consistency: made.consistency_proof,
+            note: response.checkpoint,
+            consistency: response.consistency_proof,
         })
     }
 
@@ -156,9 +156,9 @@ impl ArchiveSource for ClusterAuditSource {
     }
 
     fn note_archived(&self, records: u64) -> Result<(), ClientError> {
-        let archived = AuditArchived { records };
+        let request = AuditArchived { records };
         self.runtime
-            .block_on(self.client.note_archived(&archived))
+            .block_on(self.client.note_archived(&request))
             .map(drop)
     }
 }

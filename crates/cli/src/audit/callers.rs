@@ -43,10 +43,15 @@ impl Callers {
         let mut request = AuditSearchRequest::new(self.selection.selection()?);
         request.newest_first = true;
         let mut pages = Pages::new(self.connection.client()?, request);
-        let (mut counts, mut left) = (Counts::default(), entry_limit(self.limit));
-        while let Some(entries) = pages.next(left).await? {
-            left = left.saturating_sub(entries.len());
-            counts.add(entries.into_iter().map(|found| found.entry).collect());
+        let (mut counts, mut remaining) = (Counts::default(), entry_limit(self.limit));
+        while let Some(entries) = pages.next(remaining).await? {
+            remaining = remaining.saturating_sub(entries.len());
+            counts.add(
+                entries
+                    .into_iter()
+                    .map(|search_entry| search_entry.entry)
+                    .collect(),
+            );
         }
         if pages.remaining_cursor().is_some() {
             let limit = self.limit;
@@ -54,13 +59,13 @@ impl Callers {
             print_notice(format, &notice);
         }
         pages.print_coverage(format);
-        let counted = counts.highest_first();
+        let caller_counts = counts.highest_first();
         if format == Format::Json {
-            return counted
+            return caller_counts
                 .iter()
-                .try_for_each(|counted| format.print(counted, String::new));
+                .try_for_each(|caller_count| format.print(caller_count, String::new));
         }
-        let rows: Vec<_> = counted.iter().map(row).collect();
+        let rows: Vec<_> = caller_counts.iter().map(row).collect();
         write_line(&table(["RECORDS", "REQUESTS", "PRINCIPAL", "ACTION"], &rows))
     }
 }
@@ -79,25 +84,25 @@ impl Counts {
     }
 
     fn highest_first(self) -> Vec<CallerCount> {
-        let counted = self.0.into_iter();
-        let counted = counted.map(|((principal, action), (records, requests))| CallerCount {
+        let caller_counts = self.0.into_iter();
+        let caller_counts = caller_counts.map(|((principal, action), (records, requests))| CallerCount {
             principal,
             action,
             records,
             requests,
         });
-        let mut counted: Vec<CallerCount> = counted.collect();
-        counted.sort_by_key(|counted| Reverse(counted.records));
-        counted
+        let mut caller_counts: Vec<CallerCount> = caller_counts.collect();
+        caller_counts.sort_by_key(|caller_count| Reverse(caller_count.records));
+        caller_counts
     }
 }
 
-fn row(counted: &CallerCount) -> [String; 4] {
+fn row(caller_count: &CallerCount) -> [String; 4] {
     [
-        counted.records.to_string(),
-        counted.requests.to_string(),
-        counted.principal.clone().unwrap_or_else(|| "-".to_owned()),
-        counted.action.clone(),
+        caller_count.records.to_string(),
+        caller_count.requests.to_string(),
+        caller_count.principal.clone().unwrap_or_else(|| "-".to_owned()),
+        caller_count.action.clone(),
     ]
 }
 

@@ -48,18 +48,18 @@ impl Key {
 impl Checkpoint {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
-        let made = client
+        let checkpoint = client
             .audit_checkpoint(&AuditCheckpointRequest::default())
             .await?;
-        warn_about_missing_signatures(format, &made);
-        format.print(&made, || made.checkpoint.trim_end().to_owned())
+        warn_about_missing_signatures(format, &checkpoint);
+        format.print(&checkpoint, || checkpoint.checkpoint.trim_end().to_owned())
     }
 }
 
 /// Warns about nodes that did not sign. JSON output already lists them.
-pub(super) fn warn_about_missing_signatures(format: Format, made: &AuditCheckpoint) {
-    if format == Format::Text && !made.unsigned_by.is_empty() {
-        let missing = made.unsigned_by.join(", ");
+pub(super) fn warn_about_missing_signatures(format: Format, checkpoint: &AuditCheckpoint) {
+    if format == Format::Text && !checkpoint.unsigned_by.is_empty() {
+        let missing = checkpoint.unsigned_by.join(", ");
         print_stderr(&format!(
             "Not signed by {missing}. Verification requires signatures from a quorum of the nodes."
         ));

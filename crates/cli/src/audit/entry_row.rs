@@ -48,17 +48,19 @@ pub(super) fn headings(format: RowFormat) -> &'static [&'static str] {
 }
 
 /// The cells of an entry. CSV has one fact per column, where a table combines or omits them.
-pub(super) fn cells(format: RowFormat, found: &AuditSearchEntry) -> Vec<String> {
+pub(super) fn cells(format: RowFormat, search_entry: &AuditSearchEntry) -> Vec<String> {
     match format {
-        RowFormat::Csv => csv_cells(found).into(),
-        RowFormat::Table | RowFormat::Json => table_cells(found).into(),
+        RowFormat::Csv => csv_cells(search_entry).into(),
+        RowFormat::Table | RowFormat::Json => table_cells(search_entry).into(),
     }
 }
 
 /// Whether an entry is left out. Only tables hide bookkeeping, and never an entry without a caller or with an
 /// error, which can reveal a stolen node certificate.
-pub(super) fn is_hidden(format: RowFormat, shows_all: bool, found: &AuditSearchEntry) -> bool {
-    let is_routine = found.is_internal && found.entry.principal.is_some() && found.entry.error.is_none();
+pub(super) fn is_hidden(format: RowFormat, shows_all: bool, search_entry: &AuditSearchEntry) -> bool {
+    let is_routine = search_entry.is_internal
+        && search_entry.entry.principal.is_some()
+        && search_entry.entry.error.is_none();
     format == RowFormat::Table && !shows_all && is_routine
 }
 
@@ -67,52 +69,52 @@ pub(super) fn hidden_notice(count: u64) -> Option<String> {
     (count > 0).then(|| format!("Internal entries hidden: {count}; use --all to show them."))
 }
 
-pub(super) fn table_cells(found: &AuditSearchEntry) -> [String; 9] {
-    let entry = &found.entry;
+pub(super) fn table_cells(search_entry: &AuditSearchEntry) -> [String; 9] {
+    let entry = &search_entry.entry;
     // The default mount's secrets have bare names. Others always name their store, so the two cannot be confused.
     let secret = match &entry.store {
         None => text(&entry.secret),
         Some(store) => {
-            let name = found.path.as_ref().or(entry.secret.as_ref());
+            let name = search_entry.path.as_ref().or(entry.secret.as_ref());
             name.map_or_else(|| format!("(in {store})"), |name| format!("{name} (in {store})"))
         }
     };
     [
         format_time_ms(entry.time_ms),
-        annotated(text(&entry.principal), identity(found)),
+        annotated(text(&entry.principal), identity(search_entry)),
         annotated(text(&entry.remote), text(&entry.device)),
         entry.action.clone(),
         secret,
         version(entry),
         entry.outcome.clone(),
         entry.attempts.to_string(),
-        detail_with_paths(found),
+        detail_with_paths(search_entry),
     ]
 }
 
-fn csv_cells(found: &AuditSearchEntry) -> [String; 19] {
-    let entry = &found.entry;
+fn csv_cells(search_entry: &AuditSearchEntry) -> [String; 19] {
+    let entry = &search_entry.entry;
     // A child token has no auth mount or entity of its own, so the first creator's comes first.
-    let chain = || found.identity.iter().flat_map(|identity| identity.chain());
+    let chain = || search_entry.identity.iter().flat_map(|identity| identity.chain());
     let auth_mount = chain().filter_map(|link| link.auth_mount.clone()).last();
     let entity = chain().find_map(|link| link.entity_name.clone().or_else(|| link.entity_id.clone()));
     [
         format_time_ms(entry.time_ms),
         text(&entry.principal),
-        identity(found),
+        identity(search_entry),
         auth_mount.unwrap_or_default(),
         entity.unwrap_or_default(),
         text(&entry.remote),
         text(&entry.device),
         text(&entry.api),
         entry.action.clone(),
-        path(found).unwrap_or_default(),
+        path(search_entry).unwrap_or_default(),
         text(&entry.store),
         text(&entry.secret),
         version(entry),
         entry.outcome.clone(),
         entry.attempts.to_string(),
-        detail_with_paths(found),
+        detail_with_paths(search_entry),
         text(&entry.node),
         text(&entry.request_id),
         entry.id.clone(),
@@ -120,11 +122,11 @@ fn csv_cells(found: &AuditSearchEntry) -> [String; 19] {
 }
 
 /// The full path. Streams and bundles may not have it, and then only the default mount's is known.
-pub(super) fn path(found: &AuditSearchEntry) -> Option<String> {
-    let entry = &found.entry;
-    let in_default_mount = entry.secret.as_ref().filter(|_| entry.store.is_none());
-    let default_path = || in_default_mount.map(|name| format!("secret/{name}"));
-    found.path.clone().or_else(default_path)
+pub(super) fn path(search_entry: &AuditSearchEntry) -> Option<String> {
+    let entry = &search_entry.entry;
+    let default_mount_secret = entry.secret.as_ref().filter(|_| entry.store.is_none());
+    let default_path = || default_mount_secret.map(|name| format!("secret/{name}"));
+    search_entry.path.clone().or_else(default_path)
 }
 
 fn text(field: &Option<String>) -> String {
@@ -139,8 +141,8 @@ fn annotated(main: String, note: String) -> String {
     }
 }
 
-fn identity(found: &AuditSearchEntry) -> String {
-    let identity = found.identity.as_ref();
+fn identity(search_entry: &AuditSearchEntry) -> String {
+    let identity = search_entry.identity.as_ref();
     identity.map(ToString::to_string).unwrap_or_default()
 }
 
@@ -150,10 +152,10 @@ fn version(entry: &AuditEntry) -> String {
 }
 
 /// The detail, and the paths that an aggregated entry names.
-fn detail_with_paths(found: &AuditSearchEntry) -> String {
-    match found.paths.as_slice() {
-        [] => detail(&found.entry),
-        paths => format!("{}: {}", detail(&found.entry), paths.join(", ")),
+fn detail_with_paths(search_entry: &AuditSearchEntry) -> String {
+    match search_entry.paths.as_slice() {
+        [] => detail(&search_entry.entry),
+        paths => format!("{}: {}", detail(&search_entry.entry), paths.join(", ")),
     }
 }
 
@@ -175,13 +177,13 @@ fn detail(entry: &AuditEntry) -> String {
 /// Describes the authorization decision, unless the caller's grants alone made it.
 fn describe_decision(entry: &AuditEntry) -> Option<String> {
     let access = &entry.access;
-    let (by, effect) = (access.decided_by.as_deref()?, access.effect.as_deref()?);
-    match by {
+    let (decider, effect) = (access.decided_by.as_deref()?, access.effect.as_deref()?);
+    match decider {
         Decision::GRANTS => None,
         Decision::SCOPE => Some("the token lacks the scope".to_owned()),
-        by => {
+        decider => {
             let id = access.decision_id.as_deref().unwrap_or_default();
-            Some(format!("{effect} by {by} ({id})"))
+            Some(format!("{effect} by {decider} ({id})"))
         }
     }
 }

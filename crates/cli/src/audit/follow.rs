@@ -62,12 +62,12 @@ impl Follow {
         print_default_mount_note(format, &selection);
         match self.format {
             Some(StreamFormat::Vault) => {
-                let write = async |received: &Received| write_for_vault(received);
+                let write = async |message: &Received| write_for_vault(message);
                 self.following.for_each_event(follower, write).await
             }
             Some(StreamFormat::Csv) => self.print_rows(follower, RowFormat::Csv).await,
             _ if format == Format::Json || self.following.has_webhook() => {
-                let row = |received: &Received| Ok(table_cells(&data(received)?));
+                let row = |message: &Received| Ok(table_cells(&data(message)?));
                 self.following
                     .deliver_all(follower, format, TABLE_HEADINGS, row)
                     .await
@@ -86,18 +86,18 @@ impl Follow {
         if !Format::Text.write_line(&heading)? {
             return Ok(());
         }
-        let print = async |received: &Received| {
-            if received.event.kind == PrunedEvent::KIND {
-                return report_pruned(received).map(|()| true);
+        let print = async |message: &Received| {
+            if message.event.kind == PrunedEvent::KIND {
+                return report_pruned(message).map(|()| true);
             }
-            let found: AuditSearchEntry = data(received)?;
-            if is_hidden(row_format, self.all, &found) {
+            let search_entry: AuditSearchEntry = data(message)?;
+            if is_hidden(row_format, self.all, &search_entry) {
                 return Ok(true);
             }
             let line = match row_format {
-                RowFormat::Csv => csv_line(&cells(row_format, &found)),
+                RowFormat::Csv => csv_line(&cells(row_format, &search_entry)),
                 RowFormat::Table | RowFormat::Json => {
-                    let row = table_cells(&found).map(|cell| table_cell(&cell));
+                    let row = table_cells(&search_entry).map(|cell| table_cell(&cell));
                     columns.line(output::cells(&row))
                 }
             };

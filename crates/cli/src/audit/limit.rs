@@ -49,11 +49,11 @@ impl Limit {
             client.set_audit_limit(&request).await?
         };
         format.print(&now, || {
-            let at_limit = now.at_limit.unwrap_or_default();
+            let limit_action = now.at_limit.unwrap_or_default();
             let days = now.keep_days.filter(|days| *days > 0);
             let days = days.map_or_else(String::new, |days| format!("; no record longer than {days} days"));
             format!(
-                "{} bytes, then {at_limit}{days}",
+                "{} bytes, then {limit_action}{days}",
                 now.limit_bytes.unwrap_or_default()
             )
         })

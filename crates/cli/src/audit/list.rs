@@ -57,13 +57,13 @@ impl List {
         } else {
             DEFAULT_LIMIT
         };
-        let (mut left, mut hidden) = (entry_limit(self.limit.unwrap_or(default_limit)), 0);
-        while let Some(entries) = pages.next(left).await? {
-            for found in &entries {
-                if is_hidden(row_format, self.all, found) {
-                    hidden += 1;
-                } else if writer.write(found, || cells(row_format, found))? {
-                    left = left.saturating_sub(1);
+        let (mut remaining, mut hidden_count) = (entry_limit(self.limit.unwrap_or(default_limit)), 0);
+        while let Some(entries) = pages.next(remaining).await? {
+            for search_entry in &entries {
+                if is_hidden(row_format, self.all, search_entry) {
+                    hidden_count += 1;
+                } else if writer.write(search_entry, || cells(row_format, search_entry))? {
+                    remaining = remaining.saturating_sub(1);
                 } else {
                     // The reader has gone, but a warning about pruning still applies to what it got.
                     pages.print_coverage(format);
@@ -72,7 +72,7 @@ impl List {
             }
         }
         writer.finish()?;
-        if let Some(notice) = hidden_notice(hidden) {
+        if let Some(notice) = hidden_notice(hidden_count) {
             print_notice(format, &notice);
         }
         match (pages.remaining_cursor(), format) {

@@ -25,11 +25,11 @@ impl Mirror {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let fetch = async |path: String| Ok::<_, CliError>(client.audit_log(&path).await?);
-        let mirrored = audit::Mirror::new(self.folder.clone())
+        let summary = audit::Mirror::new(self.folder.clone())
             .update(&self.key, fetch)
             .await?;
-        format.print(&mirrored, || {
-            let (size, tiles) = (mirrored.size, mirrored.new_tiles);
+        format.print(&summary, || {
+            let (size, tiles) = (summary.size, summary.new_tiles);
             format!("{size} records, {tiles} new tiles, in {}", self.folder.display())
         })
     }

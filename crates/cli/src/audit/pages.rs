@@ -122,14 +122,14 @@ impl Pages {
 
 /// Whether `audit/list` can apply all filters other than the mount.
 fn is_simple(selection: &AuditSelection) -> bool {
-    let unsupported = [
+    let unsupported_filters = [
         &selection.namespace,
         &selection.identity,
         &selection.auth_mount,
         &selection.api,
     ];
     let mut literals = selection.secret.iter().chain(&selection.principal);
-    unsupported.iter().all(|filter| filter.is_none())
+    unsupported_filters.iter().all(|filter| filter.is_none())
         && !selection.all_mounts
         && selection.actions.len() <= 1
         && !literals.any(|text| text.contains('*'))

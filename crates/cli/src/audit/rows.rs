@@ -126,8 +126,8 @@ fn lay_out(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String
     }
     let lines = lines.iter().map(|line| {
         let cells = line.iter().zip(&widths);
-        let padded = cells.map(|(cell, &width)| format!("{cell:width$}"));
-        padded.collect::<Vec<_>>().join("  ").trim_end().to_owned()
+        let padded_cells = cells.map(|(cell, &width)| format!("{cell:width$}"));
+        padded_cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -156,15 +156,15 @@ impl BundlePrinter {
         Ok(true)
     }
 
-    fn print(&mut self, found: &AuditSearchEntry) -> Result<bool, CliError> {
-        let (format, time_ms) = (self.format, found.entry.time_ms);
+    fn print(&mut self, search_entry: &AuditSearchEntry) -> Result<bool, CliError> {
+        let (format, time_ms) = (self.format, search_entry.entry.time_ms);
         let (first_ms, last_ms) = self.period_ms.unwrap_or((time_ms, time_ms));
         self.period_ms = Some((first_ms.min(time_ms), last_ms.max(time_ms)));
-        if is_hidden(format, self.shows_all, found) {
+        if is_hidden(format, self.shows_all, search_entry) {
             self.hidden += 1;
             return Ok(true);
         }
-        self.writer.write(found, || cells(format, found))
+        self.writer.write(search_entry, || cells(format, search_entry))
     }
 }
 
@@ -178,21 +178,21 @@ fn is_selected(header: &BundleHeader, record: &ProvenRecord) -> bool {
 /// The path of the bundle's secret, according to its first receipt.
 fn receipt_path(header: &BundleHeader) -> Option<String> {
     let opening = header.scope.receipts.first()?.opening.as_ref()?;
-    let plain: PlainRecord = serde_json::from_str(&opening.plain).ok()?;
-    Some(ExportReceipt::from_detail(plain.detail.as_deref()?)?.path)
+    let plain_record: PlainRecord = serde_json::from_str(&opening.plain).ok()?;
+    Some(ExportReceipt::from_detail(plain_record.detail.as_deref()?)?.path)
 }
 
 /// Converts an entry. Without the cluster, only a receipt tells the path of a mount other than the default one.
 fn to_search_entry(entry: &AuditEntry, secret_path: Option<&String>) -> AuditSearchEntry {
-    let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
-    let mut found = AuditSearchEntry::from(conclave_proto::messages::AuditEntry::from(entry));
+    let plain_record = entry.plain.as_ref().ok().and_then(Option::as_ref);
+    let mut search_entry = AuditSearchEntry::from(conclave_proto::messages::AuditEntry::from(entry));
     let path = secret_path.map(|path| redact_tokens(path).into_owned());
-    found.path = path.or_else(|| entry_row::path(&found));
+    search_entry.path = path.or_else(|| entry_row::path(&search_entry));
     let mount_path = |store: &StorePath| store.store_field().unwrap_or_else(|| "secret".to_owned()) + "/";
-    found.paths = plain
-        .map(|plain| plain.subject_paths(mount_path))
+    search_entry.paths = plain_record
+        .map(|plain_record| plain_record.subject_paths(mount_path))
         .unwrap_or_default();
-    found.identity = plain.and_then(|plain| plain.identity.as_deref().cloned());
-    found.is_internal = entry.is_internal();
-    found
+    search_entry.identity = plain_record.and_then(|plain_record| plain_record.identity.as_deref().cloned());
+    search_entry.is_internal = entry.is_internal();
+    search_entry
 }

@@ -61,8 +61,8 @@ fn parse_time_at(text: &str, now: &Zoned) -> Option<Timestamp> {
         return local(now.date().to_datetime(time));
     }
     // "12h", "-12h" and "12 hours ago" mean the same. "+12h" is in the future, and is rejected.
-    let ago: Span = text.parse().ok().filter(|_| !text.starts_with('+'))?;
-    Some(now.checked_sub(ago.abs()).ok()?.timestamp())
+    let span: Span = text.parse().ok().filter(|_| !text.starts_with('+'))?;
+    Some(now.checked_sub(span.abs()).ok()?.timestamp())
 }
 
 #[cfg(test)]

@@ -95,10 +95,11 @@ impl Verify {
     pub fn run(self, format: Format) -> Result<(), CliError> {
         let previous = match &self.previous {
             Some(path) => {
-                let named = |error: &dyn Display| CliError::Invalid(format!("{}: {error}", path.display()));
+                let with_path =
+                    |error: &dyn Display| CliError::Invalid(format!("{}: {error}", path.display()));
                 let note =
-                    text::read(path, NOTE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
-                Some(Checkpoint::open(&note, &self.key).map_err(|error| named(&error))?)
+                    text::read(path, NOTE_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
+                Some(Checkpoint::open(&note, &self.key).map_err(|error| with_path(&error))?)
             }
             None => None,
         };
@@ -124,8 +125,8 @@ impl Verify {
             1 => Err(CliError::Invalid(
                 "verification failed: the bundle has a fault".to_owned(),
             )),
-            faults => Err(CliError::Invalid(format!(
-                "verification failed: the bundle has {faults} faults"
+            fault_count => Err(CliError::Invalid(format!(
+                "verification failed: the bundle has {fault_count} faults"
             ))),
         }
     }
@@ -133,7 +134,7 @@ impl Verify {
     /// Applies `--mirror`, `--allow-partial` and `--allow-lost`.
     fn apply_options(&self, reports: &mut [Report]) -> Result<(), CliError> {
         // The bundles of one export share a checkpoint.
-        let mut mirrored = None;
+        let mut cached_root = None;
         for report in reports {
             if self.allow_partial {
                 report.faults.retain(|fault| *fault != Fault::Partial);
@@ -143,13 +144,13 @@ impl Verify {
                     .faults
                     .retain(|fault| !matches!(fault, Fault::Lost(_) | Fault::LostAbout(_)));
             }
-            let Some(folder) = &self.mirror else { continue };
+            let Some(directory) = &self.mirror else { continue };
             let roots = &report.checkpoint.roots;
-            let root = match mirrored {
+            let root = match cached_root {
                 Some((size, root)) if size == roots.size => root,
-                _ => Mirror::new(folder.clone()).root(roots.size, &self.key)?,
+                _ => Mirror::new(directory.clone()).root(roots.size, &self.key)?,
             };
-            mirrored = Some((roots.size, root));
+            cached_root = Some((roots.size, root));
             if root != roots.tree {
                 report.faults.push(Fault::OtherThanMirrored);
             }
@@ -158,9 +159,9 @@ impl Verify {
     }
 
     fn verify_file(&self, file: &Storage, previous: Option<&Checkpoint>) -> Result<Vec<Report>, CliError> {
-        let opened = file.open().map_err(VerifyError::from);
-        let reports = opened
-            .and_then(|mut opened| verify_bundles_in(&mut opened, &self.key, previous, self.allow_pruned));
+        let reader = file.open().map_err(VerifyError::from);
+        let reports = reader
+            .and_then(|mut reader| verify_bundles_in(&mut reader, &self.key, previous, self.allow_pruned));
         reports.map_err(|error| match error {
             // A failed request says nothing about the bundle.
             VerifyError::File(error) if file.is_bucket() => storage_error(file, &error),
@@ -178,8 +179,8 @@ impl Verify {
         let bundles = Archive::in_storage(storage.clone(), false).bundle_files();
         let bundles = bundles.map_err(|error| storage_error(storage, &error))?;
         let mut together: Option<Report> = None;
-        for (done, bundle) in bundles.iter().enumerate() {
-            progress.set_position(done as u64, bundles.len() as u64);
+        for (index, bundle) in bundles.iter().enumerate() {
+            progress.set_position(index as u64, bundles.len() as u64);
             progress.set_message(format!("verifying {}", bundle.address()));
             let before = together.as_ref().map(|together| &together.checkpoint);
             let mut reports = self.verify_file(bundle, before)?;
@@ -187,8 +188,8 @@ impl Verify {
                 .pop()
                 .filter(|part| part.leaves.is_some() && reports.is_empty());
             let Some(report) = part else {
-                let what = "this bundle is not part of an archive; verify it separately";
-                return Err(CliError::Invalid(format!("{}: {what}", bundle.address())));
+                let reason = "this bundle is not part of an archive; verify it separately";
+                return Err(CliError::Invalid(format!("{}: {reason}", bundle.address())));
             };
             together = Some(match together {
                 Some(before) => before.followed_by(report),
@@ -202,20 +203,20 @@ impl Verify {
         if end < size {
             report.faults.push(Fault::NotArchived(end..=size - 1));
         }
-        let lost = report.checkpoint.lost.clone();
-        report.add_lost(&lost, &(0..start));
+        let lost_ranges = report.checkpoint.lost.clone();
+        report.add_lost(&lost_ranges, &(0..start));
         if let Some(last) = start
             .checked_sub(1)
-            .filter(|last| LostRange::skip(&lost, 0) <= *last)
+            .filter(|last| LostRange::skip(&lost_ranges, 0) <= *last)
         {
-            let gone = Fault::BeforeArchive(0..=last);
+            let gap_fault = Fault::BeforeArchive(0..=last);
             if self.allow_pruned {
                 report
                     .gaps
-                    .push(AuditGap::new(GapKind::Pruned, gone.to_string()).with_leaves(0..start));
-                report.allowed = Some(gone);
+                    .push(AuditGap::new(GapKind::Pruned, gap_fault.to_string()).with_leaves(0..start));
+                report.allowed = Some(gap_fault);
             } else {
-                report.faults.push(gone);
+                report.faults.push(gap_fault);
             }
         }
         if let Some(previous) = previous {
@@ -285,9 +286,9 @@ fn describe_all(reports: &[Report]) -> String {
         }
     }
     let is_verified = |position: &usize| reports[*position].faults.is_empty();
-    for exported in ExportedSelection::all_in(reports) {
-        if exported.bundles.iter().all(is_verified) {
-            lines.push(describe_selection(&exported));
+    for export in ExportedSelection::all_in(reports) {
+        if export.bundles.iter().all(is_verified) {
+            lines.push(describe_selection(&export));
         }
     }
     if reports.len() > 1 && reports.iter().any(|report| report.receipts.is_empty()) {
@@ -330,8 +331,10 @@ fn describe(report: &Report, names_faults: bool) -> Vec<String> {
         .collect();
     if report.faults.is_empty() {
         let (records, scope) = (report.records, describe_scope(report));
-        let all = if report.is_complete() { "all " } else { "" };
-        lines.push(format!("{all}records{scope}: {records}, each as it was recorded"));
+        let quantifier = if report.is_complete() { "all " } else { "" };
+        lines.push(format!(
+            "{quantifier}records{scope}: {records}, each as it was recorded"
+        ));
         lines.extend(report.partial.iter().map(|filter| {
             let filter = filter.replace(char::is_control, "\u{fffd}");
             format!("NOT PROVEN COMPLETE: matching records may be missing. Unverified filter: {filter}")
@@ -341,7 +344,7 @@ fn describe(report: &Report, names_faults: bool) -> Vec<String> {
         report
             .allowed
             .iter()
-            .map(|allowed| format!("({})", explain(allowed))),
+            .map(|allowed_fault| format!("({})", explain(allowed_fault))),
     );
     lines
 }
@@ -364,14 +367,17 @@ fn describe_scope(report: &Report) -> String {
     parts.into_iter().flatten().collect()
 }
 
-fn describe_selection(exported: &ExportedSelection) -> String {
-    let (matched, found) = (&exported.matched, exported.found);
-    let (selection, time) = (&matched.description, format_time_ms(matched.time_ms));
-    match exported.pruned_until_ms.map(format_time_ms) {
-        None => format!("all secrets that the cluster found for {selection} on {time}: {found}"),
-        Some(pruned) => format!(
-            "secrets that the cluster found for {selection} on {time}: {found} (any that have no record after \
-             {pruned} are missing)"
+fn describe_selection(export: &ExportedSelection) -> String {
+    let (selection_match, secret_count) = (&export.matched, export.found);
+    let (selection, time) = (
+        &selection_match.description,
+        format_time_ms(selection_match.time_ms),
+    );
+    match export.pruned_until_ms.map(format_time_ms) {
+        None => format!("all secrets that the cluster found for {selection} on {time}: {secret_count}"),
+        Some(pruned_until) => format!(
+            "secrets that the cluster found for {selection} on {time}: {secret_count} (any that have no record after \
+             {pruned_until} are missing)"
         ),
     }
 }

@@ -40,10 +40,10 @@ impl List {
             })?,
         };
         let storage = self.storage.open(&address)?;
-        let mut found = read_catalog(&storage, format)?.backups;
-        found.retain(|backup| is_of_cluster(backup, self.cluster.as_deref()));
+        let mut backups = read_catalog(&storage, format)?.backups;
+        backups.retain(|backup| is_of_cluster(backup, self.cluster.as_deref()));
         match format {
-            Format::Json => found.iter().try_for_each(|backup| {
+            Format::Json => backups.iter().try_for_each(|backup| {
                 let line = json!({
                     "location": backup.file.address().to_string(), "cluster_name": backup.cluster_name,
                     "cluster_id": backup.cluster_id, "entry": backup.entry, "time_ms": backup.time_ms,
@@ -51,12 +51,12 @@ impl List {
                 });
                 format.print(&line, String::new)
             }),
-            Format::Text if found.is_empty() => {
+            Format::Text if backups.is_empty() => {
                 format.print_stderr(&format!("There are no backups in {}.", storage.address()));
                 Ok(())
             }
             Format::Text => {
-                let rows: Vec<_> = found.iter().map(row).collect();
+                let rows: Vec<_> = backups.iter().map(row).collect();
                 write_line(&table(["CLUSTER", "TIME", "ENTRY", "SIZE", "FILE"], &rows))
             }
         }

@@ -53,28 +53,30 @@ impl Recover {
         let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
         let mut locate = LocateSecret::default();
         (locate.location, locate.secret) = (target.location.clone(), self.name.clone());
-        let located = target.client.locate_in_backup(&locate).await?;
+        let locate_response = target.client.locate_in_backup(&locate).await?;
         let mut name_key = [0; 48];
-        hex::decode_to_slice(&located.name_key, &mut name_key)
+        hex::decode_to_slice(&locate_response.name_key, &mut name_key)
             .map_err(|_| CliError::Other("the node returned an invalid name key".to_owned()))?;
 
-        let (source, place) = (self.source, NameKey::from_key(name_key));
+        let (source, name_key) = (self.source, NameKey::from_key(name_key));
         let version = self.version.and_then(Version::new);
-        let extracted = spawn_blocking(move || -> Result<_, CliError> {
-            let chosen = source.choose(storage, None, format)?;
+        let extraction = spawn_blocking(move || -> Result<_, CliError> {
+            let chosen_file = source.choose(storage, None, format)?;
             let extract = || -> Result<_, BackupError> {
-                let file = backup_file::open(&chosen.file)?;
+                let file = backup_file::open(&chosen_file.file)?;
                 let mut rows = SecretRows {
                     version,
                     ..SecretRows::default()
                 };
-                let contents = backup::extract(file, (place, &mut rows), progress(format, "reading"))?;
-                source.check(&chosen, &contents).map_err(BackupError::Unsound)?;
+                let contents = backup::extract(file, (name_key, &mut rows), progress(format, "reading"))?;
+                source
+                    .check(&chosen_file, &contents)
+                    .map_err(BackupError::Unsound)?;
                 Ok((contents, rows))
             };
-            extract().map_err(|error| backup_error(&chosen.file.address().to_path(), error))
+            extract().map_err(|error| backup_error(&chosen_file.file.address().to_path(), error))
         });
-        let (contents, rows) = extracted
+        let (contents, rows) = extraction
             .await
             .map_err(|error| CliError::Other(error.to_string()))??;
         let header = &contents.header;
@@ -93,19 +95,19 @@ impl Recover {
             codec::encode(&old),
         );
         (request.force, request.activate) = (self.force, self.activate);
-        let written = target.client.recover_from_backup(&request).await?;
-        let (from, version) = (old.version().get(), written.version);
+        let response = target.client.recover_from_backup(&request).await?;
+        let (from, version) = (old.version().get(), response.version);
         let summary = json!({
-            "name": self.name, "version": version, "is_active": written.is_active, "from_version": from,
+            "name": self.name, "version": version, "is_active": response.is_active, "from_version": from,
             "backup_entry": header.position.index, "backup_time_ms": header.time_ms,
         });
         format.print(&summary, || {
-            let recovered =
+            let message =
                 format!("version {from} of {target}, from the backup of {time}, is now version {version}");
-            match written.is_active {
-                true => format!("{recovered}, and active"),
+            match response.is_active {
+                true => format!("{message}, and active"),
                 false => format!(
-                    "{recovered}\nit is not active; to activate it: {} {version}",
+                    "{message}\nit is not active; to activate it: {} {version}",
                     target.command("activate")
                 ),
             }

@@ -93,9 +93,9 @@ impl BackupSource {
     }
 
     /// Checks the signature of the chosen file after it was read.
-    pub fn check(&self, chosen: &ChosenFile, contents: &Contents) -> Result<(), String> {
+    pub fn check(&self, chosen_file: &ChosenFile, contents: &Contents) -> Result<(), String> {
         self.signers.check(contents)?;
-        match chosen.sha256 {
+        match chosen_file.sha256 {
             Some(sha256) if sha256 != contents.sha256 => {
                 Err("it was replaced after it was chosen".to_owned())
             }
@@ -114,8 +114,8 @@ impl BackupSource {
         format: Format,
     ) -> Result<VerifiedFile, CliError> {
         let catalog = read_catalog(storage, format)?;
-        let skipped = RefCell::new(catalog.skipped);
-        let found = of_cluster(
+        let skipped_backups = RefCell::new(catalog.skipped);
+        let backups = of_cluster(
             catalog.backups,
             storage,
             self.cluster.as_deref().or(default_cluster),
@@ -123,13 +123,13 @@ impl BackupSource {
         let search = LatestSearch {
             keys: &self.signers.key,
             allow_older: self.allow_older,
-            read: &|found| read_contents(&found.file, Some(found), format),
+            read: &|backup| read_contents(&backup.file, Some(backup), format),
             on_skip: &|file| {
                 warn_skipped(file, format);
-                skipped.borrow_mut().push(file.clone());
+                skipped_backups.borrow_mut().push(file.clone());
             },
         };
-        let latest = search.choose(&found).map_err(|error| match error {
+        let latest = search.choose(&backups).map_err(|error| match error {
             LatestError::Read(location, error) => backup_error(Path::new(&location), error.into()),
             LatestError::NoneVerifies => CliError::Invalid(format!(
                 "no backup in {} verifies with these keys",
@@ -150,13 +150,13 @@ impl BackupSource {
             file: latest.file,
             contents: latest.contents,
             checkpoint: latest.checkpoint,
-            skipped: skipped.take(),
+            skipped: skipped_backups.take(),
         })
     }
 
     /// Verifies a file that was found by its name.
-    pub fn verify_found(&self, found: &FoundBackup, format: Format) -> Result<VerifiedFile, BackupError> {
-        read_verified(&found.file, Some(found), &self.signers, format)
+    pub fn verify_found(&self, backup: &FoundBackup, format: Format) -> Result<VerifiedFile, BackupError> {
+        read_verified(&backup.file, Some(backup), &self.signers, format)
     }
 }
 
@@ -175,14 +175,15 @@ fn warn_skipped(file: &SkippedBackup, format: Format) {
 
 /// The backups of the cluster with this name or ID, or of all. It is an error if there are none.
 pub fn of_cluster(
-    all: Vec<FoundBackup>,
+    all_backups: Vec<FoundBackup>,
     storage: &Storage,
     cluster: Option<&str>,
 ) -> Result<Vec<FoundBackup>, CliError> {
-    let (found, others): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|backup| is_of_cluster(backup, cluster));
-    if !found.is_empty() {
-        return Ok(found);
+    let (backups, others): (Vec<_>, Vec<_>) = all_backups
+        .into_iter()
+        .partition(|backup| is_of_cluster(backup, cluster));
+    if !backups.is_empty() {
+        return Ok(backups);
     }
     let mut names: Vec<&str> = others.iter().map(|other| other.cluster_name.as_str()).collect();
     names.dedup();

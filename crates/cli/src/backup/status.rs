@@ -46,10 +46,10 @@ impl BackupStatuses {
 
     /// Whether no node can tell if there is a backup.
     pub fn is_unknown(&self) -> bool {
-        let knows = |status: &BackupStatus| {
+        let is_known = |status: &BackupStatus| {
             status.last_success.is_some() || (status.schedule.is_some() && !status.last_success_unknown)
         };
-        !self.0.iter().any(knows)
+        !self.0.iter().any(is_known)
     }
 
     /// A sentence about the last backup. `None` if no node has a schedule.
@@ -72,10 +72,10 @@ impl BackupStatuses {
         if self.is_overdue() {
             text = format!("backups are overdue; {text}");
         }
-        if let Some(running) = self.0.iter().find_map(|status| status.running.as_ref()) {
+        if let Some(running_backup) = self.0.iter().find_map(|status| status.running.as_ref()) {
             text += &format!(
                 "; one is running, with {} written",
-                format_size(running.written_bytes)
+                format_size(running_backup.written_bytes)
             );
         }
         Some(text)
@@ -85,7 +85,7 @@ impl BackupStatuses {
     pub fn failures<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
         let mut failures = Vec::new();
         for (address, status) in addresses.iter().zip(&self.0) {
-            for (what, failure) in [
+            for (operation, failure) in [
                 ("the backup", &status.last_failure),
                 ("deleting old backups", &status.retention_failure),
                 ("archiving the audit log", &status.archive_failure),
@@ -94,7 +94,7 @@ impl BackupStatuses {
                     let time = format_time_ms(failure.time_ms);
                     (
                         address.as_str(),
-                        format!("{what} failed at {time}: {}", failure.message),
+                        format!("{operation} failed at {time}: {}", failure.message),
                     )
                 }));
             }

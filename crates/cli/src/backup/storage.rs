@@ -44,11 +44,11 @@ impl StorageOptions {
     /// Loads the configuration without validating it: keys and certificates do not have to exist.
     pub fn load(&self) -> Result<Config, CliError> {
         let overrides = overrides_with(&self.config_flags);
-        let loaded = match &self.config_file {
+        let config = match &self.config_file {
             Some(file) => config::load(file, &overrides),
             None => config::load_without_file(&overrides),
         };
-        loaded.map_err(|error| CliError::Invalid(error.to_string()))
+        config.map_err(|error| CliError::Invalid(error.to_string()))
     }
 }
 
@@ -59,9 +59,10 @@ pub fn is_directory(storage: &Storage, extensions: &[&str]) -> Result<bool, CliE
     match storage.address() {
         Address::Local(path) => Ok(path.is_dir()),
         Address::S3 { key, .. } if key.is_empty() => Ok(true),
-        _ if extensions
-            .iter()
-            .any(|extension| path.extension().is_some_and(|own| own == *extension)) =>
+        _ if extensions.iter().any(|extension| {
+            path.extension()
+                .is_some_and(|path_extension| path_extension == *extension)
+        }) =>
         {
             Ok(false)
         }

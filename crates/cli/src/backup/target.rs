@@ -51,18 +51,19 @@ pub fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<Replac
         None => ".replaced".to_owned(),
     };
     let existing = fs::canonicalize(file)?;
-    let mut preserved = existing.clone().into_os_string();
-    preserved.push(suffix);
-    let preserved = PathBuf::from(preserved);
-    let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", preserved.display()));
-    match fs::remove_file(&preserved) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(named(error)),
+    let mut saved_path = existing.clone().into_os_string();
+    saved_path.push(suffix);
+    let saved_path = PathBuf::from(saved_path);
+    let with_path =
+        |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", saved_path.display()));
+    match fs::remove_file(&saved_path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(with_path(error)),
         _ => {}
     }
     // A link leaves the file in place until the backup replaces it. Not every file system has links.
-    let linked = fs::hard_link(&existing, &preserved).or_else(|_| fs::rename(&existing, &preserved));
-    linked.map_err(named)?;
-    Ok(Some(ReplacedFile::Preserved(preserved)))
+    let link_result = fs::hard_link(&existing, &saved_path).or_else(|_| fs::rename(&existing, &saved_path));
+    link_result.map_err(with_path)?;
+    Ok(Some(ReplacedFile::Preserved(saved_path)))
 }
 
 fn header_of(file: &Path) -> Option<Header> {

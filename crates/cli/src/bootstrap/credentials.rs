@@ -85,7 +85,7 @@ impl CredentialRetention {
             move |lease| self.retains(kinds.classify(lease), lease)
         });
         let mut counts = CredentialCounts::default();
-        selection.preview(view, now_ms(), |id, lease, survives| {
+        selection.preview(view, now_ms(), |id, lease, is_kept| {
             let kind = match (kinds.classify(lease), seal.keyring()) {
                 (LeaseKind::Internal, _) => return Ok(()),
                 // Without the keyring, only the ID shows that such a lease is not a credential.
@@ -94,8 +94,8 @@ impl CredentialRetention {
                 (kind, _) => kind,
             };
             let count = counts.0.entry(kind).or_default();
-            count.kept += u64::from(survives);
-            count.revoked += u64::from(!survives);
+            count.kept += u64::from(is_kept);
+            count.revoked += u64::from(!is_kept);
             Ok(())
         })?;
         Ok((selection, counts))
@@ -122,9 +122,9 @@ impl CredentialCounts {
 
     /// A total and a table, each line with its line break.
     pub fn to_text(&self) -> String {
-        let kept: u64 = self.0.values().map(|count| count.kept).sum();
-        let revoked: u64 = self.0.values().map(|count| count.revoked).sum();
-        let mut text = format!("tokens and keys: {kept} kept, {revoked} revoked\n");
+        let kept_count: u64 = self.0.values().map(|count| count.kept).sum();
+        let revoked_count: u64 = self.0.values().map(|count| count.revoked).sum();
+        let mut text = format!("tokens and keys: {kept_count} kept, {revoked_count} revoked\n");
         let row = |(kind, count): (&LeaseKind, &Count)| {
             [
                 kind.names().1.to_owned(),

@@ -178,8 +178,8 @@ fn content_of<T: DeserializeOwned>(keyring: &Keyring, lease: &LeaseView) -> Opti
     let json = keyring
         .decrypt_lease(lease.lease.0, lease.store, &lease.content)
         .ok()?;
-    let stored: StoredLease<T> = serde_json::from_slice(&json).ok()?;
-    Some(stored.content)
+    let stored_lease: StoredLease<T> = serde_json::from_slice(&json).ok()?;
+    Some(stored_lease.content)
 }
 
 /// Decrypts an API key to find which API it is for.
@@ -207,7 +207,7 @@ mod tests {
     fn every_kind_of_lease_in_the_source_is_classified() {
         let crates = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap();
         let mut directories = vec![crates.to_owned()];
-        let mut found = 0;
+        let mut count = 0;
         while let Some(directory) = directories.pop() {
             for path in fs::read_dir(directory)
                 .unwrap()
@@ -231,11 +231,11 @@ mod tests {
                         include_str!("lease_kinds.rs").contains(&format!("({kind}, LeaseKind::"))
                     };
                     assert!(is_known, "{}: {kind}", path.display());
-                    found += 1;
+                    count += 1;
                 }
             }
         }
-        assert!(found >= KINDS.len(), "{found}");
+        assert!(count >= KINDS.len(), "{count}");
     }
 
     #[test]

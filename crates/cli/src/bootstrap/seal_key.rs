@@ -58,63 +58,63 @@ impl ConfiguredSeal {
     /// # Errors
     /// The state cannot be read, or the shares do not open it.
     pub fn check(&self, view: &StateView, shares: Option<Vec<Share>>) -> Result<SealCheck, CliError> {
-        let Some(locked) = EncryptedKeyring::read(view)? else {
+        let Some(encrypted_keyring) = EncryptedKeyring::read(view)? else {
             return Ok(SealCheck {
                 seal_key_id: None,
                 slots: Vec::new(),
                 access: KeyringAccess::Unavailable("the cluster has no keyring".to_owned()),
             });
         };
-        let wrong =
-            |configured: &str| KeyringAccess::WrongSeal(format!("the node is configured {configured}"));
-        let access = match (locked.has_shamir_seal(), &self.key_file, shares) {
-            (_, _, None) if locked.has_slots() => self.open_slots(&locked)?,
-            (false, ..) if self.source.is_held_by_people() && !locked.accepts_shares() => {
-                wrong("for unseal keys (seal.shares)")
+        let wrong_seal =
+            |configuration: &str| KeyringAccess::WrongSeal(format!("the node is configured {configuration}"));
+        let access = match (encrypted_keyring.has_shamir_seal(), &self.key_file, shares) {
+            (_, _, None) if encrypted_keyring.has_slots() => self.open_slots(&encrypted_keyring)?,
+            (false, ..) if self.source.is_held_by_people() && !encrypted_keyring.accepts_shares() => {
+                wrong_seal("for unseal keys (seal.shares)")
             }
             (true, Some(path), _) if !self.source.awaits_init() => {
-                wrong(&format!("with the key file {}", path.display()))
+                wrong_seal(&format!("with the key file {}", path.display()))
             }
             (_, _, Some(shares)) => {
-                let opened = locked.decrypt_with_shares(shares);
-                let opened =
-                    opened.map_err(|reason| CliError::Invalid(format!("{reason}; nothing was changed")));
-                KeyringAccess::Open(Box::new(opened?))
+                let keyring = encrypted_keyring.decrypt_with_shares(shares);
+                let keyring =
+                    keyring.map_err(|reason| CliError::Invalid(format!("{reason}; nothing was changed")));
+                KeyringAccess::Open(Box::new(keyring?))
             }
             (true, _, None) => KeyringAccess::Unavailable("no --unseal-keys were given".to_owned()),
             (false, None, None) => KeyringAccess::Unavailable("seal.key_file is not set".to_owned()),
             (false, Some(path), None) => match KeyFile::load(path) {
                 Err(error) => KeyringAccess::Unavailable(error.to_string()),
-                Ok(key) if key.id() != locked.seal_key_id() => {
-                    wrong(&format!("with seal key {} ({})", key.id(), path.display()))
+                Ok(key) if key.id() != encrypted_keyring.seal_key_id() => {
+                    wrong_seal(&format!("with seal key {} ({})", key.id(), path.display()))
                 }
-                Ok(key) => match locked.decrypt_with_file(&key) {
+                Ok(key) => match encrypted_keyring.decrypt_with_file(&key) {
                     Ok(keyring) => KeyringAccess::Open(Box::new(keyring)),
                     Err(reason) => KeyringAccess::Unavailable(reason),
                 },
             },
         };
         Ok(SealCheck {
-            seal_key_id: Some(locked.seal_key_id().to_owned()),
-            slots: locked.slots(),
+            seal_key_id: Some(encrypted_keyring.seal_key_id().to_owned()),
+            slots: encrypted_keyring.slots(),
             access,
         })
     }
 
-    fn open_slots(&self, locked: &EncryptedKeyring) -> Result<KeyringAccess, CliError> {
+    fn open_slots(&self, encrypted_keyring: &EncryptedKeyring) -> Result<KeyringAccess, CliError> {
         // The caller may be blocking a thread of the CLI's runtime.
         let open = || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-            runtime.map(|runtime| runtime.block_on(locked.decrypt_with_slots(&self.source)))
+            runtime.map(|runtime| runtime.block_on(encrypted_keyring.decrypt_with_slots(&self.source)))
         };
-        let opened = thread::scope(|scope| scope.spawn(open).join());
-        let failure = match opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic))? {
+        let thread_result = thread::scope(|scope| scope.spawn(open).join());
+        let failure = match thread_result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))? {
             Ok(keyring) => return Ok(KeyringAccess::Open(Box::new(keyring))),
             Err(failure) => failure,
         };
         let reason = match failure.reasons.is_empty() {
             true => "no --unseal-keys were given".to_owned(),
-            false if locked.accepts_shares() => {
+            false if encrypted_keyring.accepts_shares() => {
                 format!(
                     "no automatic slot opens ({}), and no --unseal-keys were given",
                     failure.reasons
@@ -125,10 +125,12 @@ impl ConfiguredSeal {
                 failure.reasons
             ),
         };
-        Ok(match failure.is_any_configured || locked.accepts_shares() {
-            true => KeyringAccess::Unavailable(reason),
-            false => KeyringAccess::WrongSeal(reason),
-        })
+        Ok(
+            match failure.is_any_configured || encrypted_keyring.accepts_shares() {
+                true => KeyringAccess::Unavailable(reason),
+                false => KeyringAccess::WrongSeal(reason),
+            },
+        )
     }
 }
 

@@ -49,8 +49,8 @@ fn script(shell: Shell, mut definition: clap::Command) -> String {
         Shell::Fish => return script + include_str!("names.fish"),
         _ => return script,
     };
-    let hooked = format!("{hook}\n{FUNCTION_START}    _conclave_names \"$@\" && return\n");
-    script.replacen(FUNCTION_START, &hooked, 1)
+    let replacement = format!("{hook}\n{FUNCTION_START}    _conclave_names \"$@\" && return\n");
+    script.replacen(FUNCTION_START, &replacement, 1)
 }
 
 #[cfg(test)]

@@ -32,13 +32,13 @@ pub(super) fn complete(definition: Command, before: &[String], word: &str) -> Ve
         _ if word.starts_with('-') => return Vec::new(),
         _ => ("", word),
     };
-    let mut found = parse(definition.clone(), before, option);
+    let mut completion = parse(definition.clone(), before, option);
     // `run --env VARIABLE=NAME` has the secret's name after the variable.
-    if let (None, Some(position)) = (&found, prefix.find('=')) {
+    if let (None, Some(position)) = (&completion, prefix.find('=')) {
         (option, prefix) = word.split_at(option.len() + position + 1);
-        found = parse(definition, before, option);
+        completion = parse(definition, before, option);
     }
-    let mut names = match found {
+    let mut names = match completion {
         Some((NameKind::Context, _)) => context::names(),
         Some((NameKind::Secret, matches)) => secret_names(&matches, prefix).unwrap_or_default(),
         None => Vec::new(),
@@ -55,9 +55,9 @@ fn parse(definition: Command, before: &[String], option: &str) -> Option<(NameKi
     line.extend(before.iter().map(|word| expand(word)));
     line.push(format!("{option}{CURSOR}"));
     let mut definition = definition.ignore_errors(true);
-    let all = definition.try_get_matches_from_mut(line).ok()?;
-    let takes_secrets = help::is_secret_command(all.subcommand_name()?);
-    let (mut command, mut matches) = (&definition, &all);
+    let root_matches = definition.try_get_matches_from_mut(line).ok()?;
+    let takes_secrets = help::is_secret_command(root_matches.subcommand_name()?);
+    let (mut command, mut matches) = (&definition, &root_matches);
     while let Some((name, inner)) = matches.subcommand() {
         (command, matches) = (command.find_subcommand(name)?, inner);
     }
@@ -78,8 +78,8 @@ fn parse(definition: Command, before: &[String], option: &str) -> Option<(NameKi
 /// Removes surrounding quotes or expands `~/`, because shells pass the words as they were typed.
 fn expand(word: &str) -> String {
     let unquote = |quote: char| word.strip_prefix(quote)?.strip_suffix(quote);
-    if let Some(unquoted) = unquote('"').or_else(|| unquote('\'')) {
-        return unquoted.to_owned();
+    if let Some(inner) = unquote('"').or_else(|| unquote('\'')) {
+        return inner.to_owned();
     }
     match (word.strip_prefix("~/"), env::var("HOME")) {
         (Some(rest), Ok(home)) => format!("{home}/{rest}"),
@@ -94,8 +94,8 @@ fn text_of<'m>(matches: &'m ArgMatches, id: &str) -> Option<&'m str> {
 
 fn secret_names(matches: &ArgMatches, prefix: &str) -> Option<Vec<String>> {
     let connection = Connection::from_arg_matches(matches).ok()?;
-    let of_context = connection.namespace().ok()?;
-    let namespace = text_of(matches, "namespace").or(of_context.as_deref());
+    let context_namespace = connection.namespace().ok()?;
+    let namespace = text_of(matches, "namespace").or(context_namespace.as_deref());
     let location = Location::new(namespace, text_of(matches, "mount"));
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

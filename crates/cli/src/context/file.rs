@@ -214,7 +214,9 @@ impl Context {
             normalize_addresses(&self.addresses),
             normalize_addresses(addresses),
         ) {
-            (Ok(own), Ok(others)) => others.iter().all(|address| own.contains(address)),
+            (Ok(context_addresses), Ok(others)) => {
+                others.iter().all(|address| context_addresses.contains(address))
+            }
             _ => false,
         }
     }

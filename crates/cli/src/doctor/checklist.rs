@@ -234,8 +234,8 @@ fn opens_automatically(member: &MemberSlots, seal: &SealSlots, node: Option<&Nod
     if node.is_some_and(|node| node.status.sealed) {
         return Some(false);
     }
-    let opens = member.checks.iter().any(|check| check.state == SlotState::Usable);
-    member.checked_ms.map(|_| opens)
+    let has_usable_slot = member.checks.iter().any(|check| check.state == SlotState::Usable);
+    member.checked_ms.map(|_| has_usable_slot)
 }
 
 fn recovery_keys(seal: Option<&SealSlots>) -> Evaluation {

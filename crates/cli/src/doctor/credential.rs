@@ -15,8 +15,8 @@ use futures::future::join_all;
 const TOKEN_WARNING_MS: u64 = 5 * 60 * 1_000;
 
 /// Returns a client if the checks that need `operate` are worth trying.
-pub async fn check(resolved: &ResolvedConnection, probes: &[Probe], report: &mut Report) -> Option<Client> {
-    let client = match resolved.client() {
+pub async fn check(connection: &ResolvedConnection, probes: &[Probe], report: &mut Report) -> Option<Client> {
+    let client = match connection.client() {
         Ok(client) => client,
         Err(error) => {
             let advice = "Check --client-cert and --client-key, or run `conclave login`.";
@@ -24,11 +24,11 @@ pub async fn check(resolved: &ResolvedConnection, probes: &[Probe], report: &mut
             return None;
         }
     };
-    let responding = probes
+    let reachable_probes = probes
         .iter()
         .enumerate()
         .filter(|(_, probe)| probe.state().is_some());
-    let requests = responding.map(|(position, probe)| {
+    let requests = reachable_probes.map(|(position, probe)| {
         let node = client.at(position);
         async move {
             // A node that is not ready cannot identify the caller, but still verifies a certificate.
@@ -48,7 +48,7 @@ pub async fn check(resolved: &ResolvedConnection, probes: &[Probe], report: &mut
             }
             Err(ClientError::Denied(denial)) => {
                 is_denied = true;
-                rejected(resolved, denial.trim_start_matches(&format!("{address}: ")))
+                rejected(connection, denial.trim_start_matches(&format!("{address}: ")))
             }
             Err(error) if error.needs_newer_node() => {
                 report.conclude(Finding::skip(
@@ -71,9 +71,9 @@ pub async fn check(resolved: &ResolvedConnection, probes: &[Probe], report: &mut
     }
     let Some(caller) = caller else {
         // A certificate with `operate` also works at sealed nodes and without a quorum.
-        return (!is_denied && resolved.token.is_none()).then_some(client);
+        return (!is_denied && connection.token.is_none()).then_some(client);
     };
-    report.add(accepted(resolved, &caller));
+    report.add(accepted(connection, &caller));
     let reason = match caller.token.as_ref().and_then(|token| token.uses_left) {
         _ if !caller.can_operate => "needs the `operate` permission",
         Some(_) => "would spend uses of the token",
@@ -84,14 +84,14 @@ pub async fn check(resolved: &ResolvedConnection, probes: &[Probe], report: &mut
     None
 }
 
-fn rejected(resolved: &ResolvedConnection, denial: &str) -> Finding {
-    let advice = match resolved.source.advice(denial) {
+fn rejected(connection: &ResolvedConnection, denial: &str) -> Finding {
+    let advice = match connection.source.advice(denial) {
         Some(advice) => {
             let mut characters = advice.chars();
             let first = characters.next().unwrap_or_default().to_ascii_uppercase();
             format!("{first}{}.", characters.as_str())
         }
-        None => replacement_advice(&resolved.source).to_owned(),
+        None => replacement_advice(&connection.source).to_owned(),
     };
     Finding::fail(Check::Credential, denial, &advice)
 }
@@ -111,12 +111,12 @@ fn replacement_advice(source: &CredentialSource) -> &'static str {
     }
 }
 
-fn accepted(resolved: &ResolvedConnection, caller: &CallerDescription) -> Finding {
+fn accepted(connection: &ResolvedConnection, caller: &CallerDescription) -> Finding {
     let expiry = match &caller.token {
         Some(token) => token
             .expires_ms
             .map(|time_ms| (time_ms, time_ms.saturating_sub(now_ms()) < TOKEN_WARNING_MS)),
-        None => resolved.settings.identity.as_ref().and_then(|(path, _)| {
+        None => connection.settings.identity.as_ref().and_then(|(path, _)| {
             let chain = pem::certificates(path).ok()?;
             certificate_expiry(chain.first()?)
         }),
@@ -125,14 +125,14 @@ fn accepted(resolved: &ResolvedConnection, caller: &CallerDescription) -> Findin
     let message = format!(
         "{}, with {}{}",
         caller.principal,
-        resolved.source,
+        connection.source,
         until.unwrap_or_default()
     );
     if caller.token.is_none() && caller.grants.is_empty() && !caller.can_operate && !caller.can_audit {
         let advice = "It has no permissions. Add the principal to the grants file on every node, and reload.";
         Finding::warn(Check::Credential, message, advice)
     } else if expiry.is_some_and(|(_, is_soon)| is_soon) {
-        let advice = format!("It expires soon. {}", replacement_advice(&resolved.source));
+        let advice = format!("It expires soon. {}", replacement_advice(&connection.source));
         Finding::warn(Check::Credential, message, &advice)
     } else {
         Finding::ok(Check::Credential, message)

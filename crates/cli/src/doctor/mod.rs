@@ -90,14 +90,17 @@ impl Doctor {
 
     /// Returns what the nodes reported to an operator. Fails if the configuration allows no request.
     async fn examine(&self, report: &mut Report) -> Result<Option<ClusterFacts>, CliError> {
-        let mut resolved = self.connection.resolve()?;
-        resolved.settings.timeout = resolved.settings.timeout.min(NODE_TIMEOUT);
+        let mut connection = self.connection.resolve()?;
+        connection.settings.timeout = connection.settings.timeout.min(NODE_TIMEOUT);
         let anonymous = Settings {
             identity: None,
-            ..resolved.settings.clone()
+            ..connection.settings.clone()
         };
         let (urls, prober) = (anonymous.base_urls()?, Prober::new(&anonymous)?);
-        let context = resolved.context.as_ref().map(|name| format!("context {name}, "));
+        let context = connection
+            .context
+            .as_ref()
+            .map(|name| format!("context {name}, "));
         report.add(Finding::ok(
             Check::Config,
             format!(
@@ -109,7 +112,7 @@ impl Doctor {
         ));
         let probes = join_all(urls.iter().map(|url| prober.probe(url))).await;
         nodes::check(&probes, report);
-        let facts = match credential::check(&resolved, &probes, report).await {
+        let facts = match credential::check(&connection, &probes, report).await {
             Some(client) => operator::check(&client, &probes, report).await,
             None => None,
         };
@@ -129,9 +132,9 @@ fn certificate_expiry(der: &[u8]) -> Option<(u64, bool)> {
             .unwrap_or_default()
             .saturating_mul(1_000)
     });
-    let left_ms = until_ms.saturating_sub(crate::connection::now_ms());
+    let remaining_ms = until_ms.saturating_sub(crate::connection::now_ms());
     Some((
         until_ms,
-        left_ms < WARNING_MS.min(until_ms.saturating_sub(from_ms) / 4),
+        remaining_ms < WARNING_MS.min(until_ms.saturating_sub(from_ms) / 4),
     ))
 }

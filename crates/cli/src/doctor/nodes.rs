@@ -29,14 +29,14 @@ pub fn check(probes: &[Probe], report: &mut Report) {
     }
     report.conclude(Finding::ok(Check::Dns, "every address resolves"));
     let failed_at = |probe: &Probe| probe.result.as_ref().err().map(Finding::check);
-    let connected = probes
+    let connected_count = probes
         .iter()
         .filter(|probe| matches!(failed_at(probe), None | Some(Check::Tls)))
         .count();
-    if connected > 0 {
+    if connected_count > 0 {
         report.conclude(Finding::ok(
             Check::Connection,
-            format!("{} reached", count(connected, "node")),
+            format!("{} reached", count(connected_count, "node")),
         ));
     }
     if observations.is_empty() {

@@ -42,9 +42,9 @@ pub async fn check(
     };
     let node = node.client.with_timeout(node.client.timeout() + KEY_TIMEOUT);
     let progress = Progress::start(format, "checking the seal slots on every member".into());
-    let tested = node.test_seal_slots().await;
+    let test_result = node.test_seal_slots().await;
     drop(progress);
-    let seal = match tested {
+    let seal = match test_result {
         Ok(seal) => seal,
         Err(error) => {
             report.add(fail(
@@ -196,8 +196,9 @@ impl SealTest {
                 "Start or unseal it.",
             );
         }
-        let in_state = |state: SlotState| member.checks.iter().filter(move |check| check.state == state);
-        let failures: Vec<String> = in_state(SlotState::Failed)
+        let checks_in_state =
+            |state: SlotState| member.checks.iter().filter(move |check| check.state == state);
+        let failures: Vec<String> = checks_in_state(SlotState::Failed)
             .map(|check| {
                 format!(
                     "{}: {}",
@@ -206,14 +207,14 @@ impl SealTest {
                 )
             })
             .collect();
-        let opened: Vec<&str> = in_state(SlotState::Usable)
+        let usable_slots: Vec<&str> = checks_in_state(SlotState::Usable)
             .map(|check| check.slot.as_str())
             .collect();
         let has_only_shares = self.seal.slots.iter().all(|slot| slot.threshold.is_some());
         if !failures.is_empty() {
             fail(format!("{name} cannot open {}", failures.join("; ")), ADVICE)
-        } else if !opened.is_empty() {
-            ok(format!("{name} opens {}", opened.join(", ")))
+        } else if !usable_slots.is_empty() {
+            ok(format!("{name} opens {}", usable_slots.join(", ")))
         } else if !has_only_shares {
             fail(format!("{name} has the key of no seal slot"), ADVICE)
         } else if self.are_keys_proven {
@@ -229,29 +230,29 @@ impl SealTest {
     /// Whether the backup, whose slots `reader` has tried, opens with one of the cluster's slots.
     fn check_backup_slot(&self, current: &SlotDescription, slots: &[BackupSlot], reader: &str) -> Finding {
         let name = &current.name;
-        let Some(tried) = slots.iter().find(|tried| tried.slot.name == *name) else {
+        let Some(backup_slot) = slots.iter().find(|backup_slot| backup_slot.slot.name == *name) else {
             return fail(
                 format!("it does not have the slot {name}, which was added later"),
                 NEXT_BACKUP,
             );
         };
-        if tried.slot.key_id != current.key_id {
+        if backup_slot.slot.key_id != current.key_id {
             let message = format!(
                 "its slot {name} needs the earlier key {}, not {}",
-                tried.slot.key_id, current.key_id
+                backup_slot.slot.key_id, current.key_id
             );
             return fail(message, NEXT_BACKUP);
         }
-        if let Some(error) = &tried.error {
+        if let Some(error) = &backup_slot.error {
             return fail(
                 format!("its slot {name} does not open on {reader}: {error}"),
                 "Correct the key or the access to it.",
             );
         }
-        if tried.state == SlotState::Usable {
+        if backup_slot.state == SlotState::Usable {
             return ok(format!("its slot {name} opens on {reader}"));
         }
-        if !tried.current {
+        if !backup_slot.current {
             return fail(
                 format!("its slot {name} has changed since, and {reader} has no key to try it"),
                 NEXT_BACKUP,
@@ -274,13 +275,13 @@ impl SealTest {
 
     /// A member that has just opened this slot.
     fn opener(&self, slot_name: &str) -> Option<&str> {
-        let opens = |member: &&MemberSlots| {
+        let can_open = |member: &&MemberSlots| {
             (member.checks.iter()).any(|check| check.slot == slot_name && check.state == SlotState::Usable)
         };
         self.seal
             .members
             .iter()
-            .find(opens)
+            .find(can_open)
             .map(|member| member.name.as_str())
     }
 }

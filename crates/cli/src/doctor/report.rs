@@ -197,7 +197,7 @@ impl Report {
 
     /// Prints every check, and returns an error if one failed.
     pub fn finish(mut self, format: Format) -> Result<(), CliError> {
-        let mut failed = Vec::new();
+        let mut failed_checks = Vec::new();
         for (check, name) in CHECKS {
             // The recovery test runs only on request.
             if check != Check::Recovery {
@@ -213,12 +213,12 @@ impl Report {
                 )?;
             }
             if findings.iter().any(|finding| finding.outcome == Outcome::Failed) {
-                failed.push((check, name));
+                failed_checks.push((check, name));
             }
         }
-        let names: Vec<&str> = failed.iter().map(|(_, name)| *name).collect();
+        let names: Vec<&str> = failed_checks.iter().map(|(_, name)| *name).collect();
         let message = format!("{} failed: {}", count(names.len(), "check"), names.join(", "));
-        match failed.first() {
+        match failed_checks.first() {
             None => Ok(()),
             Some((Check::Config, _)) => Err(CliError::Usage(message)),
             Some((Check::Credential, _)) => Err(ClientError::Denied(message).into()),

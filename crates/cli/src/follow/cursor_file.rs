@@ -34,7 +34,7 @@ impl CursorFile {
     /// Opens the file, or creates an empty one.
     pub fn open(path: &Path) -> Result<Self, CliError> {
         // Reading a pipe would block, and a device stores nothing.
-        if path == Path::new("-") || fs::metadata(path).is_ok_and(|there| !there.is_file()) {
+        if path == Path::new("-") || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             let reason = "not a regular file, which --state requires";
             return Err(CliError::Invalid(format!("{}: {reason}", path.display())));
         }
@@ -88,11 +88,11 @@ impl CursorFile {
             self.adopt_log(log_name);
         }
         let text = format!("{after:<width$}\n", width = LENGTH_BYTES - 1);
-        let mut written = self.file.write_all_at(text.as_bytes(), 0);
+        let mut write_result = self.file.write_all_at(text.as_bytes(), 0);
         if !self.has_length {
-            written = written.and_then(|()| self.file.sync_all());
+            write_result = write_result.and_then(|()| self.file.sync_all());
         }
-        written.map_err(|error| file_error(&self.path, &error))?;
+        write_result.map_err(|error| file_error(&self.path, &error))?;
         (self.after, self.has_length) = (Some(after), true);
         Ok(())
     }
@@ -119,7 +119,7 @@ fn read_log_name(path: &Path) -> Result<Option<String>, CliError> {
         return Ok(None);
     }
     let text =
-        text::read(path, SOURCE_FILE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
+        text::read(path, SOURCE_FILE_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
     Ok(Some(text.trim().to_owned()).filter(|log_name| !log_name.is_empty()))
 }
 
@@ -141,21 +141,21 @@ mod tests {
     fn cursor_is_stored_and_garbage_is_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("state");
-        let kept = || CursorFile::open(&path).map(|place| place.last_event_id());
-        assert_eq!(kept().unwrap(), None);
+        let stored_id = || CursorFile::open(&path).map(|place| place.last_event_id());
+        assert_eq!(stored_id().unwrap(), None);
         let mut place = CursorFile::open(&path).unwrap();
         for number in [u64::MAX, 7] {
             place.store(number, None).unwrap();
-            assert_eq!(kept().unwrap(), Some(number));
+            assert_eq!(stored_id().unwrap(), Some(number));
         }
         // A manually written file has no padding.
         fs::write(&path, "41\n").unwrap();
         let mut place = CursorFile::open(&path).unwrap();
         assert_eq!(place.last_event_id(), Some(41));
         place.store(42, None).unwrap();
-        assert_eq!(kept().unwrap(), Some(42));
+        assert_eq!(stored_id().unwrap(), Some(42));
         fs::write(&path, "x").unwrap();
-        assert!(matches!(kept(), Err(CliError::Invalid(_))));
+        assert!(matches!(stored_id(), Err(CliError::Invalid(_))));
     }
 
     #[test]

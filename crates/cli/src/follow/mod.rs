@@ -46,10 +46,10 @@ pub struct FollowOptions {
 impl FollowOptions {
     /// Builds the stream request. A stored position overrides `--after` and `--since`.
     pub fn request(&self, since_ms: Option<u64>, until_ms: Option<u64>) -> Result<StreamRequest, CliError> {
-        let stored = self.cursor()?.and_then(|cursor| cursor.last_event_id());
+        let stored_id = self.cursor()?.and_then(|cursor| cursor.last_event_id());
         Ok(StreamRequest {
-            after: stored.or(self.after),
-            since_ms: since_ms.filter(|_| stored.is_none()),
+            after: stored_id.or(self.after),
+            since_ms: since_ms.filter(|_| stored_id.is_none()),
             until_ms,
             ..StreamRequest::default()
         })
@@ -76,8 +76,8 @@ impl FollowOptions {
         if format == Format::Text && !format.write_line(&columns.line(headings))? {
             return Ok(());
         }
-        self.for_each_event(follower, async |received: &Received| {
-            print(received, format, &mut columns, &row)
+        self.for_each_event(follower, async |message: &Received| {
+            print(message, format, &mut columns, &row)
         })
         .await
     }
@@ -89,14 +89,14 @@ impl FollowOptions {
         mut take: impl AsyncFnMut(&Received) -> Result<bool, CliError>,
     ) -> Result<(), CliError> {
         let (mut follower, mut cursor) = self.resume(follower)?;
-        while let Some(followed) = follower.next().await? {
-            if let Some(received) = &followed.event
-                && !take(received).await?
+        while let Some(stream_item) = follower.next().await? {
+            if let Some(message) = &stream_item.event
+                && !take(message).await?
             {
                 return Ok(());
             }
             if let Some(cursor) = &mut cursor {
-                cursor.store(followed.after, follower.log_name())?;
+                cursor.store(stream_item.after, follower.log_name())?;
             }
         }
         Ok(())
@@ -119,27 +119,27 @@ impl FollowOptions {
 
 /// Prints an event. Returns false if standard output is closed.
 fn print<const COLUMNS: usize>(
-    received: &Received,
+    message: &Received,
     format: Format,
     columns: &mut Columns<COLUMNS>,
     row: impl Fn(&Received) -> Result<[String; COLUMNS], CliError>,
 ) -> Result<bool, CliError> {
     match format {
-        Format::Json => format.write_line(&received.json),
-        Format::Text if received.event.kind == PrunedEvent::KIND => report_pruned(received).map(|()| true),
-        Format::Text => format.write_line(&columns.line(cells(&row(received)?))),
+        Format::Json => format.write_line(&message.json),
+        Format::Text if message.event.kind == PrunedEvent::KIND => report_pruned(message).map(|()| true),
+        Format::Text => format.write_line(&columns.line(cells(&row(message)?))),
     }
 }
 
 /// Reports a range of pruned events on standard error.
-pub fn report_pruned(received: &Received) -> Result<(), CliError> {
-    let PrunedEvent { first, last } = data(received)?;
+pub fn report_pruned(message: &Received) -> Result<(), CliError> {
+    let PrunedEvent { first, last } = data(message)?;
     eprintln!("Events {first} to {last} are missing because they were pruned or lost.");
     Ok(())
 }
 
 /// Deserializes an event's `data` field.
-pub fn data<T: serde::de::DeserializeOwned>(received: &Received) -> Result<T, CliError> {
-    let data = serde_json::from_value(received.event.data.clone());
+pub fn data<T: serde::de::DeserializeOwned>(message: &Received) -> Result<T, CliError> {
+    let data = serde_json::from_value(message.event.data.clone());
     data.map_err(|error| CliError::Other(format!("cannot parse an event: {error}")))
 }

@@ -31,11 +31,11 @@ struct Event<'e> {
 }
 
 /// Prints an event's lines. Returns false if standard output is closed.
-pub fn write(received: &Received) -> Result<bool, CliError> {
-    if received.event.kind == PrunedEvent::KIND {
-        return report_pruned(received).map(|()| true);
+pub fn write(message: &Received) -> Result<bool, CliError> {
+    if message.event.kind == PrunedEvent::KIND {
+        return report_pruned(message).map(|()| true);
     }
-    let event: Event<'_> = serde_json::from_str(&received.json)
+    let event: Event<'_> = serde_json::from_str(&message.json)
         .map_err(|error| CliError::Other(format!("cannot parse an event: {error}")))?;
     for line in event.data {
         if !Format::Json.write_line(line.get())? {

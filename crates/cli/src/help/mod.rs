@@ -107,20 +107,20 @@ fn examples() -> Vec<Example> {
     lines.chunks_exact(2).map(example).collect()
 }
 
-fn with_examples(command: Command, of_parent: &[Example]) -> Command {
-    let of_command = |example: &Example| example.of_subcommand(command.get_name());
-    let examples: Vec<Example> = of_parent.iter().filter_map(of_command).collect();
-    let (mut shown, mut shown_subcommands) = (Vec::new(), Vec::new());
+fn with_examples(command: Command, parent_examples: &[Example]) -> Command {
+    let narrow_to_command = |example: &Example| example.of_subcommand(command.get_name());
+    let examples: Vec<Example> = parent_examples.iter().filter_map(narrow_to_command).collect();
+    let (mut blocks, mut covered_subcommands) = (Vec::new(), Vec::new());
     for example in &examples {
         let mut names = command.get_subcommands().map(Command::get_name);
         match names.find(|name| example.of_subcommand(name).is_some()) {
-            Some(name) if shown_subcommands.contains(&name) => continue,
-            name => shown_subcommands.extend(name),
+            Some(name) if covered_subcommands.contains(&name) => continue,
+            name => covered_subcommands.extend(name),
         }
-        shown.push(format!("  {}\n  {}", example.comment, example.line));
+        blocks.push(format!("  {}\n  {}", example.comment, example.line));
     }
     command
-        .after_help(footer(&shown.join("\n")))
+        .after_help(footer(&blocks.join("\n")))
         .mut_subcommands(|subcommand| with_examples(subcommand, &examples))
 }
 
@@ -146,9 +146,9 @@ fn overview_template(program: &Command) -> String {
     for (title, names) in GROUPS {
         template += &format!("\n{}\n", heading(title));
         for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
-            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
-            let (name, about) = (command.get_name(), wrap(&about, width + 4));
-            template += &format!("  {literal}{name:width$}{literal:#}  {about}\n");
+            let description = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let (name, description) = (command.get_name(), wrap(&description, width + 4));
+            template += &format!("  {literal}{name:width$}{literal:#}  {description}\n");
         }
     }
     format!("{template}\n{}\n{{options}}{{after-help}}", heading("Options"))

@@ -103,26 +103,27 @@ impl Env {
         let store = client.store(&location);
 
         // The listing also tells a missing mount from missing secrets.
-        let listed = match store.list(&prefix).await {
+        let secrets = match store.list(&prefix).await {
             Err(ClientError::Denied(_)) => Vec::new(),
-            listed => listed?,
+            secrets => secrets?,
         };
-        if listed.is_empty()
+        if secrets.is_empty()
             && let Some(hint) = mount_hint(&client, &location, &prefix).await
         {
             warn(&hint, format);
         }
         let mut variables = compare_all(&store, &prefix, &entries, format).await?;
-        let written = if self.dry_run {
+        let write_result = if self.dry_run {
             Ok(())
         } else {
             write_all(&store, &mut variables, format).await
         };
 
-        let imported: BTreeSet<&str> = variables.iter().map(|variable| variable.name.as_str()).collect();
-        let others = listed
+        let imported_names: BTreeSet<&str> =
+            variables.iter().map(|variable| variable.name.as_str()).collect();
+        let others = secrets
             .iter()
-            .filter(|secret| !imported.contains(secret.name.as_str()));
+            .filter(|secret| !imported_names.contains(secret.name.as_str()));
         let count = |change: Change| {
             variables
                 .iter()
@@ -148,7 +149,7 @@ impl Env {
                 summary.text()
             )
         })?;
-        Ok(written?)
+        Ok(write_result?)
     }
 }
 
@@ -184,8 +185,8 @@ fn check_names(prefix: &str, entries: &[Entry]) -> Result<(), CliError> {
         let name = format!("{prefix}{}", entry.name);
         let valid = FullName::setec(name.as_str()).and_then(|name| name.check_new());
         valid.map_err(|error| invalid(error.to_string()))?;
-        let mapped = names::variables(prefix, &name, b"", Objects::Whole);
-        variables.extend(mapped.map_err(|error| invalid(error.to_string()))?);
+        let entry_variables = names::variables(prefix, &name, b"", Objects::Whole);
+        variables.extend(entry_variables.map_err(|error| invalid(error.to_string()))?);
     }
     names::check_collisions(&variables).map_err(|error| CliError::Invalid(error.to_string()))
 }
@@ -262,7 +263,7 @@ async fn write_all(
         .collect();
     // The largest value goes first and alone, so that the size limit or a missing permission usually leaves nothing written.
     pending.sort_by_key(|variable| Reverse(variable.value.len()));
-    let (total, mut done) = (pending.len(), 0);
+    let (total, mut written_count) = (pending.len(), 0);
     let (first, rest) = pending.split_at_mut(total.min(1));
     let progress = Progress::start(format, "importing".to_owned());
     let failure = RefCell::new(None);
@@ -272,8 +273,8 @@ async fn write_all(
             .map(|variable| write_unless_failed(store, variable, &failure));
         let mut writes = stream::iter(writes).buffer_unordered(CONCURRENCY);
         while writes.next().await.is_some() {
-            done += 1;
-            progress.set_position(done, total as u64);
+            written_count += 1;
+            progress.set_position(written_count, total as u64);
         }
     }
     failure.into_inner().map_or(Ok(()), Err)
@@ -305,10 +306,10 @@ async fn write_unless_failed(
 /// Uses check-and-set only where it is required, because a write without it can be retried after a failover.
 async fn write(store: &StoreClient, variable: &ImportedVariable<'_>) -> Result<u32, ClientError> {
     let (name, value) = (variable.name.as_str(), variable.value);
-    let written = match store.put(name, value, PutOptions::activating()).await {
+    let write_result = match store.put(name, value, PutOptions::activating()).await {
         Err(ClientError::Invalid(reason)) if reason.contains(CAS_REQUIRED) => {
             // A check-and-set names the active version even if it is deleted or expired.
-            let compared = match variable.version {
+            let cas_version = match variable.version {
                 Some(version) => version,
                 None => match store.info(name).await {
                     Ok(secret) => secret.active.unwrap_or(0),
@@ -317,12 +318,12 @@ async fn write(store: &StoreClient, variable: &ImportedVariable<'_>) -> Result<u
                 },
             };
             store
-                .put(name, value, PutOptions::new(true, Some(compared)))
+                .put(name, value, PutOptions::new(true, Some(cas_version)))
                 .await
         }
-        written => written,
+        write_result => write_result,
     };
-    Ok(written?.version)
+    Ok(write_result?.version)
 }
 
 /// Puts `context` before the message, and keeps the exit code.

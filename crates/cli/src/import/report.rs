@@ -64,20 +64,20 @@ const NOT_COPIED_NAMES_MAX: usize = 50;
 const PLAIN_ROWS_MAX: usize = 1_000;
 const ATTENTION_ROWS_MAX: usize = 100_000;
 
-fn row(imported: &ImportResult) -> [String; 3] {
-    let name = match imported.kind {
-        None => imported.name.clone(),
-        Some(kind) => format!("{kind} {}", imported.name),
+fn row(import_result: &ImportResult) -> [String; 3] {
+    let name = match import_result.kind {
+        None => import_result.name.clone(),
+        Some(kind) => format!("{kind} {}", import_result.name),
     };
-    let versions = match imported.versions.as_slice() {
+    let versions = match import_result.versions.as_slice() {
         [] => "-".to_owned(),
         versions => join_numbers(versions),
     };
-    let outcome = match imported.only_numbers.as_slice() {
-        [] => outcome_text(&imported.outcome),
+    let outcome = match import_result.only_numbers.as_slice() {
+        [] => outcome_text(&import_result.outcome),
         numbers => format!(
             "{}; deleted or disabled there, so without its value: version {}",
-            outcome_text(&imported.outcome),
+            outcome_text(&import_result.outcome),
             join_numbers(numbers)
         ),
     };
@@ -115,10 +115,10 @@ fn outcome_text(outcome: &Outcome) -> String {
 impl Report {
     /// Starts the report of an import from `server`.
     pub(super) fn new(format: Format, server: &'static str, dry_run: bool) -> Self {
-        let rows = |most| Rows {
+        let rows = |rows_max| Rows {
             rows: Vec::new(),
             others: 0,
-            most,
+            most: rows_max,
             left_out: 0,
         };
         Self {
@@ -136,25 +136,25 @@ impl Report {
     }
 
     /// Records one object's outcome.
-    pub(super) fn record(&mut self, imported: &ImportResult) -> Result<(), CliError> {
+    pub(super) fn record(&mut self, import_result: &ImportResult) -> Result<(), CliError> {
         if self.format == Format::Json {
-            self.format.print(imported, String::new)?;
+            self.format.print(import_result, String::new)?;
         }
-        self.summary.count(imported);
-        if matches!(imported.outcome, Outcome::Differs(_) | Outcome::Refused(_)) {
+        self.summary.count(import_result);
+        if matches!(import_result.outcome, Outcome::Differs(_) | Outcome::Refused(_)) {
             *self
                 .mismatches
-                .entry(imported.kind.unwrap_or("secret"))
+                .entry(import_result.kind.unwrap_or("secret"))
                 .or_default() += 1;
         }
-        let is_plain =
-            matches!(imported.outcome, Outcome::Copied | Outcome::Alike) && imported.only_numbers.is_empty();
+        let is_plain = matches!(import_result.outcome, Outcome::Copied | Outcome::Alike)
+            && import_result.only_numbers.is_empty();
         let rows = if is_plain {
             &mut self.plain
         } else {
             &mut self.attention
         };
-        rows.add(imported);
+        rows.add(import_result);
         Ok(())
     }
 
@@ -170,10 +170,10 @@ impl Report {
         }
     }
 
-    /// Marks the import as interrupted, with `left` secrets remaining if that number is known.
-    pub(super) fn mark_interrupted(&mut self, left: usize) {
+    /// Marks the import as interrupted. `remaining` counts the secrets that were not reached, if that is known.
+    pub(super) fn mark_interrupted(&mut self, remaining: usize) {
         self.is_interrupted = true;
-        self.summary.unfinished += left;
+        self.summary.unfinished += remaining;
     }
 
     /// The text of the progress line.
@@ -203,22 +203,22 @@ impl Report {
     }
 
     /// Prints the summary. Fails unless everything that the source shows matches in the destination, or would
-    /// after a dry run. `ended` is the error that stopped the import early, if any.
-    pub(super) fn finish(mut self, ended: Result<(), CliError>) -> Result<(), CliError> {
+    /// after a dry run. `run_result` is the error that stopped the import early, if any.
+    pub(super) fn finish(mut self, run_result: Result<(), CliError>) -> Result<(), CliError> {
         self.format.print(&self.summary, || {
             let mut text = String::new();
             let rows = [self.plain.sorted(), self.attention.sorted()].concat();
             if !rows.is_empty() {
                 text = table(["SECRET", "VERSIONS", "OUTCOME"], &rows) + "\n";
             }
-            let left_out = self.plain.left_out + self.attention.left_out;
-            if left_out > 0 {
-                text += &format!("and {left_out} more; --json lists them all\n");
+            let omitted_count = self.plain.left_out + self.attention.left_out;
+            if omitted_count > 0 {
+                text += &format!("and {omitted_count} more; --json lists them all\n");
             }
             for (kind, names) in &self.summary.not_copied {
-                let (shown, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
+                let (first_names, more) = names.split_at(names.len().min(NOT_COPIED_NAMES_MAX));
                 // The source chose these names: they must not control the terminal.
-                text += &format!("\nNot copied, {kind}: {}", shown.join(", ").escape_debug());
+                text += &format!("\nNot copied, {kind}: {}", first_names.join(", ").escape_debug());
                 if !more.is_empty() {
                     text += &format!(", and {} more; --json lists them all", more.len());
                 }
@@ -233,7 +233,7 @@ impl Report {
             };
             text + space + &self.summary.text()
         })?;
-        ended?;
+        run_result?;
         self.overall_result()
     }
 
@@ -265,10 +265,10 @@ impl Report {
 }
 
 impl Rows {
-    fn add(&mut self, imported: &ImportResult) {
+    fn add(&mut self, import_result: &ImportResult) {
         if self.rows.len() < self.most {
-            self.rows.push(row(imported));
-            self.others += usize::from(imported.kind.is_some());
+            self.rows.push(row(import_result));
+            self.others += usize::from(import_result.kind.is_some());
         } else {
             self.left_out += 1;
         }
@@ -282,10 +282,10 @@ impl Rows {
 }
 
 impl Summary {
-    fn count(&mut self, imported: &ImportResult) {
-        self.copied_versions += imported.versions.len();
-        self.only_numbers += imported.only_numbers.len();
-        let count = match imported.outcome {
+    fn count(&mut self, import_result: &ImportResult) {
+        self.copied_versions += import_result.versions.len();
+        self.only_numbers += import_result.only_numbers.len();
+        let count = match import_result.outcome {
             Outcome::Copied => &mut self.copied,
             Outcome::Alike => &mut self.alike,
             Outcome::Differs(_) => &mut self.differs,
@@ -301,9 +301,12 @@ impl Summary {
     }
 
     fn text(&self) -> String {
-        let copied = if self.dry_run { "to copy" } else { "copied" };
+        let copied_label = if self.dry_run { "to copy" } else { "copied" };
         let mut parts = vec![
-            format!("{copied}: {} ({} versions)", self.copied, self.copied_versions),
+            format!(
+                "{copied_label}: {} ({} versions)",
+                self.copied, self.copied_versions
+            ),
             format!("unchanged: {}", self.alike),
         ];
         let others = [
@@ -314,7 +317,7 @@ impl Summary {
             ("versions without their value: ", self.only_numbers),
         ];
         let others = others.into_iter().filter(|(_, count)| *count > 0);
-        parts.extend(others.map(|(what, count)| format!("{what}{count}")));
+        parts.extend(others.map(|(label, count)| format!("{label}{count}")));
         parts.join(", ")
     }
 }

@@ -28,29 +28,29 @@ pub(super) async fn copy_all(
 ) -> Result<Result<(), CliError>, CliError> {
     let progress = Progress::start(format, "importing".to_owned());
     let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
-    let mut told_to_stop = pin!(async {
+    let mut stop_signal = pin!(async {
         tokio::select! {
             _ = interrupt.recv() => {}
             _ = terminate.recv() => {}
         }
     });
-    let (mut copies, mut ended) = (pin!(copies), Ok(()));
+    let (mut copies, mut run_result) = (pin!(copies), Ok(()));
     loop {
         let next = tokio::select! {
             next = copies.next() => next,
-            () = &mut told_to_stop, if !is_stopped.load(Ordering::Relaxed) => {
+            () = &mut stop_signal, if !is_stopped.load(Ordering::Relaxed) => {
                 is_stopped.store(true, Ordering::Relaxed);
                 continue;
             }
         };
-        let told = match next {
-            None => return Ok(ended),
-            Some(Ok(imported)) => report.record(&imported),
+        let step_result = match next {
+            None => return Ok(run_result),
+            Some(Ok(import_result)) => report.record(&import_result),
             Some(Err(error)) => Err(CliError::from(error)),
         };
-        if told.is_err() {
+        if step_result.is_err() {
             is_stopped.store(true, Ordering::Relaxed);
-            ended = ended.and(told);
+            run_result = run_result.and(step_result);
         }
         if let Some(total) = total {
             progress.set_position(report.recorded_count() as u64, total as u64);

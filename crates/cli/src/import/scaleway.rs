@@ -66,21 +66,21 @@ pub struct Scaleway {
 impl Scaleway {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         let key = source_key::read(self.key_file.as_deref(), "--key-file", "SCW_SECRET_KEY")?;
-        let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
-        let http = KeyedClient::of_server(&self.address, authority, false, timeout)?;
+        let (ca_path, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
+        let http = KeyedClient::of_server(&self.address, ca_path, false, timeout)?;
         let source = Source::new(http, &key, &self.region, &self.project)?;
         let mount = self.to.trim_matches('/').to_owned();
         let destination = Destination::new(self.connection.client()?, mount, self.dry_run);
         let mut report = Report::new(format, "Scaleway", self.dry_run);
         let (from, to) = (&source, &destination);
         let copies = from.secrets(&to.is_stopped);
-        let copies = copies.map(|found| async move { from.copy(found?, to).await });
+        let copies = copies.map(|secret| async move { from.copy(secret?, to).await });
         let copies = copies.buffer_unordered(self.concurrency);
-        let ended = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
+        let run_result = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
         }
         report.note(DESTINATION_ONLY_NOTE);
-        report.finish(ended.and(source.check_all_were_listed().map_err(CliError::from)))
+        report.finish(run_result.and(source.check_all_were_listed().map_err(CliError::from)))
     }
 }

@@ -44,31 +44,41 @@ impl Setec {
             is_dry_run: self.dry_run,
             is_stopped: AtomicBool::new(false),
         };
-        let there = copier.from.list().await.map_err(explain_setec_error)?;
-        if there.is_empty() {
+        let source_secrets = copier.from.list().await.map_err(explain_setec_error)?;
+        if source_secrets.is_empty() {
             let reason =
                 "the setec server lists no secrets; importing requires `info` and `get` on that server";
             return Err(ClientError::NotFound(reason.to_owned()).into());
         }
-        let here = copier.to.list().await?;
-        let here: BTreeMap<&str, &SecretInfo> = here.iter().map(|info| (info.name.as_str(), info)).collect();
+        let destination_secrets = copier.to.list().await?;
+        let destination_secrets: BTreeMap<&str, &SecretInfo> = destination_secrets
+            .iter()
+            .map(|info| (info.name.as_str(), info))
+            .collect();
 
         let mut report = Report::new(format, "the setec server", self.dry_run);
-        let copies = stream::iter(&there).map(|secret| async {
-            let here = here.get(secret.name.as_str()).copied();
-            let (versions, outcome) = copier.copy(secret, here).await?;
+        let copies = stream::iter(&source_secrets).map(|secret| async {
+            let destination_secret = destination_secrets.get(secret.name.as_str()).copied();
+            let (versions, outcome) = copier.copy(secret, destination_secret).await?;
             Ok(ImportResult {
                 versions,
                 ..ImportResult::secret(&secret.name, outcome)
             })
         });
         let copies = copies.buffered(CONCURRENCY);
-        let ended = copy_all(copies, Some(there.len()), &copier.is_stopped, &mut report, format).await?;
-        let left = there.len() - report.recorded_count();
-        if left > 0 {
-            report.mark_interrupted(left);
+        let run_result = copy_all(
+            copies,
+            Some(source_secrets.len()),
+            &copier.is_stopped,
+            &mut report,
+            format,
+        )
+        .await?;
+        let remaining = source_secrets.len() - report.recorded_count();
+        if remaining > 0 {
+            report.mark_interrupted(remaining);
         }
-        report.finish(ended)
+        report.finish(run_result)
     }
 }
 

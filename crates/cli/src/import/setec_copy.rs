@@ -26,39 +26,42 @@ pub(super) struct Copier {
 }
 
 impl Copier {
-    /// Copies the versions of `there` (the source) that `here` (the destination) lacks, and returns their
-    /// numbers.
+    /// Copies the versions of `source` that `destination` lacks, and returns their numbers.
     ///
     /// # Errors
     /// One of the servers is unavailable.
     pub(super) async fn copy(
         &self,
-        there: &SecretInfo,
-        here: Option<&SecretInfo>,
+        source: &SecretInfo,
+        destination: Option<&SecretInfo>,
     ) -> Result<(Vec<u32>, Outcome), ClientError> {
-        let mut copied = Vec::new();
-        let outcome = match self.copy_into(there, here, &mut copied).await {
+        let mut copied_versions = Vec::new();
+        let outcome = match self.copy_into(source, destination, &mut copied_versions).await {
             Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
             Err(CopyError::All(error)) => return Err(error),
         };
-        copied.sort_unstable();
-        Ok((copied, outcome))
+        copied_versions.sort_unstable();
+        Ok((copied_versions, outcome))
     }
 
     async fn copy_into(
         &self,
-        there: &SecretInfo,
-        here: Option<&SecretInfo>,
-        copied: &mut Vec<u32>,
+        source: &SecretInfo,
+        destination: Option<&SecretInfo>,
+        copied_versions: &mut Vec<u32>,
     ) -> Result<Outcome, CopyError> {
         if self.is_stopped.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
         }
-        let missing = missing_versions(there, here).map_err(CopyError::Secret)?;
-        for version in there.versions.iter().filter(|version| !missing.contains(version)) {
+        let missing = missing_versions(source, destination).map_err(CopyError::Secret)?;
+        for version in source
+            .versions
+            .iter()
+            .filter(|version| !missing.contains(version))
+        {
             let (old, new) = tokio::join!(
-                self.from.get(&there.name, Some(*version)),
-                self.to.get(&there.name, Some(*version)),
+                self.from.get(&source.name, Some(*version)),
+                self.to.get(&source.name, Some(*version)),
             );
             if old.map_err(source_error)?.value != new.map_err(destination_error)?.value {
                 return Ok(Outcome::Differs(format!(
@@ -71,9 +74,12 @@ impl Copier {
         }
         if self.is_dry_run {
             // Checks the permission to read the value without transferring it.
-            let asked = self.from.get_if_changed(&there.name, there.active_version).await;
-            asked.map_err(source_error)?;
-            *copied = missing;
+            let probe_result = self
+                .from
+                .get_if_changed(&source.name, source.active_version)
+                .await;
+            probe_result.map_err(source_error)?;
+            *copied_versions = missing;
             return Ok(Outcome::Copied);
         }
         for version in missing {
@@ -82,15 +88,15 @@ impl Copier {
             }
             let value = self
                 .from
-                .get(&there.name, Some(version))
+                .get(&source.name, Some(version))
                 .await
                 .map_err(source_error)?;
-            let is_active = version == there.active_version;
-            let is_made = self.create(&there.name, &value, is_active).await?;
-            copied.push(version);
-            if is_active && !is_made {
-                let activated = self.to.activate(&there.name, there.active_version).await;
-                activated.map_err(destination_error)?;
+            let is_active = version == source.active_version;
+            let is_created = self.create(&source.name, &value, is_active).await?;
+            copied_versions.push(version);
+            if is_active && !is_created {
+                let activation = self.to.activate(&source.name, source.active_version).await;
+                activation.map_err(destination_error)?;
             }
         }
         Ok(Outcome::Copied)
@@ -99,22 +105,22 @@ impl Copier {
     /// Creates a version. Returns false if it already existed with this value.
     async fn create(&self, name: &str, value: &SecretValue, activate: bool) -> Result<bool, CopyError> {
         let SecretValue { value, version } = value;
-        let refused = match self.to.add_version(name, *version, value, activate).await {
+        let error = match self.to.add_version(name, *version, value, activate).await {
             Ok(_) => return Ok(true),
-            Err(refused) => refused,
+            Err(error) => error,
         };
         // A response may have been lost, or another import may be running.
-        if matches!(refused, ClientError::OutcomeUnknown(_) | ClientError::Invalid(_))
-            && let Ok(present) = self.to.get(name, Some(*version)).await
+        if matches!(error, ClientError::OutcomeUnknown(_) | ClientError::Invalid(_))
+            && let Ok(existing) = self.to.get(name, Some(*version)).await
         {
-            return if present.value == *value {
+            return if existing.value == *value {
                 Ok(false)
             } else {
                 let reason = format!("version {version} has another value here");
                 Err(CopyError::Secret(Outcome::Differs(reason)))
             };
         }
-        Err(match destination_error(refused) {
+        Err(match destination_error(error) {
             CopyError::Secret(Outcome::Refused(reason)) => {
                 CopyError::Secret(Outcome::Refused(format!("version {version}: {reason}")))
             }
@@ -124,28 +130,40 @@ impl Copier {
 }
 
 /// Returns the versions to create, in order, or the difference that prevents the copy.
-fn missing_versions(there: &SecretInfo, here: Option<&SecretInfo>) -> Result<Vec<u32>, Outcome> {
-    let known: BTreeSet<u32> = here.iter().flat_map(|here| &here.versions).copied().collect();
-    let of_old: BTreeSet<u32> = there.versions.iter().copied().collect();
-    let only_here: Vec<String> = known.difference(&of_old).map(u32::to_string).collect();
-    if !only_here.is_empty() {
-        let reason = format!("only here: version {}", only_here.join(", "));
+fn missing_versions(source: &SecretInfo, destination: Option<&SecretInfo>) -> Result<Vec<u32>, Outcome> {
+    let destination_versions: BTreeSet<u32> = destination
+        .iter()
+        .flat_map(|destination| &destination.versions)
+        .copied()
+        .collect();
+    let source_versions: BTreeSet<u32> = source.versions.iter().copied().collect();
+    let extra_versions: Vec<String> = destination_versions
+        .difference(&source_versions)
+        .map(u32::to_string)
+        .collect();
+    if !extra_versions.is_empty() {
+        let reason = format!("only here: version {}", extra_versions.join(", "));
         return Err(Outcome::Differs(reason));
     }
-    let mut missing: Vec<u32> = of_old.difference(&known).copied().collect();
-    if let Some(here) = here
-        && known.contains(&there.active_version)
-        && here.active_version != there.active_version
+    let mut missing: Vec<u32> = source_versions
+        .difference(&destination_versions)
+        .copied()
+        .collect();
+    if let Some(destination) = destination
+        && destination_versions.contains(&source.active_version)
+        && destination.active_version != source.active_version
     {
-        let here = match here.active_version {
+        let destination_version = match destination.active_version {
             0 => "no version".to_owned(),
             version => format!("version {version}"),
         };
-        let there = there.active_version;
-        let reason = format!("{here} is active here, version {there} there (see `conclave activate`)");
+        let source_version = source.active_version;
+        let reason = format!(
+            "{destination_version} is active here, version {source_version} there (see `conclave activate`)"
+        );
         return Err(Outcome::Differs(reason));
     }
-    missing.sort_by_key(|version| (*version == there.active_version, *version));
+    missing.sort_by_key(|version| (*version == source.active_version, *version));
     Ok(missing)
 }
 
@@ -204,7 +222,7 @@ mod tests {
     #[test]
     fn changed_destination_is_not_an_unfinished_copy() {
         let there = secret(&[1, 2], 2);
-        for (here, said) in [
+        for (here, reason) in [
             (secret(&[1, 2, 3], 2), "only here: version 3"),
             (secret(&[3, 4], 4), "only here: version 3, 4"),
             (
@@ -216,7 +234,7 @@ mod tests {
                 "no version is active here, version 2 there (see `conclave activate`)",
             ),
         ] {
-            let expected = Err(Outcome::Differs(said.to_owned()));
+            let expected = Err(Outcome::Differs(reason.to_owned()));
             assert_eq!(missing_versions(&there, Some(&here)), expected);
         }
     }

@@ -15,7 +15,7 @@ pub(super) fn read(file: Option<&Path>, option: &str, variable: &str) -> Result<
     let (text, from) = match file {
         Some(path) => {
             let text =
-                text::read(path, KEY_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
+                text::read(path, KEY_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
             (Zeroizing::new(text), path.display().to_string())
         }
         None => {

@@ -37,13 +37,13 @@ impl Certificate {
                 client.principal
             ));
         }
-        let (_, parsed) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
-        let begins_s = u64::try_from(parsed.validity().not_before.timestamp()).unwrap_or(0);
-        let begins = SystemTime::UNIX_EPOCH + Duration::from_secs(begins_s);
+        let (_, certificate) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
+        let begins_s = u64::try_from(certificate.validity().not_before.timestamp()).unwrap_or(0);
+        let not_before = SystemTime::UNIX_EPOCH + Duration::from_secs(begins_s);
         Ok(Self {
             device: client.principal.name().to_owned(),
             ends: client.not_after,
-            due: renewal_time(begins, client.not_after, &client.fingerprint),
+            due: renewal_time(not_before, client.not_after, &client.fingerprint),
         })
     }
 
@@ -52,8 +52,8 @@ impl Certificate {
         if !self.has_expired() {
             return Ok(());
         }
-        let ended = format_time(self.ends);
-        let reason = format!("this device's certificate expired on {ended}; {HOW_TO_JOIN}");
+        let expiry = format_time(self.ends);
+        let reason = format!("this device's certificate expired on {expiry}; {HOW_TO_JOIN}");
         Err(ClientError::Denied(reason).into())
     }
 
@@ -70,10 +70,10 @@ impl Certificate {
 
 /// Renewal is due after two thirds of the lifetime, plus or minus a thirtieth, so that devices that joined
 /// together do not renew together. The jitter comes from the fingerprint, so all commands on a device agree.
-fn renewal_time(begins: SystemTime, ends: SystemTime, fingerprint: &Fingerprint) -> SystemTime {
+fn renewal_time(not_before: SystemTime, not_after: SystemTime, fingerprint: &Fingerprint) -> SystemTime {
     let chance = f64::from(fingerprint.start()[0]) / f64::from(u8::MAX);
-    let life = ends.duration_since(begins).unwrap_or_default();
-    begins + life.mul_f64(2.0 / 3.0 + (chance - 0.5) / 15.0)
+    let lifetime = not_after.duration_since(not_before).unwrap_or_default();
+    not_before + lifetime.mul_f64(2.0 / 3.0 + (chance - 0.5) / 15.0)
 }
 
 /// Formats a time for messages.

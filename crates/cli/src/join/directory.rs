@@ -63,12 +63,12 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 impl DeviceDirectory {
     /// Returns the named directory if there is one. Otherwise root and the owner of the system-wide directory
     /// get that one, and other users get their own.
-    pub fn locate(named: Option<&Path>) -> Option<Self> {
-        if let Some(named) = named {
-            return Some(Self(named.to_owned()));
+    pub fn locate(explicit_path: Option<&Path>) -> Option<Self> {
+        if let Some(explicit_path) = explicit_path {
+            return Some(Self(explicit_path.to_owned()));
         }
         let user = geteuid();
-        let is_own = || fs::metadata(SYSTEM_DIRECTORY).is_ok_and(|folder| folder.uid() == user.as_raw());
+        let is_own = || fs::metadata(SYSTEM_DIRECTORY).is_ok_and(|metadata| metadata.uid() == user.as_raw());
         if user.is_root() || is_own() {
             return Some(Self(SYSTEM_DIRECTORY.into()));
         }
@@ -98,10 +98,10 @@ impl DeviceDirectory {
     /// Reads the enrollment and the certificate. Returns `None` if the device has not joined, or was
     /// interrupted while joining.
     pub fn read_enrollment(&self) -> Result<Option<(Enrollment, Certificate)>, CliError> {
-        let Some(joined) = self.read("device.json")? else {
+        let Some(json) = self.read("device.json")? else {
             return Ok(None);
         };
-        let joined: Enrollment = serde_json::from_str(&joined).map_err(|error| {
+        let enrollment: Enrollment = serde_json::from_str(&json).map_err(|error| {
             let path = self.0.join("device.json");
             CliError::Invalid(format!("{}: {error}", path.display()))
         })?;
@@ -110,13 +110,13 @@ impl DeviceDirectory {
         };
         let certificate = Certificate::read(&identity)
             .map_err(|reason| CliError::Invalid(format!("{}: {reason}", self.identity_path().display())))?;
-        Ok((certificate.device == joined.device).then_some((joined, certificate)))
+        Ok((certificate.device == enrollment.device).then_some((enrollment, certificate)))
     }
 
     /// The settings of a client that authenticates as this device.
-    pub fn settings(&self, joined: &Enrollment, timeout: Duration) -> Settings {
+    pub fn settings(&self, enrollment: &Enrollment, timeout: Duration) -> Settings {
         Settings {
-            addresses: joined.addresses.clone(),
+            addresses: enrollment.addresses.clone(),
             authority: self.ca_path(),
             identity: Some((self.identity_path(), self.identity_path())),
             timeout,
@@ -125,8 +125,8 @@ impl DeviceDirectory {
 
     /// Creates the directory if necessary.
     pub fn create(&self) -> Result<(), CliError> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
-        made.map_err(|error| self.file_error("", &error))
+        let create_result = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
+        create_result.map_err(|error| self.file_error("", &error))
     }
 
     /// Takes the lock. Returns `None` if another process holds it.
@@ -150,12 +150,12 @@ impl DeviceDirectory {
 
     /// Takes the lock, waiting for a limited time.
     pub async fn lock(&self) -> Result<DirectoryLock<'_>, CliError> {
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
-            if let Some(locked) = self.try_lock()? {
-                return Ok(locked);
+            if let Some(lock) = self.try_lock()? {
+                return Ok(lock);
             }
-            if began.elapsed() > LOCK_TIMEOUT {
+            if start.elapsed() > LOCK_TIMEOUT {
                 let reason = format!(
                     "{}: locked by another `conclave` command that is joining or renewing the certificate",
                     self.display()
@@ -174,7 +174,7 @@ impl DeviceDirectory {
             Err(error) => return Err(self.file_error(name, &error)),
             Ok(_) => {}
         }
-        let text = text::read(&path, FILE_BYTES_MAX).map_err(|fault| CliError::Other(fault.to_string()))?;
+        let text = text::read(&path, FILE_BYTES_MAX).map_err(|error| CliError::Other(error.to_string()))?;
         Ok(Some(Zeroizing::new(text)))
     }
 
@@ -195,31 +195,32 @@ impl RequestKind {
 impl DirectoryLock<'_> {
     /// The key pair for a certificate request. Retries get the same one until a certificate is installed for
     /// it.
-    pub fn key_pair(&self, asking: RequestKind) -> Result<NewKeyPair, CliError> {
-        let kept = self.folder.read(asking.file())?;
+    pub fn key_pair(&self, request_kind: RequestKind) -> Result<NewKeyPair, CliError> {
+        let stored_pem = self.folder.read(request_kind.file())?;
         let in_use = self.folder.read("device.pem")?.unwrap_or_default();
         // A key that is already in use was left behind by a command that was interrupted before deleting it.
-        let kept = kept.filter(|kept| !in_use.contains(kept.trim()));
-        if let Some(pair) = kept.and_then(|kept| NewKeyPair::from_pem(&kept).ok()) {
+        let stored_pem = stored_pem.filter(|stored_pem| !in_use.contains(stored_pem.trim()));
+        if let Some(pair) = stored_pem.and_then(|stored_pem| NewKeyPair::from_pem(&stored_pem).ok()) {
             return Ok(pair);
         }
-        let failed = |error| CliError::Other(format!("cannot generate a key pair: {error}"));
-        let pair = NewKeyPair::generate().map_err(failed)?;
-        self.write(asking.file(), &pair.private_key_pem())?;
+        let to_error = |error| CliError::Other(format!("cannot generate a key pair: {error}"));
+        let pair = NewKeyPair::generate().map_err(to_error)?;
+        self.write(request_kind.file(), &pair.private_key_pem())?;
         Ok(pair)
     }
 
     /// Whether an unsuccessful request was made within this time.
-    pub fn requested_within(&self, asking: RequestKind, time: Duration) -> bool {
-        let asked = fs::metadata(self.folder.0.join(asking.file())).and_then(|file| file.modified());
-        asked.is_ok_and(|asked| asked.elapsed().is_ok_and(|since| since < time))
+    pub fn requested_within(&self, request_kind: RequestKind, time: Duration) -> bool {
+        let request_time =
+            fs::metadata(self.folder.0.join(request_kind.file())).and_then(|file| file.modified());
+        request_time.is_ok_and(|request_time| request_time.elapsed().is_ok_and(|since| since < time))
     }
 
     /// Records the time of a request.
-    pub fn record_request(&self, asking: RequestKind) {
+    pub fn record_request(&self, request_kind: RequestKind) {
         let file = File::options()
             .append(true)
-            .open(self.folder.0.join(asking.file()));
+            .open(self.folder.0.join(request_kind.file()));
         // A failure only makes the next command retry sooner.
         let _ = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
     }
@@ -227,10 +228,10 @@ impl DirectoryLock<'_> {
     /// Installs a certificate for the key pair of the request.
     pub fn install(
         &self,
-        asking: RequestKind,
+        request_kind: RequestKind,
         pair: &NewKeyPair,
         certificate_pem: &str,
-        joined: &Enrollment,
+        enrollment: &Enrollment,
         authorities_pem: Option<&str>,
     ) -> Result<Certificate, CliError> {
         let mut identity = Zeroizing::new(certificate_pem.trim_end().to_owned());
@@ -241,34 +242,34 @@ impl DirectoryLock<'_> {
         })?;
         if certificate.has_expired() {
             // Installing it would cause an endless loop of renewals.
-            let ends = format_time(certificate.ends);
+            let expiry = format_time(certificate.ends);
             return Err(CliError::Other(format!(
-                "the new certificate expires on {ends}, which is in the past by this host's clock: \
+                "the new certificate expires on {expiry}, which is in the past by this host's clock: \
                  correct the clock, and run the command again"
             )));
         }
         self.store_ca_bundle(authorities_pem)?;
-        self.write_enrollment(joined)?;
+        self.write_enrollment(enrollment)?;
         // Written last: the device counts as joined only once this file exists.
         self.write("device.pem", &identity)?;
-        let _ = fs::remove_file(self.folder.0.join(asking.file()));
+        let _ = fs::remove_file(self.folder.0.join(request_kind.file()));
         Ok(certificate)
     }
 
     /// Stores the CA bundle that the nodes sent, if any, so that the device learns a new CA before it is
     /// needed.
-    pub fn store_ca_bundle(&self, told: Option<&str>) -> Result<(), CliError> {
-        let Some(told) = told else { return Ok(()) };
-        let kept = self.folder.read("ca.pem")?;
-        if kept.is_none_or(|kept| kept.as_str() != told) {
-            self.write("ca.pem", told)?;
+    pub fn store_ca_bundle(&self, bundle: Option<&str>) -> Result<(), CliError> {
+        let Some(bundle) = bundle else { return Ok(()) };
+        let stored_bundle = self.folder.read("ca.pem")?;
+        if stored_bundle.is_none_or(|stored_bundle| stored_bundle.as_str() != bundle) {
+            self.write("ca.pem", bundle)?;
         }
         Ok(())
     }
 
     /// Writes `device.json`.
-    pub fn write_enrollment(&self, joined: &Enrollment) -> Result<(), CliError> {
-        let text = serde_json::to_string(joined).map_err(|error| CliError::Other(error.to_string()))?;
+    pub fn write_enrollment(&self, enrollment: &Enrollment) -> Result<(), CliError> {
+        let text = serde_json::to_string(enrollment).map_err(|error| CliError::Other(error.to_string()))?;
         self.write("device.json", &text).map(drop)
     }
 
@@ -329,7 +330,7 @@ mod tests {
 
         let pair = locked.key_pair(RequestKind::Joining).unwrap();
         let certificate = certify(&pair, "n1");
-        let taken = locked.install(
+        let install_result = locked.install(
             RequestKind::Joining,
             &pair,
             &certificate,
@@ -338,7 +339,7 @@ mod tests {
         );
         assert_eq!(
             folder.read_enrollment().unwrap(),
-            Some((enrollment("n1"), taken.unwrap()))
+            Some((enrollment("n1"), install_result.unwrap()))
         );
         assert_ne!(
             pem(RequestKind::Joining),
@@ -361,8 +362,9 @@ mod tests {
         let locked = folder.try_lock().unwrap().expect("nobody is there");
         let pair = locked.key_pair(RequestKind::Joining).unwrap();
         let certificate = certify(&pair, "n1");
-        let taken = locked.install(RequestKind::Joining, &pair, &certificate, &enrollment("n1"), None);
-        assert!(taken.is_ok());
+        let install_result =
+            locked.install(RequestKind::Joining, &pair, &certificate, &enrollment("n1"), None);
+        assert!(install_result.is_ok());
         locked.write_enrollment(&enrollment("n2")).unwrap();
         assert_eq!(folder.read_enrollment().unwrap(), None);
         locked.write("device.json", "{").unwrap();

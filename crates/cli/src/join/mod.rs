@@ -78,30 +78,30 @@ const KEY_BYTES_MAX: u64 = 1_024;
 
 impl Join {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let folder = DeviceDirectory::locate(self.device_dir.as_deref()).ok_or_else(|| {
+        let directory = DeviceDirectory::locate(self.device_dir.as_deref()).ok_or_else(|| {
             CliError::Usage(
                 "neither XDG_STATE_HOME nor HOME is set: specify a directory with --device-dir".into(),
             )
         })?;
-        folder.create()?;
-        let key = self.key(&folder)?;
+        directory.create()?;
+        let key = self.key(&directory)?;
         loop {
-            self.join_with_retries(&folder, key.as_ref(), format).await?;
+            self.join_with_retries(&directory, key.as_ref(), format).await?;
             if !self.stay {
                 return Ok(());
             }
             // Returns if the certificate expired while the host was suspended. The device then joins again.
-            stay::run_keepalive_loop(&folder, self.timeout(), format).await?;
+            stay::run_keepalive_loop(&directory, self.timeout(), format).await?;
         }
     }
 
     /// Reads the auth key, if one is given. Its file may have been deleted after the device joined.
-    fn key(&self, folder: &DeviceDirectory) -> Result<Option<Key>, CliError> {
+    fn key(&self, directory: &DeviceDirectory) -> Result<Option<Key>, CliError> {
         let Some(path) = &self.key_file else {
             return Ok(None);
         };
         let is_gone = path != Path::new("-") && matches!(path.try_exists(), Ok(false));
-        if is_gone && matches!(folder.read_enrollment(), Ok(Some(_))) {
+        if is_gone && matches!(directory.read_enrollment(), Ok(Some(_))) {
             return Ok(None);
         }
         read_key(path).map(Some)
@@ -111,21 +111,21 @@ impl Join {
     /// error, such as a used key, stops the service so that an operator notices.
     async fn join_with_retries(
         &self,
-        folder: &DeviceDirectory,
+        directory: &DeviceDirectory,
         key: Option<&Key>,
         format: Format,
     ) -> Result<(), CliError> {
-        let mut said = String::new();
+        let mut last_reason = String::new();
         loop {
-            match self.join_once(folder, key, format).await {
+            match self.join_once(directory, key, format).await {
                 Err(CliError::Client(error @ ClientError::Unavailable(_))) if self.stay => {
                     let reason = format!("conclave: {error}");
-                    if reason != said {
+                    if reason != last_reason {
                         format.print_stderr(&reason);
                     }
-                    said = reason;
+                    last_reason = reason;
                 }
-                joined => return joined,
+                join_result => return join_result,
             }
             sleep(RETRY_INTERVAL).await;
         }
@@ -134,35 +134,35 @@ impl Join {
     /// Joins, unless the device is still enrolled. In that case the key is not used, even if it is new.
     async fn join_once(
         &self,
-        folder: &DeviceDirectory,
+        directory: &DeviceDirectory,
         key: Option<&Key>,
         format: Format,
     ) -> Result<(), CliError> {
-        let locked = folder.lock().await?;
-        let found = match folder.read_enrollment() {
+        let lock = directory.lock().await?;
+        let stored_enrollment = match directory.read_enrollment() {
             Err(CliError::Invalid(reason)) if key.is_some() => {
                 format.print_stderr(&format!("conclave: {reason}; joining again"));
                 None
             }
-            found => found?,
+            stored_enrollment => stored_enrollment?,
         };
-        let Some((joined, certificate)) = found else {
-            return self.join(&locked, key, format).await;
+        let Some((enrollment, certificate)) = stored_enrollment else {
+            return self.join(&lock, key, format).await;
         };
-        let known = match certificate.expect_valid() {
-            Ok(()) => self.check_enrollment(folder, &locked, joined).await,
-            Err(ended) => Err(ended),
+        let check_result = match certificate.expect_valid() {
+            Ok(()) => self.check_enrollment(directory, &lock, enrollment).await,
+            Err(error) => Err(error),
         };
-        match known {
-            Ok(joined) => {
-                if key.is_some_and(|key| key.id() != joined.key) && format == Format::Text {
+        match check_result {
+            Ok(enrollment) => {
+                if key.is_some_and(|key| key.id() != enrollment.key) && format == Format::Text {
                     format.print_stderr("This device has already joined. The key was not used.");
                 }
-                report(&joined, &certificate, format)
+                report(&enrollment, &certificate, format)
             }
             // The device was deleted, or was offline for too long.
             Err(CliError::Client(ClientError::Denied(_))) if key.is_some() => {
-                let why = if certificate.has_expired() {
+                let reason = if certificate.has_expired() {
                     format!(
                         "this device's certificate expired on {}",
                         format_time(certificate.ends)
@@ -170,8 +170,8 @@ impl Join {
                 } else {
                     "the cluster no longer knows this device".to_owned()
                 };
-                format.print_stderr(&format!("conclave: {why}; joining again"));
-                self.join(&locked, key, format).await
+                format.print_stderr(&format!("conclave: {reason}; joining again"));
+                self.join(&lock, key, format).await
             }
             // The approval was withdrawn, and may be given again.
             Err(CliError::Client(error @ ClientError::Invalid(_))) if self.stay => {
@@ -185,39 +185,42 @@ impl Join {
     /// Checks that the device is still enrolled, and stores any new addresses.
     async fn check_enrollment(
         &self,
-        folder: &DeviceDirectory,
-        locked: &DirectoryLock<'_>,
-        joined: Enrollment,
+        directory: &DeviceDirectory,
+        lock: &DirectoryLock<'_>,
+        enrollment: Enrollment,
     ) -> Result<Enrollment, CliError> {
         let addresses = match self.servers() {
-            given if given.is_empty() => joined.addresses.clone(),
-            given => given,
+            servers if servers.is_empty() => enrollment.addresses.clone(),
+            servers => servers,
         };
-        let mut settings = folder.settings(&joined, self.timeout());
+        let mut settings = directory.settings(&enrollment, self.timeout());
         settings.addresses.clone_from(&addresses);
-        let known = match Client::new(&settings)?.own_device().await {
+        let device = match Client::new(&settings)?.own_device().await {
             // The nodes' CA may have been rotated while the device was offline. The stored bundle is tried
             // first, because the given file may be older.
             Err(ClientError::Unavailable(_)) if self.trust.is_given() => {
-                let given = self.trust.ca_certificates(&addresses, self.timeout()).await?;
-                settings.authority = locked.write(TEMPORARY_CA_FILE, &given)?;
+                let ca_bundle = self.trust.ca_certificates(&addresses, self.timeout()).await?;
+                settings.authority = lock.write(TEMPORARY_CA_FILE, &ca_bundle)?;
                 let client = Client::new(&settings);
-                locked.remove(TEMPORARY_CA_FILE);
-                let known = client?.own_device().await?;
-                locked.store_ca_bundle(Some(&given))?;
-                known
+                lock.remove(TEMPORARY_CA_FILE);
+                let device = client?.own_device().await?;
+                lock.store_ca_bundle(Some(&ca_bundle))?;
+                device
             }
-            known => known?,
+            device => device?,
         };
-        locked.store_ca_bundle(known.authorities.as_deref())?;
-        let now = Enrollment { addresses, ..joined };
-        locked.write_enrollment(&now)?;
+        lock.store_ca_bundle(device.authorities.as_deref())?;
+        let now = Enrollment {
+            addresses,
+            ..enrollment
+        };
+        lock.write_enrollment(&now)?;
         Ok(now)
     }
 
     async fn join(
         &self,
-        locked: &DirectoryLock<'_>,
+        lock: &DirectoryLock<'_>,
         key: Option<&Key>,
         format: Format,
     ) -> Result<(), CliError> {
@@ -227,17 +230,17 @@ impl Join {
             let message = "no address is given: --addresses https://HOST:PORT";
             return Err(CliError::Usage(message.into()));
         }
-        let authorities = self.trust.ca_certificates(&addresses, self.timeout()).await?;
+        let ca_bundle = self.trust.ca_certificates(&addresses, self.timeout()).await?;
         let settings = Settings {
             addresses: addresses.clone(),
-            authority: locked.write(TEMPORARY_CA_FILE, &authorities)?,
+            authority: lock.write(TEMPORARY_CA_FILE, &ca_bundle)?,
             identity: None,
             timeout: self.timeout(),
         };
         let client = Client::new(&settings);
-        locked.remove(TEMPORARY_CA_FILE);
+        lock.remove(TEMPORARY_CA_FILE);
         let client = client?;
-        let pair = locked.key_pair(RequestKind::Joining)?;
+        let pair = lock.key_pair(RequestKind::Joining)?;
         let csr = pair.request_pem();
         let request = messages::Join {
             key: key.0.clone(),
@@ -245,27 +248,27 @@ impl Join {
             name: self.name.clone().unwrap_or_else(host_name),
             kind: std::env::consts::OS.to_owned(),
         };
-        let machine = join_when_approved(&client, &request, format).await?;
-        let joined = Enrollment {
-            device: machine.device,
-            name: machine.name,
+        let response = join_when_approved(&client, &request, format).await?;
+        let enrollment = Enrollment {
+            device: response.device,
+            name: response.name,
             addresses,
             key: key.id().to_owned(),
         };
-        let certificate = locked.install(
+        let certificate = lock.install(
             RequestKind::Joining,
             &pair,
-            &machine.certificate,
-            &joined,
+            &response.certificate,
+            &enrollment,
             // The nodes' bundle may have more than the given one, such as the next CA.
-            Some(machine.authorities.as_deref().unwrap_or(&authorities)),
+            Some(response.authorities.as_deref().unwrap_or(&ca_bundle)),
         )?;
-        report(&joined, &certificate, format)
+        report(&enrollment, &certificate, format)
     }
 
     fn servers(&self) -> Vec<String> {
-        let given = self.servers.iter().filter(|text| !text.trim().is_empty());
-        given.cloned().collect()
+        let servers = self.servers.iter().filter(|text| !text.trim().is_empty());
+        servers.cloned().collect()
     }
 
     fn timeout(&self) -> Duration {
@@ -283,12 +286,12 @@ async fn join_when_approved(
     request: &messages::Join,
     format: Format,
 ) -> Result<IssuedDeviceCertificate, CliError> {
-    let mut is_told = false;
+    let mut has_printed_notice = false;
     loop {
         match client.join(request).await {
-            Ok(JoinResponse::Joined(machine)) => return Ok(machine),
+            Ok(JoinResponse::Joined(response)) => return Ok(response),
             Ok(JoinResponse::Waiting { device }) => {
-                if !is_told {
+                if !has_printed_notice {
                     format.print_stderr(&match format {
                         Format::Text => {
                             format!("This machine waits for approval: conclave devices approve {device}")
@@ -296,23 +299,23 @@ async fn join_when_approved(
                         Format::Json => json!({"state": "waiting", "device": device}).to_string(),
                     });
                 }
-                is_told = true;
+                has_printed_notice = true;
             }
             // The device is already registered, so keep waiting.
-            Err(ClientError::Unavailable(_)) if is_told => {}
+            Err(ClientError::Unavailable(_)) if has_printed_notice => {}
             Err(error) => return Err(error.into()),
         }
         sleep(RETRY_INTERVAL).await;
     }
 }
 
-fn report(joined: &Enrollment, certificate: &Certificate, format: Format) -> Result<(), CliError> {
-    let ends = format_time(certificate.ends);
-    let Enrollment { device, name, .. } = joined;
-    let printed = json!({"state": "joined", "device": device, "name": name, "certificate_ends": ends});
-    format.print(&printed, || {
+fn report(enrollment: &Enrollment, certificate: &Certificate, format: Format) -> Result<(), CliError> {
+    let expiry = format_time(certificate.ends);
+    let Enrollment { device, name, .. } = enrollment;
+    let summary = json!({"state": "joined", "device": device, "name": name, "certificate_ends": expiry});
+    format.print(&summary, || {
         format!(
-            "This machine has joined as {name} (device {device}). Its certificate expires on {ends} and is renewed before then."
+            "This machine has joined as {name} (device {device}). Its certificate expires on {expiry} and is renewed before then."
         )
     })
 }
@@ -336,7 +339,7 @@ fn read_key(path: &Path) -> Result<Key, CliError> {
         text
     } else {
         let text = text::read(path, KEY_BYTES_MAX).map(Zeroizing::new);
-        text.map_err(|fault| CliError::Invalid(fault.to_string()))?
+        text.map_err(|error| CliError::Invalid(error.to_string()))?
     };
     let key = conclave_types::credential::parse(&text).unwrap_or_default();
     if !key.starts_with("tskey-") {

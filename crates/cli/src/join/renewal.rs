@@ -25,8 +25,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
 /// Records that this command authenticates with the certificate in this directory.
-pub fn use_device_certificate(folder: &DeviceDirectory) {
-    let _ = IN_USE.set(folder.clone());
+pub fn use_device_certificate(directory: &DeviceDirectory) {
+    let _ = IN_USE.set(directory.clone());
 }
 
 /// Runs a command, and renews the device's certificate if the command uses it and renewal is due.
@@ -34,59 +34,59 @@ pub async fn run_and_renew(
     command: impl Future<Output = Result<(), CliError>>,
     format: Format,
 ) -> Result<(), CliError> {
-    let renewing = async {
+    let renewal_loop = async {
         loop {
             sleep(CHECK_INTERVAL).await;
             renew_or_warn(format).await;
         }
     };
-    let ended = tokio::select! {
-        ended = command => ended,
-        () = renewing => unreachable!("the renewal loop never returns"),
+    let command_result = tokio::select! {
+        result = command => result,
+        () = renewal_loop => unreachable!("the renewal loop never returns"),
     };
     // If no node was available for the command, a renewal would fail too.
     if !matches!(
-        ended,
+        command_result,
         Err(CliError::Client(
             ClientError::Unavailable(_) | ClientError::OutcomeUnknown(_)
         ))
     ) {
         renew_or_warn(format).await;
     }
-    ended
+    command_result
 }
 
 /// Renews if due. A failure is only a warning, because the current certificate is valid for days yet.
 async fn renew_or_warn(format: Format) {
-    let Some(folder) = IN_USE.get() else { return };
-    let renewed = async {
-        let Some((joined, certificate)) = folder.read_enrollment()? else {
+    let Some(directory) = IN_USE.get() else { return };
+    let attempt = async {
+        let Some((enrollment, certificate)) = directory.read_enrollment()? else {
             return Ok(());
         };
         if !certificate.is_due() || certificate.has_expired() {
             return Ok(());
         }
         // Another command is renewing it.
-        let Some(locked) = folder.try_lock()? else {
+        let Some(lock) = directory.try_lock()? else {
             return Ok(());
         };
-        if locked.requested_within(RequestKind::Renewing, RETRY_DELAY) {
+        if lock.requested_within(RequestKind::Renewing, RETRY_DELAY) {
             return Ok(());
         }
-        drop(locked);
-        let renewing = timeout(RENEWAL_TIMEOUT, renew_if_due(folder, RENEWAL_TIMEOUT));
-        let renewed = renewing
+        drop(lock);
+        let renewal = timeout(RENEWAL_TIMEOUT, renew_if_due(directory, RENEWAL_TIMEOUT));
+        let renewal_result = renewal
             .await
             .unwrap_or_else(|_| Err(CliError::Other("the request timed out".into())));
-        renewed.map(drop).map_err(|error| {
-            let (name, ends) = (&joined.name, format_time(certificate.ends));
+        renewal_result.map(drop).map_err(|error| {
+            let (name, expiry) = (&enrollment.name, format_time(certificate.ends));
             CliError::Other(format!(
-                "the certificate of this device ({name}) expires on {ends}, and could not be renewed: \
+                "the certificate of this device ({name}) expires on {expiry}, and could not be renewed: \
                  {error}"
             ))
         })
     };
-    if let Err(error) = renewed.await
+    if let Err(error) = attempt.await
         && format == Format::Text
     {
         print_stderr(&format!("conclave: {error}"));
@@ -95,30 +95,29 @@ async fn renew_or_warn(format: Format) {
 
 /// Renews the device's certificate. Returns `None` if renewal is not due.
 pub async fn renew_if_due(
-    folder: &DeviceDirectory,
-    patience: Duration,
+    directory: &DeviceDirectory,
+    request_timeout: Duration,
 ) -> Result<Option<Certificate>, CliError> {
-    let locked = folder.lock().await?;
+    let lock = directory.lock().await?;
     // Another command may have renewed it while this one waited for the lock.
-    let Some((joined, certificate)) = folder.read_enrollment()? else {
+    let Some((enrollment, certificate)) = directory.read_enrollment()? else {
         return Ok(None);
     };
     if !certificate.is_due() {
         return Ok(None);
     }
-    let client = Client::new(&folder.settings(&joined, patience))?;
-    let pair = locked.key_pair(RequestKind::Renewing)?;
-    locked.record_request(RequestKind::Renewing);
+    let client = Client::new(&directory.settings(&enrollment, request_timeout))?;
+    let pair = lock.key_pair(RequestKind::Renewing)?;
+    lock.record_request(RequestKind::Renewing);
     let csr = pair
         .request_pem()
         .map_err(|error| CliError::Other(error.to_string()))?;
-    let renewed = client.renew(&Renew { csr }).await?;
-    let joined = Enrollment {
-        name: renewed.name,
-        ..joined
+    let response = client.renew(&Renew { csr }).await?;
+    let enrollment = Enrollment {
+        name: response.name,
+        ..enrollment
     };
-    let (certificate, authorities) = (&renewed.certificate, renewed.authorities.as_deref());
-    locked
-        .install(RequestKind::Renewing, &pair, certificate, &joined, authorities)
+    let (certificate, ca_bundle) = (&response.certificate, response.authorities.as_deref());
+    lock.install(RequestKind::Renewing, &pair, certificate, &enrollment, ca_bundle)
         .map(Some)
 }

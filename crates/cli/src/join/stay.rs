@@ -12,17 +12,17 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 /// Runs until the certificate has expired, as after a long suspend. Fails if the cluster no longer knows the
 /// device: it does not rejoin automatically, because the deletion was deliberate.
 pub async fn run_keepalive_loop(
-    folder: &DeviceDirectory,
+    directory: &DeviceDirectory,
     timeout: Duration,
     format: Format,
 ) -> Result<(), CliError> {
     loop {
-        if let Some((_, certificate)) = folder.read_enrollment()?
+        if let Some((_, certificate)) = directory.read_enrollment()?
             && certificate.has_expired()
         {
             return Ok(());
         }
-        match renew_or_send_keepalive(folder, timeout, format).await {
+        match renew_or_send_keepalive(directory, timeout, format).await {
             Ok(()) => {}
             Err(CliError::Client(ClientError::Denied(reason))) => {
                 let reason = format!("the cluster no longer knows this device: {reason}; {HOW_TO_JOIN}");
@@ -35,21 +35,21 @@ pub async fn run_keepalive_loop(
 }
 
 async fn renew_or_send_keepalive(
-    folder: &DeviceDirectory,
+    directory: &DeviceDirectory,
     timeout: Duration,
     format: Format,
 ) -> Result<(), CliError> {
-    if let Some(renewed) = renew_if_due(folder, timeout).await? {
-        let ends = format_time(renewed.ends);
-        format.print_stderr(&format!("The certificate is renewed, and expires on {ends}."));
+    if let Some(certificate) = renew_if_due(directory, timeout).await? {
+        let expiry = format_time(certificate.ends);
+        format.print_stderr(&format!("The certificate is renewed, and expires on {expiry}."));
         return Ok(());
     }
-    let Some((joined, _)) = folder.read_enrollment()? else {
-        let reason = format!("{}: the device's credentials are missing", folder.display());
+    let Some((enrollment, _)) = directory.read_enrollment()? else {
+        let reason = format!("{}: the device's credentials are missing", directory.display());
         return Err(ClientError::Denied(reason).into());
     };
-    let client = Client::new(&folder.settings(&joined, timeout))?;
-    let known = client.own_device().await?;
-    let locked = folder.lock().await?;
-    locked.store_ca_bundle(known.authorities.as_deref())
+    let client = Client::new(&directory.settings(&enrollment, timeout))?;
+    let device = client.own_device().await?;
+    let lock = directory.lock().await?;
+    lock.store_ca_bundle(device.authorities.as_deref())
 }

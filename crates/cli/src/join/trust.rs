@@ -32,12 +32,12 @@ impl TrustOptions {
     pub async fn ca_certificates(&self, servers: &[String], timeout: Duration) -> Result<String, CliError> {
         let certificates = match (&self.ca, &self.ca_sha256) {
             (Some(path), _) => {
-                pem::certificates(path).map_err(|fault| CliError::Invalid(fault.to_string()))?
+                pem::certificates(path).map_err(|error| CliError::Invalid(error.to_string()))?
             }
             (None, Some(_)) => {
-                let told = Client::of_anybody(servers, timeout)?.authorities().await?;
-                let told = told.authorities.unwrap_or_default();
-                pem::parse_certificates(&told).unwrap_or_default()
+                let response = Client::of_anybody(servers, timeout)?.authorities().await?;
+                let ca_bundle = response.authorities.unwrap_or_default();
+                pem::parse_certificates(&ca_bundle).unwrap_or_default()
             }
             (None, None) => {
                 let message = "cannot verify the nodes: pass --ca (their CA's PEM file) or --ca-sha256 (its \
@@ -45,13 +45,16 @@ impl TrustOptions {
                 return Err(CliError::Usage(message.into()));
             }
         };
-        let meant: String = certificates
+        let trusted_bundle: String = certificates
             .iter()
-            .filter(|found| self.ca_sha256.is_none_or(|meant| meant == Fingerprint::of(found)))
-            .map(|found| certificate_pem(found))
+            .filter(|certificate| {
+                self.ca_sha256
+                    .is_none_or(|fingerprint| fingerprint == Fingerprint::of(certificate))
+            })
+            .map(|certificate| certificate_pem(certificate))
             .collect();
-        match (&self.ca, meant.is_empty()) {
-            (_, false) => Ok(meant),
+        match (&self.ca, trusted_bundle.is_empty()) {
+            (_, false) => Ok(trusted_bundle),
             (Some(path), true) => {
                 let path = path.display();
                 let message = format!("{path}: no certificate in it has the fingerprint of --ca-sha256");

@@ -37,24 +37,25 @@ impl LabelLeader {
         let client = self.connection.client()?.at(0).with_timeout(INTERVAL);
         let api = ApiClient::new(&self.api)?;
         let mut stop = signal(SignalKind::terminate()).map_err(|error| CliError::Other(error.to_string()))?;
-        let (mut written, mut has_failed) = (None, false);
-        let mut turns = interval(INTERVAL);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut last_label, mut has_failed) = (None, false);
+        let mut ticker = interval(INTERVAL);
+        ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = turns.tick() => {}
+                _ = ticker.tick() => {}
                 _ = stop.recv() => return Ok(()),
             }
             let role = role(&client).await;
-            let is_written =
-                |(last, at): &(String, Instant)| *last == role && at.elapsed() < REWRITE_INTERVAL;
-            if written.as_ref().is_some_and(is_written) {
+            let is_written = |(last, write_time): &(String, Instant)| {
+                *last == role && write_time.elapsed() < REWRITE_INTERVAL
+            };
+            if last_label.as_ref().is_some_and(is_written) {
                 continue;
             }
             match self.label(&api, &role).await {
                 Ok(()) => {
                     eprintln!("conclave: {} is labelled {role}", self.pod);
-                    (written, has_failed) = (Some((role, Instant::now())), false);
+                    (last_label, has_failed) = (Some((role, Instant::now())), false);
                 }
                 // The next tick retries. Report the error only once.
                 Err(reason) if !has_failed => {

@@ -117,8 +117,8 @@ enum Step<'a> {
 }
 
 fn next_step(pods: &[PodState]) -> Step<'_> {
-    let outdated = pods.iter().rev().filter(|pod| pod.is_outdated);
-    let Some(next) = outdated.min_by_key(|pod| pod.is_leader) else {
+    let outdated_pods = pods.iter().rev().filter(|pod| pod.is_outdated);
+    let Some(next) = outdated_pods.min_by_key(|pod| pod.is_leader) else {
         return Step::Done;
     };
     let not_ready: Vec<&PodState> = pods.iter().filter(|pod| !pod.is_ready).collect();

@@ -55,7 +55,9 @@ impl Logout {
         file.update(|contexts| {
             if let Some(context) = contexts.contexts.get_mut(name) {
                 // A concurrent login may have stored another token.
-                context.token.take_if(|stored| stored.value == token.value);
+                context
+                    .token
+                    .take_if(|stored_token| stored_token.value == token.value);
             }
             Ok(())
         })?;

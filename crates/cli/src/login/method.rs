@@ -337,10 +337,10 @@ fn without_line_ending(text: &str) -> &str {
         .unwrap_or(text)
 }
 
-fn single_word<'a>(text: &'a str, what: &str) -> Result<&'a str, CliError> {
+fn single_word<'a>(text: &'a str, noun: &str) -> Result<&'a str, CliError> {
     credential::parse(text).ok_or_else(|| {
         CliError::Invalid(format!(
-            "expected exactly one {what}; nothing was sent. `conclave login --help` lists the other methods"
+            "expected exactly one {noun}; nothing was sent. `conclave login --help` lists the other methods"
         ))
     })
 }

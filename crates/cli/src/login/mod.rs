@@ -82,8 +82,8 @@ impl Login {
         let mount = AuthMount::new(&client, context.login_namespace.as_deref(), options.mount_path())?;
         file.check_writable()?;
 
-        let issued = options.log_in(&self.input, &mount).await?;
-        let session = Session::describe(&anonymous, &issued, format).await?;
+        let issued_token = options.log_in(&self.input, &mount).await?;
+        let session = Session::describe(&anonymous, &issued_token, format).await?;
         // The probe is audited as a denial, so it is left out when its result is unlikely to be needed.
         if context.login.is_none() || !self.connection.given_cluster().addresses.is_empty() {
             context.denies_anonymous = matches!(anonymous.whoami().await, Err(ClientError::Denied(_)));
@@ -99,7 +99,7 @@ impl Login {
         }
         context.login = Some(options);
         context.token = Some(StoredToken {
-            value: issued.token.as_str().to_owned(),
+            value: issued_token.token.as_str().to_owned(),
             expires_at_ms: session.expires_at_ms,
         });
         file.update(|contexts| {
@@ -115,13 +115,14 @@ impl Login {
     /// The context to log in to, with the given addresses and CA. Another cluster replaces a context only if both
     /// `--context` and `--addresses` ask for that.
     fn target(&self, contexts: &Contexts) -> Result<(String, Context), CliError> {
-        let (named, given) = (self.connection.context_name(), self.connection.given_cluster());
-        let existing = match named {
+        let (context_name, given_cluster) = (self.connection.context_name(), self.connection.given_cluster());
+        let existing = match context_name {
             Some(name) => contexts.contexts.get_key_value(name),
-            None if given.addresses.is_empty() => contexts.current_context(),
+            None if given_cluster.addresses.is_empty() => contexts.current_context(),
             None => {
                 let candidates = contexts.current_context().into_iter().chain(&contexts.contexts);
-                let candidates = candidates.filter(|(_, context)| context.has_addresses(&given.addresses));
+                let candidates =
+                    candidates.filter(|(_, context)| context.has_addresses(&given_cluster.addresses));
                 candidates.min_by_key(|(_, context)| context.certificate.is_some())
             }
         };
@@ -133,22 +134,22 @@ impl Login {
             };
             context.set_addresses(&settings.addresses)?;
             return Ok((
-                named.map_or_else(|| unused_name(contexts), str::to_owned),
+                context_name.map_or_else(|| unused_name(contexts), str::to_owned),
                 context,
             ));
         };
         let mut context = context.clone();
-        if !given.addresses.is_empty() && !context.has_addresses(&given.addresses) {
-            if !given.has_addresses_option {
-                return Err(given.foreign_addresses_error(name, &context));
+        if !given_cluster.addresses.is_empty() && !context.has_addresses(&given_cluster.addresses) {
+            if !given_cluster.has_addresses_option {
+                return Err(given_cluster.foreign_addresses_error(name, &context));
             }
-            context.set_addresses(&given.addresses)?;
+            context.set_addresses(&given_cluster.addresses)?;
         }
-        if let Some(ca) = given.ca.as_ref().filter(|_| given.has_ca_option) {
+        if let Some(ca) = given_cluster.ca.as_ref().filter(|_| given_cluster.has_ca_option) {
             context.ca = lasting_path(ca)?;
         }
         // A certificate is what works during an outage, so it is replaced only in a context that the user names.
-        if named.is_none() && context.certificate.is_some() {
+        if context_name.is_none() && context.certificate.is_some() {
             return Ok((unused_name(contexts), context));
         }
         Ok((name.clone(), context))
@@ -181,8 +182,8 @@ impl Login {
             return Ok(anonymous.clone());
         }
         let mut settings = self.settings(context);
-        let stored = context.certificate.clone().map(|files| (files.cert, files.key));
-        settings.identity = self.connection.given_certificate().or(stored);
+        let stored_identity = context.certificate.clone().map(|files| (files.cert, files.key));
+        settings.identity = self.connection.given_certificate().or(stored_identity);
         if settings.identity.is_none() {
             return Err(CliError::Usage(
                 "--method cert needs --client-cert and --client-key".into(),
@@ -195,9 +196,13 @@ impl Login {
 impl Session {
     /// Asks the cluster about the token. That is the only check of a token that the user supplied. A token from a login
     /// is stored even if the request fails, because the login may not be repeatable.
-    async fn describe(anonymous: &Client, issued: &IssuedToken, format: Format) -> Result<Self, CliError> {
-        let client = anonymous.with_token(&issued.token)?;
-        let (error, details) = match (Self::look_up(&client).await, &issued.details) {
+    async fn describe(
+        anonymous: &Client,
+        issued_token: &IssuedToken,
+        format: Format,
+    ) -> Result<Self, CliError> {
+        let client = anonymous.with_token(&issued_token.token)?;
+        let (error, details) = match (Self::look_up(&client).await, &issued_token.details) {
             (Ok(session), _) => return Ok(session),
             (Err(error), Some(details)) => (error, details),
             (Err(ClientError::Denied(denial)), None) if is_invalid_token(&denial) => {

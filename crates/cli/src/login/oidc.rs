@@ -100,7 +100,7 @@ impl BrowserOptions {
         let url = Url::parse(&pending.auth_url).ok();
         let url = url.filter(|url| matches!(url.scheme(), "https" | "http"));
         let url = url.ok_or_else(|| CliError::Other("the provider's login URL is not an HTTP URL".into()))?;
-        let finished = async {
+        let login = async {
             if let Some(state) = &pending.state {
                 self.show(&url, pending.user_code.as_deref());
                 return poll(mount, state, &client_nonce, pending.poll_interval.as_deref()).await;
@@ -126,7 +126,7 @@ impl BrowserOptions {
                 .wait(&listener, ipv6_listener.as_ref().unwrap_or(&listener))
                 .await
         };
-        timeout(LOGIN_TIMEOUT, finished).await.unwrap_or_else(|_| {
+        timeout(LOGIN_TIMEOUT, login).await.unwrap_or_else(|_| {
             Err(CliError::Other(
                 "the login was not completed in the browser within 10 minutes; run `conclave login` again"
                     .into(),
@@ -191,7 +191,7 @@ async fn poll(
             Err(CliError::Client(ClientError::Invalid(code))) if code.contains("slow_down") => {
                 interval += POLL_INTERVAL
             }
-            finished => return finished,
+            login_result => return login_result,
         }
     }
 }
@@ -226,17 +226,19 @@ impl Callback<'_> {
         let route = OnceLock::<String>::new();
         let result = OnceLock::<Result<IssuedToken, CliError>>::new();
         let service = service_fn(|request: Request<Incoming>| {
-            let claimed = self.claim(&request).map(|claimed| route.get_or_init(|| claimed));
+            let claimed_route = self
+                .claim(&request)
+                .map(|claimed_route| route.get_or_init(|| claimed_route));
             let result = &result;
             async move {
-                let Some(route) = claimed else {
+                let Some(route) = claimed_route else {
                     return Ok(page(
                         StatusCode::NOT_FOUND,
                         "No login is waiting for this request.\n",
                     ));
                 };
-                let finished = self.finish(route).await;
-                Ok::<_, Infallible>(match result.get_or_init(|| finished) {
+                let login_result = self.finish(route).await;
+                Ok::<_, Infallible>(match result.get_or_init(|| login_result) {
                     Ok(_) => page(
                         StatusCode::OK,
                         "You are logged in to Conclave, and can close this tab.\n",
@@ -271,11 +273,11 @@ impl Callback<'_> {
         if !is_redirect || self.is_received.swap(true, Ordering::Relaxed) {
             return None;
         }
-        let forwarded = form_urlencoded::parse(query).filter(|(name, _)| name == "code" || name == "error");
+        let parameters = form_urlencoded::parse(query).filter(|(name, _)| name == "code" || name == "error");
         let query = form_urlencoded::Serializer::new(String::new())
             .append_pair("state", self.state)
             .append_pair("client_nonce", self.client_nonce)
-            .extend_pairs(forwarded)
+            .extend_pairs(parameters)
             .finish();
         Some(format!("oidc/callback?{query}"))
     }

@@ -36,18 +36,18 @@ struct CallerView<'a> {
 
 impl Whoami {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let resolved = self.connection.resolve()?;
-        let caller = resolved.client()?.whoami().await?;
+        let connection = self.connection.resolve()?;
+        let caller = connection.client()?.whoami().await?;
         let expires_at_ms = match &caller.token {
             Some(token) => token.expires_ms,
-            None => certificate_expiry_ms(&resolved),
+            None => certificate_expiry_ms(&connection),
         };
         let view = CallerView {
             caller: &caller,
-            credential: resolved.source.to_string(),
-            context: resolved.context.as_deref(),
-            namespace: resolved.namespace.as_deref(),
-            addresses: &resolved.settings.addresses,
+            credential: connection.source.to_string(),
+            context: connection.context.as_deref(),
+            namespace: connection.namespace.as_deref(),
+            addresses: &connection.settings.addresses,
             expires_at: expires_at_ms.map(format_time_ms),
         };
         format.print(&view, || view.text(expires_at_ms))
@@ -66,7 +66,7 @@ impl CallerView<'_> {
         ];
         let permissions: Vec<&str> = permissions
             .iter()
-            .filter(|(_, has)| *has)
+            .filter(|(_, is_granted)| *is_granted)
             .map(|(name, _)| *name)
             .collect();
         let rows = [
@@ -121,8 +121,8 @@ fn describe_rule(rule: &GrantRule) -> String {
     text
 }
 
-fn certificate_expiry_ms(resolved: &ResolvedConnection) -> Option<u64> {
-    let (path, _) = resolved.settings.identity.as_ref()?;
+fn certificate_expiry_ms(connection: &ResolvedConnection) -> Option<u64> {
+    let (path, _) = connection.settings.identity.as_ref()?;
     let chain = pem::certificates(path).ok()?;
     let (_, leaf) = x509_parser::parse_x509_certificate(chain.first()?).ok()?;
     let time_s = u64::try_from(leaf.validity().not_after.timestamp()).ok()?;
@@ -150,11 +150,11 @@ pub(super) fn describe_expiry(expires_at_ms: Option<u64>) -> String {
     let Some(time_ms) = expires_at_ms else {
         return "never".to_owned();
     };
-    let left = match time_ms.saturating_sub(now_ms()).div_ceil(1_000) {
+    let remaining = match time_ms.saturating_sub(now_ms()).div_ceil(1_000) {
         seconds @ 0..120 => format!("{seconds} s"),
         seconds @ 120..7_200 => format!("{} min", (seconds + 30) / 60),
         seconds @ 7_200..172_800 => format!("{} h", (seconds + 1_800) / 3_600),
         seconds => format!("{} days", (seconds + 43_200) / 86_400),
     };
-    format!("{} (in {left})", format_time_ms(time_ms))
+    format!("{} (in {remaining})", format_time_ms(time_ms))
 }

@@ -14,7 +14,7 @@ pub fn describe(location: &Location, secret: &SecretDescription) -> String {
 }
 
 fn metadata_lines(location: &Location, secret: &SecretDescription) -> Vec<String> {
-    let if_set = |is_set: bool, text: &str| if is_set { text.to_owned() } else { String::new() };
+    let flag_text = |is_set: bool, text: &str| if is_set { text.to_owned() } else { String::new() };
     let active = secret
         .active
         .map_or_else(|| "none".to_owned(), |version| version.to_string());
@@ -33,11 +33,11 @@ fn metadata_lines(location: &Location, secret: &SecretDescription) -> Vec<String
             "Version TTL:",
             secret.version_ttl_ms.map(duration).unwrap_or_default(),
         ),
-        ("Check-and-set:", if_set(secret.cas_required, "required")),
-        ("Protected:", if_set(secret.is_protected, "yes")),
+        ("Check-and-set:", flag_text(secret.cas_required, "required")),
+        ("Protected:", flag_text(secret.is_protected, "yes")),
         (
             "Metadata version:",
-            if_set(secret.metadata_version > 0, &secret.metadata_version.to_string()),
+            flag_text(secret.metadata_version > 0, &secret.metadata_version.to_string()),
         ),
     ];
     entries.extend(

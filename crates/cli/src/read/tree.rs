@@ -44,7 +44,7 @@ impl<'a> Directory<'a> {
 
     fn draw(&self, indent: &str, lines: &mut Vec<String>) {
         for (position, (segment, entry)) in self.0.iter().enumerate() {
-            let (branch, below) = if position + 1 == self.0.len() {
+            let (branch, child_indent) = if position + 1 == self.0.len() {
                 ("└── ", "    ")
             } else {
                 ("├── ", "│   ")
@@ -55,7 +55,7 @@ impl<'a> Directory<'a> {
                 ""
             };
             lines.push(format!("{indent}{branch}{}{note}", displayed_cell(segment)));
-            entry.children.draw(&format!("{indent}{below}"), lines);
+            entry.children.draw(&format!("{indent}{child_indent}"), lines);
         }
     }
 }

@@ -44,12 +44,12 @@ impl<'a> Fetcher<'a> {
         selection: Selection,
         program: &'a Program,
     ) -> Result<Self, CliError> {
-        let resolved = connection.resolve()?;
+        let resolved_connection = connection.resolve()?;
         Ok(Self {
             connection,
-            context: resolved.context.clone(),
-            has_token: resolved.token.is_some(),
-            client: resolved.client()?,
+            context: resolved_connection.context.clone(),
+            has_token: resolved_connection.token.is_some(),
+            client: resolved_connection.client()?,
             location: location.resolve(connection)?,
             selection,
             program,
@@ -64,36 +64,37 @@ impl<'a> Fetcher<'a> {
     ///
     /// A listing also lacks what the caller may no longer see, so a known secret is removed only if a read finds it deleted.
     pub async fn fetch(&mut self) -> Result<bool, ClientError> {
-        let mut required = self.selection.named_secrets();
-        let (mut listed, mut omissions) = (BTreeSet::new(), BTreeSet::new());
+        let mut required_names = self.selection.named_secrets();
+        let (mut listed_names, mut omissions) = (BTreeSet::new(), BTreeSet::new());
         for prefix in &self.selection.prefixes {
             let listing = self.store().listing(prefix).await?;
             omissions.extend(Omission::in_listing(prefix, &listing));
             for secret in listing.secrets {
                 if secret.active.is_some() {
-                    required.insert(secret.name.clone());
+                    required_names.insert(secret.name.clone());
                 }
                 if secret.active.is_some() || secret.is_metadata_hidden {
-                    listed.insert(secret.name);
+                    listed_names.insert(secret.name);
                 }
             }
         }
-        listed.extend(self.secrets.keys().cloned());
-        let mut names = &required | &listed;
-        let known = &self.secrets;
+        listed_names.extend(self.secrets.keys().cloned());
+        let mut names = &required_names | &listed_names;
+        let cached_secrets = &self.secrets;
         let may_omit = |Omission { name, reason, .. }: &Omission| {
-            !required.contains(name) && (*reason == OmissionReason::NoValue || !known.contains_key(name))
+            !required_names.contains(name)
+                && (*reason == OmissionReason::NoValue || !cached_secrets.contains_key(name))
         };
         let (store, selectors) = (self.store(), self.selectors(names.iter()));
         let read = store.get_available(&selectors, &may_omit).await?;
         for omission in &read.omissions {
             names.remove(&omission.name);
-            listed.remove(&omission.name);
+            listed_names.remove(&omission.name);
         }
         omissions
             .retain(|omission| omission.reason != OmissionReason::NoValue || !names.contains(&omission.name));
         omissions.extend(read.omissions);
-        self.require_secrets_under_prefixes(&listed, &omissions)?;
+        self.require_secrets_under_prefixes(&listed_names, &omissions)?;
         let has_changed = !read.values.is_empty() || !names.iter().eq(self.secrets.keys());
         self.secrets.retain(|name, _| names.contains(name));
         self.remember(read.values);
@@ -104,9 +105,9 @@ impl<'a> Fetcher<'a> {
     /// Reads the known secrets that have changed, and returns whether there were any. If not, nothing is audited.
     pub async fn poll(&mut self) -> Result<bool, ClientError> {
         let selectors = self.selectors(self.secrets.keys());
-        let changed = self.store().get_many(&selectors).await?;
-        let has_changed = !changed.is_empty();
-        self.remember(changed);
+        let changed_values = self.store().get_many(&selectors).await?;
+        let has_changed = !changed_values.is_empty();
+        self.remember(changed_values);
         Ok(has_changed)
     }
 
@@ -131,10 +132,10 @@ impl<'a> Fetcher<'a> {
     /// Reads the credential again, which a new `conclave login` may have replaced. Keeps the old one after a logout, and if
     /// another context or cluster has become the current one.
     pub fn reload_credential(&mut self) {
-        if let Ok(resolved) = self.connection.resolve()
-            && resolved.context == self.context
-            && resolved.token.is_some() == self.has_token
-            && let Ok(client) = resolved.client()
+        if let Ok(resolved_connection) = self.connection.resolve()
+            && resolved_connection.context == self.context
+            && resolved_connection.token.is_some() == self.has_token
+            && let Ok(client) = resolved_connection.client()
             && client.addresses().eq(self.client.addresses())
         {
             self.client = client;
@@ -176,7 +177,7 @@ impl<'a> Fetcher<'a> {
 
     fn selectors<'n>(&self, names: impl Iterator<Item = &'n String>) -> Vec<SecretSelector> {
         let select = |name: &String| match self.secrets.get(name) {
-            Some(known) => SecretSelector::if_changed(name, known.version),
+            Some(cached_secret) => SecretSelector::if_changed(name, cached_secret.version),
             None => SecretSelector::new(name, None),
         };
         names.map(select).collect()

@@ -21,7 +21,7 @@ const SCALEWAY_CREDENTIALS: [&str; 2] = ["SCW_ACCESS_KEY", "SCW_SECRET_KEY"];
 pub fn without_credentials(
     mut environment: BTreeMap<OsString, OsString>,
     token: Option<&str>,
-    kept: &[String],
+    kept_names: &[String],
 ) -> BTreeMap<OsString, OsString> {
     let scaleway_url = environment.get(&OsString::from("SCW_API_URL"));
     let scaleway_url = scaleway_url.and_then(|url| Url::parse(url.to_str()?).ok());
@@ -34,7 +34,7 @@ pub fn without_credentials(
             || VAULT_CREDENTIALS.contains(&name)
             || (is_scaleway_emulated && SCALEWAY_CREDENTIALS.contains(&name))
             || (token.is_some() && value.to_str().map(str::trim) == token);
-        !is_credential || kept.iter().any(|kept| kept == name)
+        !is_credential || kept_names.iter().any(|kept_name| kept_name == name)
     });
     environment
 }
@@ -43,10 +43,10 @@ pub fn without_credentials(
 mod tests {
     use super::*;
 
-    fn remaining(assignments: &str, kept: &[String]) -> String {
+    fn remaining(assignments: &str, kept_names: &[String]) -> String {
         let pairs = assignments.split(' ').map(|text| text.split_once('=').unwrap());
         let environment = pairs.map(|(name, value)| (name.into(), value.into())).collect();
-        let names = without_credentials(environment, Some("s.token"), kept).into_keys();
+        let names = without_credentials(environment, Some("s.token"), kept_names).into_keys();
         let names: Vec<String> = names.map(|name| name.into_string().unwrap()).collect();
         names.join(" ")
     }

@@ -44,10 +44,10 @@ impl Program {
         let stack_bytes = getrlimit(Resource::Stack).current.unwrap_or(u64::MAX);
         let limit_bytes = (stack_bytes / 4).clamp(128 << 10, 6 << 20);
         let arguments = self.arguments.iter().map(|argument| argument.len());
-        let inherited = self.inherited.iter();
-        let inherited = inherited.map(|(name, value)| name.len() + 1 + value.len());
-        let added = variables.iter().map(|(name, value)| name.len() + 1 + value.len());
-        let strings = arguments.chain(inherited).chain(added);
+        let inherited_sizes = self.inherited.iter();
+        let inherited_sizes = inherited_sizes.map(|(name, value)| name.len() + 1 + value.len());
+        let added_sizes = variables.iter().map(|(name, value)| name.len() + 1 + value.len());
+        let strings = arguments.chain(inherited_sizes).chain(added_sizes);
         // Each string also has a NUL byte and a pointer.
         let total_bytes = strings.map(|bytes| bytes + 1 + size_of::<usize>()).sum::<usize>() + RESERVE_BYTES;
         if total_bytes as u64 <= limit_bytes {
@@ -101,10 +101,10 @@ impl Program {
 /// If `conclave run --watch` started this process as its launcher, execs the program and never returns. Call it before anything
 /// changes the process's limits.
 pub fn exec_if_launcher(arguments: &[OsString]) {
-    let [own_name, supervisor, descriptors, name, arguments @ ..] = arguments else {
+    let [executable_name, supervisor, descriptors, name, arguments @ ..] = arguments else {
         return;
     };
-    if own_name != LAUNCHER_NAME {
+    if executable_name != LAUNCHER_NAME {
         return;
     }
     let error = match prepare_launch(&supervisor.to_string_lossy(), &descriptors.to_string_lossy()) {

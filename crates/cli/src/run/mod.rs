@@ -124,9 +124,9 @@ impl Run {
     }
 
     fn selection(&self) -> Result<Selection, CliError> {
-        let mut referenced = Vec::new();
+        let mut references = Vec::new();
         for path in &self.env_file {
-            referenced.extend(read_references(path)?);
+            references.extend(read_references(path)?);
         }
         let selection = Selection {
             prefixes: self
@@ -140,7 +140,7 @@ impl Run {
                 Objects::Whole
             },
             split_secrets: self.fields_of.clone(),
-            referenced,
+            referenced: references,
             explicit: self.env.clone(),
             files: self.file.clone(),
         };

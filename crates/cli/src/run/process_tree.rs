@@ -18,8 +18,10 @@ impl ProcessTree {
     /// Makes this process adopt its orphaned descendants, which the caller must reap. Call it before the program starts.
     pub fn new() -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
-        let unrelated = descendants(&[]);
-        Ok(Self { unrelated })
+        let unrelated_pids = descendants(&[]);
+        Ok(Self {
+            unrelated: unrelated_pids,
+        })
     }
 
     /// The program and its descendants that are still running.
@@ -28,10 +30,10 @@ impl ProcessTree {
     }
 }
 
-fn descendants(excluded: &[Pid]) -> Vec<Pid> {
-    let own = getpid().as_raw_pid();
+fn descendants(excluded_pids: &[Pid]) -> Vec<Pid> {
+    let current_pid = getpid().as_raw_pid();
     // The /proc of another PID namespace has other numbers, which would name unrelated processes here.
-    if !Process::myself().is_ok_and(|process| process.pid == own) {
+    if !Process::myself().is_ok_and(|process| process.pid == current_pid) {
         return Vec::new();
     }
     let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
@@ -40,17 +42,17 @@ fn descendants(excluded: &[Pid]) -> Vec<Pid> {
         if let Ok(stat) = process.stat()
             && stat.state != 'Z'
             && let Some(pid) = Pid::from_raw(stat.pid)
-            && !excluded.contains(&pid)
+            && !excluded_pids.contains(&pid)
         {
             children.entry(stat.ppid).or_default().push(pid);
         }
     }
-    let (mut found, mut pending) = (Vec::new(), vec![own]);
+    let (mut pids, mut pending) = (Vec::new(), vec![current_pid]);
     while let Some(parent) = pending.pop() {
         for child in children.remove(&parent).unwrap_or_default() {
             pending.push(child.as_raw_pid());
-            found.push(child);
+            pids.push(child);
         }
     }
-    found
+    pids
 }

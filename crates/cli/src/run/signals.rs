@@ -31,10 +31,12 @@ pub struct ReceivedSignal {
 
 /// Catches SIGCHLD and the signals to forward. Tokio's signal streams would not say who sent a signal.
 pub fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
-    let forwarded = FORWARDED.into_iter().map(|(_, signal)| signal);
+    let forwarded_signals = FORWARDED.into_iter().map(|(_, signal)| signal);
     // Under nohup the program must ignore SIGHUP too, and it inherits that only if the signal is not caught here.
-    let caught = forwarded.filter(|signal| *signal != Signal::HUP || !is_ignored(Signal::HUP));
-    let mut signals = SignalsInfo::<WithRawSiginfo>::new(caught.chain([Signal::CHILD]).map(Signal::as_raw))?;
+    let caught_signals =
+        forwarded_signals.filter(|signal| *signal != Signal::HUP || !is_ignored(Signal::HUP));
+    let mut signals =
+        SignalsInfo::<WithRawSiginfo>::new(caught_signals.chain([Signal::CHILD]).map(Signal::as_raw))?;
     let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
     thread::Builder::new().name("signals".into()).spawn(move || {
         for info in signals.forever() {
@@ -44,11 +46,11 @@ pub fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
             // The SIGHUP of a hangup is not among them: it goes only to the session leader.
             let is_from_terminal =
                 info.si_code == SI_KERNEL && [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal);
-            let received = ReceivedSignal {
+            let received_signal = ReceivedSignal {
                 signal,
                 is_from_terminal,
             };
-            if sender.blocking_send(received).is_err() {
+            if sender.blocking_send(received_signal).is_err() {
                 return;
             }
         }
@@ -65,8 +67,8 @@ fn is_ignored(signal: Signal) -> bool {
 pub fn parse_signal(text: &str) -> Result<Signal, String> {
     let text = text.to_ascii_uppercase();
     let name = text.strip_prefix("SIG").unwrap_or(&text);
-    let found = FORWARDED.into_iter().find(|(known, _)| *known == name);
-    found
+    let entry = FORWARDED.into_iter().find(|(entry_name, _)| *entry_name == name);
+    entry
         .map(|(_, signal)| signal)
         .ok_or_else(|| format!("expected one of {}", FORWARDED.map(|(name, _)| name).join(", ")))
 }

@@ -37,39 +37,41 @@ pub async fn supervise(
     mut watcher: Watcher<'_>,
     action: ChangeAction,
 ) -> Result<(), CliError> {
-    let failed = |error: io::Error| CliError::Other(format!("cannot supervise the program: {error}"));
-    let mut signals = signals::listen().map_err(failed)?;
-    let tree = ProcessTree::new().map_err(failed)?;
+    let to_error = |error: io::Error| CliError::Other(format!("cannot supervise the program: {error}"));
+    let mut signals = signals::listen().map_err(to_error)?;
+    let tree = ProcessTree::new().map_err(to_error)?;
     let mut files = MemoryFiles::default();
     files.write(&values.files)?;
     let mut child = Child::new(program.spawn(&values.variables, &files)?);
     let name = program.name.display();
     loop {
-        let changed = child.run_until(watcher.next_change(&values), &mut signals).await;
-        let names = changed.names_that_differ_from(&values).join(", ");
+        let new_values = child.run_until(watcher.next_change(&values), &mut signals).await;
+        let names = new_values.names_that_differ_from(&values).join(", ");
         match action {
             // The program is shutting down, and must not come back.
             _ if child.is_terminating => {}
             ChangeAction::Restart { stop_timeout } => {
                 print_stderr(&format!("conclave: {names} changed; restarting {name}"));
                 child.stop(&tree, stop_timeout, &mut signals).await;
-                files.write(&changed.files)?;
-                child = Child::new(program.spawn(&changed.variables, &files)?);
+                files.write(&new_values.files)?;
+                child = Child::new(program.spawn(&new_values.variables, &files)?);
             }
             ChangeAction::Signal(signal) => {
-                let sent = signal_name(signal.as_raw()).unwrap_or("the signal");
-                print_stderr(&format!("conclave: {names} changed; sending {sent} to {name}"));
-                if changed.variables != values.variables {
+                let signal_label = signal_name(signal.as_raw()).unwrap_or("the signal");
+                print_stderr(&format!(
+                    "conclave: {names} changed; sending {signal_label} to {name}"
+                ));
+                if new_values.variables != values.variables {
                     print_stderr(
                         "conclave: a running program keeps its old variables; pass the secret with --file, or omit \
                          --signal to restart the program",
                     );
                 }
-                files.write(&changed.files)?;
+                files.write(&new_values.files)?;
                 child.send(signal);
             }
         }
-        values = changed;
+        values = new_values;
     }
 }
 
@@ -124,7 +126,7 @@ impl Child {
         timeout: Duration,
         signals: &mut mpsc::Receiver<ReceivedSignal>,
     ) {
-        let started = Instant::now();
+        let start = Instant::now();
         let mut is_killed = false;
         self.send_to_all(tree, Signal::TERM);
         loop {
@@ -137,16 +139,16 @@ impl Child {
                 () = sleep(STOP_POLL_INTERVAL) => {}
             }
             self.reap();
-            let waited = started.elapsed();
+            let elapsed = start.elapsed();
             if let Some(status) = self.status
-                && (tree.running().is_empty() || waited > timeout.saturating_add(KILL_TIMEOUT))
+                && (tree.running().is_empty() || elapsed > timeout.saturating_add(KILL_TIMEOUT))
             {
                 if self.is_terminating {
                     exit_like(status);
                 }
                 return;
             }
-            if waited >= timeout {
+            if elapsed >= timeout {
                 if !is_killed {
                     print_stderr("conclave: the program did not exit within --stop-timeout; killing it");
                     is_killed = true;
@@ -156,12 +158,12 @@ impl Child {
         }
     }
 
-    fn forward(&mut self, received: ReceivedSignal) {
-        self.is_terminating |= received.signal == Signal::TERM;
+    fn forward(&mut self, received_signal: ReceivedSignal) {
+        self.is_terminating |= received_signal.signal == Signal::TERM;
         // Many programs skip their cleanup on a second SIGINT.
-        let has_received_it = received.is_from_terminal && getpgid(Some(self.pid)) == Ok(getpgrp());
-        if received.signal != Signal::CHILD && !has_received_it {
-            self.send(received.signal);
+        let has_received_it = received_signal.is_from_terminal && getpgid(Some(self.pid)) == Ok(getpgrp());
+        if received_signal.signal != Signal::CHILD && !has_received_it {
+            self.send(received_signal.signal);
         }
     }
 
@@ -176,9 +178,9 @@ impl Child {
     }
 
     fn send_to_all(&self, tree: &ProcessTree, signal: Signal) {
-        let running = tree.running();
+        let pids = tree.running();
         self.send(signal);
-        for pid in running.into_iter().filter(|pid| *pid != self.pid) {
+        for pid in pids.into_iter().filter(|pid| *pid != self.pid) {
             // It may have exited since it was listed.
             let _ = kill_process(pid, signal);
         }

@@ -55,9 +55,9 @@ impl Selection {
 
     /// Checks that no two options set the same variable.
     pub fn check_options(&self) -> Result<(), CliError> {
-        let mut seen = BTreeSet::new();
+        let mut variable_names = BTreeSet::new();
         let mut options = self.explicit.iter().chain(&self.files);
-        match options.find(|reference| !seen.insert(reference.variable.clone())) {
+        match options.find(|reference| !variable_names.insert(reference.variable.clone())) {
             Some(Reference { variable, .. }) => Err(CliError::Usage(format!(
                 "more than one --env or --file sets {variable}"
             ))),
@@ -69,7 +69,7 @@ impl Selection {
     pub fn resolve(
         &self,
         secrets: &BTreeMap<&str, &[u8]>,
-        inherited: &BTreeMap<OsString, OsString>,
+        environment: &BTreeMap<OsString, OsString>,
     ) -> Result<Values, CliError> {
         let mut values = Values::default();
         for reference in &self.files {
@@ -84,8 +84,8 @@ impl Selection {
             !values.variables.contains_key(name) && !values.files.contains_key(name)
         });
         // A references file may repeat what a prefix provides.
-        let mut seen = BTreeSet::new();
-        implicit.retain(|variable| seen.insert((variable.name.clone(), variable.source.clone())));
+        let mut seen_variables = BTreeSet::new();
+        implicit.retain(|variable| seen_variables.insert((variable.name.clone(), variable.source.clone())));
         names::check_collisions(&implicit).map_err(|error| CliError::Invalid(error.to_string()))?;
         for variable in implicit {
             let Variable { name, source, .. } = &variable;
@@ -95,7 +95,7 @@ impl Selection {
                      secret, or if you trust everyone who can write it, add --env {name}={source}"
                 )));
             }
-            if inherited.contains_key(OsStr::new(name)) {
+            if environment.contains_key(OsStr::new(name)) {
                 values.shadowed.insert(variable.name);
             } else {
                 values.set(variable)?;
@@ -106,7 +106,7 @@ impl Selection {
 
     /// The variables whose names are not on the command line.
     fn implicit_variables(&self, secrets: &BTreeMap<&str, &[u8]>) -> Result<Vec<Variable>, CliError> {
-        let variables_of = |prefix: &str, secret: &str| {
+        let secret_variables = |prefix: &str, secret: &str| {
             names::variables(prefix, secret, value_of(secret, secrets)?, self.objects)
                 .map_err(|error| CliError::Invalid(error.to_string()))
         };
@@ -115,14 +115,14 @@ impl Selection {
             variables.push(dereference(reference, secrets)?);
         }
         for secret in &self.split_secrets {
-            variables.extend(variables_of(secret, secret)?);
+            variables.extend(secret_variables(secret, secret)?);
         }
         // A secret is passed as a file to keep it out of the environment, or because it does not fit there.
         let is_file = |secret: &str| self.files.iter().any(|file| file.secret == secret);
         for prefix in &self.prefixes {
             for &secret in secrets.keys() {
                 if secret.starts_with(prefix.as_str()) && !is_file(secret) {
-                    variables.extend(variables_of(prefix, secret)?);
+                    variables.extend(secret_variables(prefix, secret)?);
                 }
             }
         }
@@ -133,12 +133,12 @@ impl Selection {
 impl Values {
     /// The variables and files that were added, changed or removed.
     pub fn names_that_differ_from(&self, other: &Self) -> Vec<String> {
-        let mut differing = BTreeSet::new();
+        let mut changed_names = BTreeSet::new();
         for (new, old) in [(&self.variables, &other.variables), (&self.files, &other.files)] {
             let names = new.keys().chain(old.keys());
-            differing.extend(names.filter(|name| new.get(*name) != old.get(*name)).cloned());
+            changed_names.extend(names.filter(|name| new.get(*name) != old.get(*name)).cloned());
         }
-        differing.into_iter().collect()
+        changed_names.into_iter().collect()
     }
 
     fn set(&mut self, Variable { name, value, source }: Variable) -> Result<(), CliError> {
@@ -160,13 +160,13 @@ impl Values {
 
 fn dereference(reference: &Reference, secrets: &BTreeMap<&str, &[u8]>) -> Result<Variable, CliError> {
     let Reference { variable, secret, .. } = reference;
-    let whole = value_of(secret, secrets)?;
+    let secret_value = value_of(secret, secrets)?;
     let value = match &reference.field {
-        Some(field) => fields::select(whole, field).map_err(|error| {
+        Some(field) => fields::select(secret_value, field).map_err(|error| {
             let message = format!("cannot set {variable} from the secret {secret:?}: {error}");
             conclave_client::ClientError::NotFound(message)
         })?,
-        None => Zeroizing::new(whole.to_vec()),
+        None => Zeroizing::new(secret_value.to_vec()),
     };
     Ok(Variable {
         name: variable.clone(),

@@ -94,17 +94,17 @@ impl Init {
                 "--key-threshold ({threshold}) cannot be more than --key-shares ({shares})"
             )));
         }
-        let (mut keys, written) = match &self.output {
+        let (mut keys, write_result) = match &self.output {
             Some(path) => self.initialize_into(path).await?,
             None => (self.initialize().await?, Ok(())),
         };
         // If the file could not be written, this process has the only copy.
-        if self.output.is_some() && written.is_ok() {
+        if self.output.is_some() && write_result.is_ok() {
             keys.unseal_keys.zeroize();
         }
         keys.print(format)
             .map_err(|error| CliError::Other(format!("standard output: {error}. {KEYS_LOST}")))?;
-        written?;
+        write_result?;
         if format == Format::Json {
             return Ok(());
         }
@@ -141,32 +141,32 @@ impl Init {
         if path == Path::new("-") {
             return Err(CliError::Usage("omit --output to print the unseal keys".into()));
         }
-        let created = File::options()
+        let file = File::options()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(path);
-        let mut file = created
+        let mut file = file
             .map_err(|error| CliError::Invalid(format!("{}: {error}; nothing was done", path.display())))?;
         let keys = self.initialize().await.inspect_err(|_| {
             // An empty file would make the next attempt fail.
             let _ = fs::remove_file(path);
         })?;
         let lines = Zeroizing::new(keys.unseal_keys.join("\n"));
-        let written = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
+        let write_result = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
         let explain = |error: io::Error| {
             CliError::Other(format!(
                 "{}: {error}; the cluster is initialized, and its unseal keys were printed instead",
                 path.display()
             ))
         };
-        Ok((keys, written.map_err(explain)))
+        Ok((keys, write_result.map_err(explain)))
     }
 
     async fn initialize(&self) -> Result<FirstKeys, CliError> {
-        let holders: Result<Vec<_>, _> = self.pgp_key.iter().map(|path| read_pgp_key(path)).collect();
+        let pgp_keys: Result<Vec<_>, _> = self.pgp_key.iter().map(|path| read_pgp_key(path)).collect();
         let token_holder = self.root_token_pgp_key.as_deref().map(read_pgp_key).transpose()?;
-        let (holders, client) = (holders?, self.connection.anonymous_client()?);
+        let (pgp_keys, client) = (pgp_keys?, self.connection.anonymous_client()?);
         // If no node responds, the next request reports that.
         let is_automatic = super::unseal::query(&client)
             .await
@@ -174,10 +174,10 @@ impl Init {
         let mut request = match (is_automatic, self.no_recovery_keys) {
             (_, true) => json!({"recovery_shares": 0}),
             (true, false) => {
-                json!({"recovery_shares": self.key_shares, "recovery_threshold": self.key_threshold, "recovery_pgp_keys": holders})
+                json!({"recovery_shares": self.key_shares, "recovery_threshold": self.key_threshold, "recovery_pgp_keys": pgp_keys})
             }
             (false, false) => {
-                json!({"secret_shares": self.key_shares, "secret_threshold": self.key_threshold, "pgp_keys": holders})
+                json!({"secret_shares": self.key_shares, "secret_threshold": self.key_threshold, "pgp_keys": pgp_keys})
             }
         };
         request["root_token_pgp_key"] = token_holder.unwrap_or_default().into();

@@ -195,28 +195,30 @@ impl Add {
             .iter()
             .map(|path| read_pgp_key(path))
             .collect::<Result<_, _>>()?;
-        let dealt = node.add_seal_slot(&request).await?;
-        deliver(&dealt.unseal_keys, self.output.as_deref(), format)?;
+        let shares_response = node.add_seal_slot(&request).await?;
+        deliver(&shares_response.unseal_keys, self.output.as_deref(), format)?;
         if !self.pgp_key.is_empty() {
             format.print_stderr("Each holder decrypts their key with `base64 -d | gpg -dq`.");
-            return finish(&dealt, "add shares --verify", format);
+            return finish(&shares_response, "add shares --verify", format);
         }
-        let added = node.add_seal_slot(&self.request(dealt.unseal_keys.clone())).await;
-        let added = added.inspect_err(|_| {
+        let confirmation = node
+            .add_seal_slot(&self.request(shares_response.unseal_keys.clone()))
+            .await;
+        let confirmation = confirmation.inspect_err(|_| {
             print_stderr("Keep the unseal keys if `conclave seal list` shows the slot \"shares\". Otherwise discard them.");
         })?;
         format.print_stderr("Give each unseal key to its holder. From now on, a threshold of them must approve every change of the slots.");
-        finish(&added, "add shares --verify", format)
+        finish(&confirmation, "add shares --verify", format)
     }
 }
 
 /// Writes new unseal keys to a new file, or to standard output. Unlike with other output, a closed pipe is an error.
 fn deliver(keys: &[String], output: Option<&Path>, format: Format) -> Result<(), CliError> {
-    let failed =
+    let to_error =
         |name: &str, error: io::Error| CliError::Other(format!("{name}: {error}; no slot was added"));
     let Some(path) = output.filter(|path| *path != Path::new("-")) else {
         let mut out = io::stdout().lock();
-        let written = match format {
+        let write_result = match format {
             Format::Json => {
                 let line = plaintext::json(&std::collections::BTreeMap::from([("unseal_keys", keys)]));
                 out.write_all(&line).and_then(|()| writeln!(out))
@@ -225,22 +227,22 @@ fn deliver(keys: &[String], output: Option<&Path>, format: Format) -> Result<(),
                 .zip(keys)
                 .try_for_each(|(number, key): (u32, _)| writeln!(out, "Unseal key {number}: {key}")),
         };
-        return written
+        return write_result
             .and_then(|()| out.flush())
-            .map_err(|error| failed("standard output", error));
+            .map_err(|error| to_error("standard output", error));
     };
     let name = path.display().to_string();
-    let created = File::options()
+    let file = File::options()
         .write(true)
         .create_new(true)
         .mode(0o600)
         .open(path);
-    let mut file = created.map_err(|error| failed(&name, error))?;
+    let mut file = file.map_err(|error| to_error(&name, error))?;
     let lines = Zeroizing::new(keys.join("\n"));
-    let written = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
-    written.map_err(|error| {
+    let write_result = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
+    write_result.map_err(|error| {
         let _ = fs::remove_file(path);
-        failed(&name, error)
+        to_error(&name, error)
     })
 }
 
@@ -397,29 +399,31 @@ fn show(seal: &SealSlots, format: Format) -> Result<(), CliError> {
     };
     let mut rows = Vec::new();
     for slot in &seal.slots {
-        let opens = match slot.threshold.zip(slot.shares) {
+        let openers = match slot.threshold.zip(slot.shares) {
             Some((threshold, shares)) => format!("{threshold} of {shares} unseal keys"),
             None => members_where(&slot.name, SlotState::Usable),
         };
-        let fails = members_where(&slot.name, SlotState::Failed);
+        let failing_members = members_where(&slot.name, SlotState::Failed);
         rows.push([
             slot.name.clone(),
             slot.kind.clone(),
             slot.key_id.clone(),
-            opens,
-            fails,
+            openers,
+            failing_members,
         ]);
     }
     write_line(&table(["SLOT", "KIND", "KEY", "OPENED-BY", "FAILS-ON"], &rows))?;
     for member in &seal.members {
-        let unreported = format!("{} has not reported", member.name);
+        let unreported_warning = format!("{} has not reported", member.name);
         if member.checked_ms.is_none()
             && !seal
                 .warnings
                 .iter()
-                .any(|warning| warning.starts_with(&unreported))
+                .any(|warning| warning.starts_with(&unreported_warning))
         {
-            write_line(&format!("{unreported}; `conclave seal test` asks every member"))?;
+            write_line(&format!(
+                "{unreported_warning}; `conclave seal test` asks every member"
+            ))?;
         }
         for check in member
             .checks
@@ -449,10 +453,10 @@ pub fn summarize_slots(seal: &SealSlots, with_names: bool) -> Vec<String> {
 /// Returns the slots for `status` and `doctor`, from an unsealed node if there is one: only it can read the members' reports.
 /// `None` if the node does not report them.
 pub async fn fetch_slots(client: &Client, responses: &[Result<Status, ClientError>]) -> Option<SealSlots> {
-    let unsealed = responses
+    let unsealed_position = responses
         .iter()
         .position(|response| response.as_ref().is_ok_and(|status| !status.sealed));
-    let node = client.at(unsealed.or_else(|| responses.iter().position(Result::is_ok))?);
+    let node = client.at(unsealed_position.or_else(|| responses.iter().position(Result::is_ok))?);
     node.with_timeout(client.timeout().min(LIST_TIMEOUT))
         .seal_slots()
         .await

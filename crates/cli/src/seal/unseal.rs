@@ -131,14 +131,14 @@ const RESET: ResetRequest = ResetRequest { reset: true };
 
 impl SealNodes {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
-        let resolved = self.connection.resolve()?;
-        let mut nodes = Node::query_all(&resolved.client()?).await;
-        let unsealed: Vec<&str> = nodes
+        let connection = self.connection.resolve()?;
+        let mut nodes = Node::query_all(&connection.client()?).await;
+        let unsealed_addresses: Vec<&str> = nodes
             .iter()
             .filter(|node| node.is_unsealed())
             .map(|node| node.address.as_str())
             .collect();
-        if !unsealed.is_empty() {
+        if !unsealed_addresses.is_empty() {
             let remedy = if states(&nodes).any(UnsealProgress::is_shamir) {
                 "the key holders run `conclave seal unseal`"
             } else if states(&nodes).any(|state| state.kind != "keyfile" || state.accepts_unseal_keys()) {
@@ -148,11 +148,11 @@ impl SealNodes {
             };
             self.confirmation.require(&format!(
                 "Seal {}? A sealed node serves no client until {remedy}.",
-                unsealed.join(", ")
+                unsealed_addresses.join(", ")
             ))?;
         }
         for node in nodes.iter_mut().filter(|node| node.is_unsealed()) {
-            match seal(&node.client, resolved.token.is_some()).await {
+            match seal(&node.client, connection.token.is_some()).await {
                 Ok(()) => node.state = query(&node.client).await,
                 Err(error) => node.state = Err(error),
             }
@@ -234,10 +234,10 @@ async fn submit_key(nodes: &mut [Node], key: &str) {
 /// Prompts until every node is unsealed or has failed, or the user has no more keys.
 async fn prompt_for_keys(nodes: &mut [Node]) -> Result<(), CliError> {
     while let Some(state) = least_progress(nodes) {
-        let (entered, threshold) = (state.progress, state.threshold);
+        let (entered_count, threshold) = (state.progress, state.threshold);
         let prompt = format!(
             "Unseal key {} of {threshold} (Enter to stop): ",
-            entered.saturating_add(1)
+            entered_count.saturating_add(1)
         );
         let key = Zeroizing::new(rpassword::prompt_password(prompt)?);
         let earlier: Vec<_> = nodes.iter().map(|node| node.state.clone()).collect();
@@ -256,7 +256,7 @@ async fn prompt_for_keys(nodes: &mut [Node]) -> Result<(), CliError> {
             print_stderr(&error.to_string());
             continue;
         }
-        if least_progress(nodes).is_some_and(|state| state.progress == entered) {
+        if least_progress(nodes).is_some_and(|state| state.progress == entered_count) {
             print_stderr("That key was already entered.");
         }
     }

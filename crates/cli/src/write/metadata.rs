@@ -69,8 +69,8 @@ impl Metadata {
             )));
         }
         edit.cas = self.cas;
-        let edited = target.store().edit_metadata(&self.name, &edit).await;
-        let version = target.explain("put", edited).await?.metadata_version;
+        let edit_result = target.store().edit_metadata(&self.name, &edit).await;
+        let version = target.explain("put", edit_result).await?.metadata_version;
         format.print(&json!({"name": self.name, "metadata_version": version}), || {
             format!("metadata version {version}")
         })

@@ -108,9 +108,9 @@ impl Put {
         };
         // setec's route does not report whether the version became active. This call falls back to it on an old node.
         let options = PutOptions::new(self.activate, value.cas);
-        let written = target.store().put(&self.name, &value.bytes, options).await;
-        let written = target.explain("put", written).await?;
-        let version = written.version;
+        let response = target.store().put(&self.name, &value.bytes, options).await;
+        let response = target.explain("put", response).await?;
+        let version = response.version;
         if self.field.is_empty() {
             self.value.warn_if_empty(&value.bytes, version, format);
         }
@@ -120,7 +120,7 @@ impl Put {
             ));
         }
         let mut json = json!({"name": self.name, "version": version});
-        if !written.is_active {
+        if !response.is_active {
             json["staged"] = true.into();
         }
         format.print(&json, || {
@@ -128,7 +128,7 @@ impl Put {
             format!("version {version}{state}")
         })?;
         if format == Format::Text {
-            print_notes(&target, written, value.based_on).await;
+            print_notes(&target, response, value.based_on).await;
         }
         Ok(())
     }
@@ -185,8 +185,8 @@ impl Put {
         }
         // The check-and-set keeps a concurrent change from being lost.
         let is_from_active = self.from_version.is_none();
-        let based_on = base.filter(|_| is_from_active).map(|base| base.version);
-        let read_version = is_from_active.then_some(based_on.unwrap_or(0));
+        let base_version = base.filter(|_| is_from_active).map(|base| base.version);
+        let read_version = is_from_active.then_some(base_version.unwrap_or(0));
         if let (Some(expected), Some(read)) = (self.cas, read_version)
             && expected != read
         {
@@ -197,7 +197,7 @@ impl Put {
         Ok(NewValue {
             bytes: Zeroizing::new(object.into_value().as_bytes().to_vec()),
             cas: read_version.or(self.cas),
-            based_on,
+            based_on: base_version,
             empty_field,
         })
     }
@@ -206,10 +206,10 @@ impl Put {
         let fields = self.field.iter().map(|text| FieldOption::parse(text));
         let fields = fields.collect::<Result<Vec<_>, _>>()?;
         let mut names = BTreeSet::new();
-        if let Some(repeated) = fields.iter().find(|field| !names.insert(field.name)) {
+        if let Some(duplicate) = fields.iter().find(|field| !names.insert(field.name)) {
             return Err(CliError::Usage(format!(
                 "the field {:?} is given twice",
-                repeated.name
+                duplicate.name
             )));
         }
         let without_file = fields.iter().filter(|field| field.file.is_none()).count();
@@ -229,15 +229,15 @@ impl Put {
 }
 
 /// Tells the user about the results that they may not expect.
-async fn print_notes(target: &SecretTarget<'_>, written: VersionWritten, based_on: Option<u32>) {
-    let version = written.version;
-    if let Some(base) = based_on.filter(|base| written.is_new && version.saturating_sub(*base) > 1) {
+async fn print_notes(target: &SecretTarget<'_>, response: VersionWritten, base_version: Option<u32>) {
+    let version = response.version;
+    if let Some(base) = base_version.filter(|base| response.is_new && version.saturating_sub(*base) > 1) {
         print_stderr(&format!(
             "The other fields are those of version {base}, which was active, and not of a later one. --from-version chooses \
              another version."
         ));
     }
-    if !written.is_active {
+    if !response.is_active {
         print_stderr(&format!(
             "Version {version} is staged, so readers do not get it yet. To activate it: {} {version}",
             target.command("activate")
@@ -245,7 +245,7 @@ async fn print_notes(target: &SecretTarget<'_>, written: VersionWritten, based_o
     }
     // The hint costs a request, so scripts do not get it.
     if version == 1
-        && written.is_new
+        && response.is_new
         && io::stderr().is_terminal()
         && let Some(hint) = target.mount_hint().await
     {

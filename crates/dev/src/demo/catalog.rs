@@ -165,7 +165,7 @@ pub(super) fn random_text() -> String {
 }
 
 pub(super) fn secrets() -> Vec<DemoSecret> {
-    let mut all = Vec::new();
+    let mut catalog = Vec::new();
     for (stage, versions) in [("prod", 3), ("staging", 2), ("dev", 1)] {
         let secret =
             |name: &str, fields| DemoSecret::new("secret", &format!("{stage}/{name}"), versions, fields);
@@ -173,9 +173,9 @@ pub(super) fn secrets() -> Vec<DemoSecret> {
         for service in ["accounts", "catalog", "checkout"] {
             let database =
                 json!({"host": host("postgres"), "port": 5432, "username": service, "password": RANDOM});
-            all.push(secret(&format!("{service}/database"), database).owned_by(service, "2160h"));
+            catalog.push(secret(&format!("{service}/database"), database).owned_by(service, "2160h"));
         }
-        all.extend([
+        catalog.extend([
             secret(
                 "accounts/oauth-client",
                 json!({"client_id": "shop-web", "client_secret": RANDOM}),
@@ -202,7 +202,7 @@ pub(super) fn secrets() -> Vec<DemoSecret> {
         json!({"username": "support", "password": RANDOM}),
     );
     vendor.metadata = json!({"delete_version_after": "72h"});
-    all.extend([
+    catalog.extend([
         // The cluster is new, so only a period this short lets the demo show an overdue secret.
         DemoSecret::new("secret", "prod/checkout/session-key", 1, json!({"key": RANDOM}))
             .owned_by("checkout", "10s"),
@@ -228,5 +228,5 @@ pub(super) fn secrets() -> Vec<DemoSecret> {
         DemoSecret::new("eu/shop", "prod/tax-service", 1, json!({"api_key": RANDOM})),
         vendor,
     ]);
-    all
+    catalog
 }

@@ -30,7 +30,7 @@ pub async fn fill_with_demo(cluster: &DevClusterInfo) -> Result<(), DevError> {
         .first()
         .ok_or_else(|| DevError("the cluster has no nodes".into()))?;
     let root = TokenClient::root(cluster, &first.api)?;
-    let filling = async {
+    let setup = async {
         configure(&root).await?;
         let (ada, linus) = (log_in(&root, "ada").await?, log_in(&root, "linus").await?);
         write_secrets(&ada, &linus).await?;
@@ -38,7 +38,7 @@ pub async fn fill_with_demo(cluster: &DevClusterInfo) -> Result<(), DevError> {
         make_mistakes(&root, &linus).await?;
         enroll_devices(&root).await
     };
-    filling
+    setup
         .await
         .map_err(|DevError(reason)| DevError(format!("cannot create the demo data: {reason}")))
 }
@@ -172,11 +172,11 @@ async fn make_mistakes(root: &TokenClient, linus: &TokenClient) -> Result<(), De
         .await?
         .post("conclave/v1/audit/search", json!({"limit": 1}))
         .await?;
-    let wanted = json!({"display_name": "contractor", "policies": ["developer"], "ttl": "72h"});
-    let created: Value = root.post("v1/auth/token/create", wanted).await?;
-    let contractor = root.with_token(text_at(&created, "/auth/client_token")?);
+    let request = json!({"display_name": "contractor", "policies": ["developer"], "ttl": "72h"});
+    let response: Value = root.post("v1/auth/token/create", request).await?;
+    let contractor = root.with_token(text_at(&response, "/auth/client_token")?);
     contractor.get("v1/secret/data/staging/search/index").await?;
-    let accessor = text_at(&created, "/auth/accessor")?;
+    let accessor = text_at(&response, "/auth/accessor")?;
     root.post("v1/auth/token/revoke-accessor", json!({ "accessor": accessor }))
         .await
         .map(drop)
@@ -184,8 +184,8 @@ async fn make_mistakes(root: &TokenClient, linus: &TokenClient) -> Result<(), De
 
 /// Enrolls three devices, and leaves the last one waiting for approval.
 async fn enroll_devices(root: &TokenClient) -> Result<(), DevError> {
-    let wanted = json!({"reusable": true, "tags": ["tag:ci"], "description": "Build runners"});
-    let key = root.post("conclave/v1/keys/create", wanted).await?;
+    let request = json!({"reusable": true, "tags": ["tag:ci"], "description": "Build runners"});
+    let key = root.post("conclave/v1/keys/create", request).await?;
     for (name, is_approved) in [("build-1", true), ("build-2", true), ("build-3", false)] {
         let csr = NewKeyPair::generate().and_then(|pair| pair.request_pem());
         let csr = csr.map_err(|error| DevError(error.to_string()))?;

@@ -78,12 +78,13 @@ impl<'a> AccessComparer<'a> {
 
     /// Why no token's entity and groups are known, if they are not.
     pub(super) fn identity_problem(&self) -> Option<&'static str> {
-        let has = |gap: Gap| {
+        let has_gap = |gap: Gap| {
             self.servers
                 .iter()
                 .any(|server| server.namespace.gaps.contains(&gap))
         };
-        (has(Gap::Entities) || has(Gap::Groups)).then_some("the token may not read all entities and groups")
+        (has_gap(Gap::Entities) || has_gap(Gap::Groups))
+            .then_some("the token may not read all entities and groups")
     }
 
     /// Whether both tokens have the same policies, with the same rules and the same template values.
@@ -187,16 +188,16 @@ impl<'a> AccessComparer<'a> {
 
     /// Names the policies that have the rule which decides a path in Conclave.
     fn deciding_policies(&self, token: &TokenAccess, path: &str) -> String {
-        let pattern_of = |policies: &BTreeSet<String>| {
+        let find_pattern = |policies: &BTreeSet<String>| {
             let acl = acl(&self.servers[1], policies, &token.identity, self.now_ms);
             let pattern = |path| acl.deciding_pattern(&NamespacePath::root(), path);
             pattern(path).or_else(|| pattern(path.trim_end_matches('/')))
         };
-        let deciding = pattern_of(&token.policies);
+        let deciding_pattern = find_pattern(&token.policies);
         let names = token
             .policies
             .iter()
-            .filter(|name| pattern_of(&[(*name).clone()].into()) == deciding);
+            .filter(|name| find_pattern(&[(*name).clone()].into()) == deciding_pattern);
         names.map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 
@@ -342,15 +343,15 @@ fn acl(server: &ServerIndex<'_>, policies: &BTreeSet<String>, identity: &Identit
     if policies.contains(ROOT_POLICY) {
         return Acl::root(&namespace);
     }
-    let granted = policies.iter().filter_map(|name| {
-        let found = server.policies.get(name)?;
+    let granted_policies = policies.iter().filter_map(|name| {
+        let indexed_policy = server.policies.get(name)?;
         Some(GrantedPolicy {
-            policy: found.parsed.as_ref().ok()?,
+            policy: indexed_policy.parsed.as_ref().ok()?,
             namespace: &namespace,
-            filling: found.options,
+            filling: indexed_policy.options,
         })
     });
-    Acl::from_policies(granted, identity, time_ms)
+    Acl::from_policies(granted_policies, identity, time_ms)
 }
 
 /// Whether the difference is only that a token reads its own entity, which has another ID or name on each server.
@@ -375,13 +376,13 @@ fn describe(difference: &AclDifference) -> String {
         true => ("gains", after, before),
         false => ("loses", before, after),
     };
-    let changed: Vec<&str> = more
+    let capabilities: Vec<&str> = more
         .iter()
         .copied()
         .filter(|name| !fewer.contains(name))
         .collect();
-    match changed.is_empty() {
+    match capabilities.is_empty() {
         true => format!("has different constraints on {path}"),
-        false => format!("{verb} {} on {path}", changed.join(", ")),
+        false => format!("{verb} {} on {path}", capabilities.join(", ")),
     }
 }

@@ -57,22 +57,26 @@ pub(super) fn gains([source, conclave]: &Pair<Acl>, namespace: &Namespace) -> Ve
 impl Gains<'_> {
     /// A detailed list returns the names in a directory, and the metadata of each.
     fn detailed_metadata(&mut self, mount: &str) {
-        let (detailed, plain) = (format!("{mount}/detailed-metadata"), format!("{mount}/metadata"));
+        let (detailed_path, metadata_path) =
+            (format!("{mount}/detailed-metadata"), format!("{mount}/metadata"));
         if !self
             .conclave
-            .has_capability_below(&NamespacePath::root(), &format!("{detailed}/"))
+            .has_capability_below(&NamespacePath::root(), &format!("{detailed_path}/"))
         {
             return;
         }
-        let samples = Acl::samples_below(&[self.source, self.conclave], &[&detailed, &plain]);
+        let samples = Acl::samples_below(&[self.source, self.conclave], &[&detailed_path, &metadata_path]);
         // An exact rule can name a directory without its slash.
         let keys = samples
             .iter()
             .flat_map(|sample| [sample.clone(), format!("{}/…", sample.trim_end_matches('/'))]);
         for key in keys.filter(|key| !key.starts_with('/')) {
             let directory = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
-            let (list, plain_list) = (format!("{detailed}/{directory}"), format!("{plain}/{directory}"));
-            let metadata = format!("{plain}/{key}");
+            let (list, plain_list) = (
+                format!("{detailed_path}/{directory}"),
+                format!("{metadata_path}/{directory}"),
+            );
+            let metadata = format!("{metadata_path}/{key}");
             let is_served = allows(self.conclave, &list, Operation::List) && !self.has_deny(&plain_list);
             let reveals_metadata = key != directory
                 && !self.has_deny(&metadata)
@@ -86,12 +90,12 @@ impl Gains<'_> {
     /// Policies can be listed by prefix, and patched.
     fn policies(&mut self) {
         for directory in [ACL_POLICIES, "sys/policy"] {
-            let all = format!("{directory}/");
-            if allows(self.source, &all, Operation::List) || self.has_deny(&all) {
+            let list_path = format!("{directory}/");
+            if allows(self.source, &list_path, Operation::List) || self.has_deny(&list_path) {
                 continue;
             }
             let prefixes = Acl::samples_below(&[self.conclave], &[directory]).into_iter();
-            let mut lists = prefixes.map(|prefix| format!("{all}{}/", prefix.trim_end_matches('/')));
+            let mut lists = prefixes.map(|prefix| format!("{list_path}{}/", prefix.trim_end_matches('/')));
             if let Some(list) =
                 lists.find(|list| !list.ends_with("//") && allows(self.conclave, list, Operation::List))
             {
@@ -110,29 +114,33 @@ impl Gains<'_> {
     fn operator_routes(&mut self) {
         let root = NamespacePath::root();
         // Conclave stores no backup of a key, so those routes return nothing.
-        for (path, in_vault) in SECOND_SPELLINGS
+        for (path, vault_paths) in SECOND_SPELLINGS
             .into_iter()
             .filter(|(path, _)| !path.ends_with("/backup"))
         {
             // A rotation is a write that needs `sudo`.
-            let is_rotation = in_vault == ["sys/rotate"];
+            let is_rotation = vault_paths == ["sys/rotate"];
             let permits = |acl: &Acl, path: &str, operation| {
                 allows(acl, path, operation)
                     && (!is_rotation
                         || operation == Operation::Update && acl.capabilities(&root, path).contains(&"sudo"))
             };
-            let gained = [Operation::Update, Operation::Delete, Operation::Read]
+            let gained_operation = [Operation::Update, Operation::Delete, Operation::Read]
                 .into_iter()
                 .find(|&operation| {
                     permits(self.conclave, path, operation)
-                        && !in_vault.iter().any(|path| permits(self.source, path, operation))
+                        && !vault_paths
+                            .iter()
+                            .any(|path| permits(self.source, path, operation))
                 });
-            if let Some(operation) = gained.filter(|_| !self.conclave.denies_other_spelling(&root, path)) {
+            if let Some(operation) =
+                gained_operation.filter(|_| !self.conclave.denies_other_spelling(&root, path))
+            {
                 self.add(path.to_owned(), operation);
             }
         }
-        for (path, in_vault, operation) in WITHOUT_EQUIVALENT {
-            if allows(self.conclave, path, operation) && !allows(self.source, in_vault, operation) {
+        for (path, vault_path, operation) in WITHOUT_EQUIVALENT {
+            if allows(self.conclave, path, operation) && !allows(self.source, vault_path, operation) {
                 self.add(path.to_owned(), operation);
             }
         }

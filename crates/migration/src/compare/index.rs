@@ -50,14 +50,14 @@ pub(super) fn neutral_accessor(mount: &str) -> String {
 
 impl<'a> ServerIndex<'a> {
     pub(super) fn new(namespace: &'a Namespace) -> Self {
-        let hidden = namespace.gaps.iter().filter_map(|gap| match gap {
+        let hidden_policies = namespace.gaps.iter().filter_map(|gap| match gap {
             Gap::Policy(name) => Some(name.to_lowercase()),
             _ => None,
         });
         let mut index = Self {
             namespace,
             policies: BTreeMap::new(),
-            hidden_policies: hidden.collect(),
+            hidden_policies: hidden_policies.collect(),
             neutral_accessors: BTreeMap::new(),
             entities_by_alias: BTreeMap::new(),
             groups_by_alias: BTreeMap::new(),
@@ -71,14 +71,14 @@ impl<'a> ServerIndex<'a> {
         }
         for (name, text) in &namespace.policies {
             let text = accessors.rewrite(text.trim());
-            let parsed = Policy::parse(&text).map_err(|error| error.to_string());
+            let parse_result = Policy::parse(&text).map_err(|error| error.to_string());
             let options = namespace.template_options.get(name).copied();
-            let options = options.filter(|_| parsed.as_ref().is_ok_and(Policy::is_templated));
+            let options = options.filter(|_| parse_result.as_ref().is_ok_and(Policy::is_templated));
             let options = options.unwrap_or_default();
             let policy = IndexedPolicy {
                 text,
                 options,
-                parsed,
+                parsed: parse_result,
             };
             index.policies.insert(name.to_lowercase(), policy);
         }
@@ -143,10 +143,10 @@ impl<'a> ServerIndex<'a> {
     /// Whether a policy is known to have the same meaning on another server, or to be missing on both.
     pub(super) fn has_same_policy(&self, other: &Self, name: &str) -> bool {
         let is_same = match (self.policies.get(name), other.policies.get(name)) {
-            (Some(own), Some(other)) => {
-                own.parsed.is_ok() && own.text == other.text && own.options == other.options
+            (Some(policy), Some(other)) => {
+                policy.parsed.is_ok() && policy.text == other.text && policy.options == other.options
             }
-            (own, other) => own.is_none() && other.is_none(),
+            (policy, other) => policy.is_none() && other.is_none(),
         };
         is_same && !self.hidden_policies.contains(name) && !other.hidden_policies.contains(name)
     }

@@ -33,7 +33,7 @@ fn may_be_below(sample: &str, root: &str) -> bool {
     let mut segments = sample.split('/');
     root.split('/').all(|expected| match segments.next() {
         Some(segment) => match segment.strip_suffix(ANY_TEXT) {
-            Some(beginning) => expected.starts_with(beginning),
+            Some(prefix) => expected.starts_with(prefix),
             None => segment == expected,
         },
         None => sample.ends_with(ANY_TEXT),

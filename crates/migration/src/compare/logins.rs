@@ -132,7 +132,7 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             self.holders()
         };
         let groups = self.external_groups();
-        let (mut findings, mut known) = (Vec::new(), BTreeMap::new());
+        let (mut findings, mut findings_cache) = (Vec::new(), BTreeMap::new());
         for (name, old_role) in &old.roles {
             let Some(new_role) = new.roles.get(name) else {
                 continue;
@@ -160,7 +160,10 @@ impl<'c, 'a> MountComparer<'c, 'a> {
                 let choices: Vec<&Choice<'a>> = groups.iter().chain(&selectable).collect();
                 let compare = || self.worst_login(&grants, &holders, &choices);
                 match selectable.is_empty() {
-                    true => known.entry(grants.clone()).or_insert_with(compare).clone(),
+                    true => findings_cache
+                        .entry(grants.clone())
+                        .or_insert_with(compare)
+                        .clone(),
                     false => compare(),
                 }
             };
@@ -221,10 +224,10 @@ impl<'c, 'a> MountComparer<'c, 'a> {
 
     /// Everyone who can log in at a mount whose roles share their aliases. The first has no entity yet.
     fn holders(&self) -> Vec<Holder<'a>> {
-        let named = |name: &str| self.holder(Some([name, name].map(str::to_owned)), name);
+        let named_holder = |name: &str| self.holder(Some([name, name].map(str::to_owned)), name);
         let newcomer = |name: &str| Holder {
             entities: [None, None],
-            ..named(name)
+            ..named_holder(name)
         };
         let mut holders = Vec::from_iter((self.engine == "token").then(|| self.holder(None, UNKNOWN_VALUE)));
         holders.push(newcomer(UNKNOWN_VALUE));
@@ -232,16 +235,16 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         let names: BTreeSet<&String> = servers
             .flat_map(|server| server.entity_aliases(&self.accessor))
             .collect();
-        holders.extend(names.into_iter().map(|name| named(name)));
+        holders.extend(names.into_iter().map(|name| named_holder(name)));
         let segments = self.comparer.changed_segments.iter().take(UNKNOWN_VALUES_MAX);
         holders.extend(segments.map(|segment| newcomer(segment)));
 
-        let (no_role, mut seen) = (Pair::<RoleGrant>::default(), BTreeSet::new());
+        let (no_role, mut seen_policies) = (Pair::<RoleGrant>::default(), BTreeSet::new());
         for holder in &mut holders {
             let tokens = self.tokens(&no_role, holder, &[]);
             holder.is_identical = self.comparer.are_identical(&tokens);
             let policies = tokens.map(|token| (token.policies, token.is_disabled));
-            holder.is_representative = seen.insert((policies, holder.is_identical));
+            holder.is_representative = seen_policies.insert((policies, holder.is_identical));
         }
         holders
     }
@@ -261,9 +264,9 @@ impl<'c, 'a> MountComparer<'c, 'a> {
 
     /// The policies that a token role's caller, or the claims of a JWT, can select.
     fn selectable_policies(&self, roles: Pair<&Fields>) -> Vec<Choice<'a>> {
-        let listed = roles.map(|role| lowercase_names(role, "allowed_policies"));
+        let allowed_policies = roles.map(|role| lowercase_names(role, "allowed_policies"));
         let globs = roles.map(policy_globs);
-        let mut names: BTreeSet<&String> = listed.iter().flatten().collect();
+        let mut names: BTreeSet<&String> = allowed_policies.iter().flatten().collect();
         if globs.iter().any(|globs| !globs.is_empty()) {
             names.extend(
                 self.comparer
@@ -275,7 +278,7 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         let matches = |globs: &[String], name: &str| globs.iter().any(|glob| matches_glob(glob, name));
         let choices = names.into_iter().filter_map(|name| {
             let policies = [0, 1].map(|side| {
-                let is_allowed = listed[side].contains(name) || matches(&globs[side], name);
+                let is_allowed = allowed_policies[side].contains(name) || matches(&globs[side], name);
                 let is_disallowed = lowercase_names(roles[side], "disallowed_policies").contains(name)
                     || matches(&lowercase_names(roles[side], "disallowed_policies_glob"), name);
                 Vec::from_iter((is_allowed && !is_disallowed).then(|| name.clone()))
@@ -313,11 +316,11 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         let (first, lists_differ) = (&holders[0], self.comparer.lists_differ());
         let is_same_role =
             grants[0] == grants[1] && self.comparer.are_identical(&self.tokens(grants, first, &[]));
-        let alone = holders.iter().filter(|holder| {
+        let solo_holders = holders.iter().filter(|holder| {
             !is_same_role || !holder.is_identical || (lists_differ && holder.is_representative)
         });
         let mut logins: Vec<(&Holder<'a>, Vec<&Choice<'a>>)> =
-            alone.map(|holder| (holder, Vec::new())).collect();
+            solo_holders.map(|holder| (holder, Vec::new())).collect();
         let logins_max = logins.len() + COMBINATIONS_MAX;
         let representatives: Vec<&Holder<'a>> = holders[1..]
             .iter()
@@ -383,10 +386,10 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         // The auth method reports the same on both servers, and what it reported last is the best guess.
         let aliases = tokens.iter().flat_map(|token| &token.identity.entity);
         let mut aliases = aliases.flat_map(|entity| &entity.aliases);
-        let recorded = aliases
+        let recorded_alias = aliases
             .find(|alias| alias.mount_accessor == self.accessor)
             .cloned();
-        let mut metadata = recorded
+        let mut metadata = recorded_alias
             .as_ref()
             .map(|alias| alias.metadata.clone())
             .unwrap_or_default();
@@ -397,7 +400,7 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         }
         // A first login generates IDs and a name, below which nothing is stored. So those that a first login generated
         // in the destination are as good as the ones that the source would generate. The reverse loses access.
-        let generated = match holder.entities {
+        let generated_identity = match holder.entities {
             [None, None] => Some((UNKNOWN_VALUE, UNKNOWN_VALUE)),
             [None, Some(entity)] => {
                 let is_generated = entity.name.starts_with(GENERATED_NAME_PREFIX);
@@ -410,7 +413,7 @@ impl<'c, 'a> MountComparer<'c, 'a> {
         };
         for (side, token) in tokens.iter_mut().enumerate() {
             let is_first_login = holder.entities[side].is_none();
-            if let Some((id, name)) = generated.filter(|_| is_first_login) {
+            if let Some((id, name)) = generated_identity.filter(|_| is_first_login) {
                 token.identity.entity = Some(policy::Entity {
                     id: id.to_owned(),
                     name: name.to_owned(),
@@ -419,12 +422,12 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             }
             let alias = login_alias(token, &self.accessor);
             if is_first_login {
-                let same = recorded
+                let same = recorded_alias
                     .as_ref()
                     .filter(|alias| alias.name.to_lowercase() == names[side].to_lowercase());
                 alias.name = same.map_or(&names[side], |alias| &alias.name).clone();
-                if generated.is_some() {
-                    alias.id = recorded
+                if generated_identity.is_some() {
+                    alias.id = recorded_alias
                         .as_ref()
                         .map_or(UNKNOWN_VALUE, |alias| alias.id.as_str())
                         .to_owned();
@@ -459,7 +462,7 @@ impl RoleGrant {
 impl Holder<'_> {
     /// The subject of a finding.
     fn describe(&self, comparer: &AccessComparer<'_>, choices: &[&Choice<'_>]) -> String {
-        let holder = match (self.entities[0].or(self.entities[1]), &self.alias) {
+        let subject = match (self.entities[0].or(self.entities[1]), &self.alias) {
             (Some(entity), _) => comparer
                 .describe_alias(entity)
                 .unwrap_or_else(|| format!("entity {}", entity.name)),
@@ -469,8 +472,8 @@ impl Holder<'_> {
         let mut labels: Vec<&str> = choices.iter().map(|choice| choice.label.as_str()).collect();
         labels.dedup();
         match labels.is_empty() {
-            true => holder,
-            false => format!("{holder} with {}", labels.join(" and ")),
+            true => subject,
+            false => format!("{subject} with {}", labels.join(" and ")),
         }
     }
 }
@@ -478,13 +481,13 @@ impl Holder<'_> {
 /// Whether a role's tokens are batch tokens, unless a request chooses. A mount's type overrides the role's unless it
 /// starts with `default-`.
 fn issues_batch_tokens(mount: &Mount, role: &Fields) -> bool {
-    let [of_mount, of_role] =
+    let [mount_type, role_type] =
         [&mount.settings, role].map(|fields| fields.get("token_type").and_then(Value::as_str));
-    match of_mount {
+    match mount_type {
         Some("batch") => true,
         Some("service") => false,
-        Some("default-batch") => of_role != Some("service"),
-        _ => matches!(of_role, Some("batch" | "default-batch")),
+        Some("default-batch") => role_type != Some("service"),
+        _ => matches!(role_type, Some("batch" | "default-batch")),
     }
 }
 

@@ -72,8 +72,8 @@ pub async fn values(comparison: ValueComparison<'_>, report: &mut Report) -> Res
         ..
     } = comparison;
     let destination = &Source::open(comparison.destination.clone(), namespace, mount).await?;
-    let results = walk::all(source, comparison.is_stopped).map(|found| async move {
-        let result = match found? {
+    let results = walk::all(source, comparison.is_stopped).map(|walk_item| async move {
+        let result = match walk_item? {
             WalkItem::Secret(name) if !skip(&name) => {
                 let result = compare_secret(source, destination, &name).await;
                 Some((name, result))
@@ -120,9 +120,9 @@ async fn compare_secret(source: &Source, destination: &Source, name: &str) -> Re
             value(destination, DESTINATION, &name, version)
         );
         if old? != new? {
-            let which = version.map_or_else(|| "it".to_owned(), |version| format!("version {version}"));
+            let subject = version.map_or_else(|| "it".to_owned(), |version| format!("version {version}"));
             return Err(Mismatch::Differs(format!(
-                "{which} has a different value in Conclave"
+                "{subject} has a different value in Conclave"
             )));
         }
     }

@@ -77,27 +77,33 @@ impl Decision {
 
 impl<'a> NamespaceCopy<'a> {
     /// Plans an object. `is_default` says that Conclave's has values that no one chose.
-    pub(super) fn plan(&self, object: Object, wanted: Fields, is_default: bool) -> Change<'a> {
-        let present = object.get(&self.destination);
+    pub(super) fn plan(&self, object: Object, source_fields: Fields, is_default: bool) -> Change<'a> {
+        let destination_fields = object.get(&self.destination);
         let record = self.record(&object).cloned().unwrap_or_default();
-        let mut decision = decide(&object, &wanted, present.as_ref(), &record, is_default);
+        let mut decision = decide(
+            &object,
+            &source_fields,
+            destination_fields.as_ref(),
+            &record,
+            is_default,
+        );
         let is_open = matches!(decision, Decision::Held(..) | Decision::Kept);
         decision = match is_open.then(|| self.choice(&object)).flatten() {
-            Some(Choice::Overwrite) if present.is_none() => Decision::Create,
+            Some(Choice::Overwrite) if destination_fields.is_none() => Decision::Create,
             Some(Choice::Overwrite) => Decision::Update,
             Some(Choice::Keep) => Decision::Kept,
             None => decision,
         };
-        let unsupported = fields::unsupported(&wanted).join(", ");
-        if decision.writes() && !unsupported.is_empty() {
+        let unsupported_fields = fields::unsupported(&source_fields).join(", ");
+        if decision.writes() && !unsupported_fields.is_empty() {
             decision = Decision::Held(
                 Status::Rejected,
-                format!("Conclave does not support its {unsupported}"),
+                format!("Conclave does not support its {unsupported_fields}"),
             );
         }
         Change {
             object,
-            wanted,
+            wanted: source_fields,
             decision,
             extra: Fields::new(),
             credential: None,
@@ -108,16 +114,17 @@ impl<'a> NamespaceCopy<'a> {
 
     /// Whether an object in Conclave is as an import left it.
     pub(super) fn is_as_imported(&self, object: &Object) -> bool {
-        let imported = self.record(object).and_then(|record| record.digest.as_ref());
-        let present = object.get(&self.destination);
-        present.is_some_and(|present| imported == Some(&digest(object, &present)))
+        let imported_digest = self.record(object).and_then(|record| record.digest.as_ref());
+        let destination_fields = object.get(&self.destination);
+        destination_fields
+            .is_some_and(|destination_fields| imported_digest == Some(&digest(object, &destination_fields)))
     }
 
     /// Applies the changes, and adds them to the report.
     pub(super) async fn apply_and_report(&mut self, changes: Vec<Change<'a>>) -> Result<(), ClientError> {
         for batch in changes.chunks(BATCH_OBJECTS) {
-            for applied in self.apply(batch).await? {
-                self.finish(applied);
+            for outcome in self.apply(batch).await? {
+                self.finish(outcome);
             }
         }
         Ok(())
@@ -154,21 +161,23 @@ impl<'a> NamespaceCopy<'a> {
             let mut writes = stream::iter(changes)
                 .map(|change| self.write(change))
                 .buffered(concurrency);
-            while let Some(written) = writes.next().await {
-                results.push(written?);
+            while let Some(write_result) = writes.next().await {
+                results.push(write_result?);
                 self.run.progress.tick();
             }
         }
-        let mut applied = Vec::new();
-        for (change, written) in changes.iter().zip(results) {
-            if let (Written::Rejected(_), Some(former)) = (&written, former_records.remove(&change.object)) {
+        let mut outcomes = Vec::new();
+        for (change, write_result) in changes.iter().zip(results) {
+            if let (Written::Rejected(_), Some(previous_record)) =
+                (&write_result, former_records.remove(&change.object))
+            {
                 let key = self.key(&change.object);
-                self.ledger.set(key, former);
+                self.ledger.set(key, previous_record);
             }
-            applied.push(self.conclude(change, written));
+            outcomes.push(self.conclude(change, write_result));
         }
         self.ledger.save().await?;
-        Ok(applied)
+        Ok(outcomes)
     }
 
     /// What a new mount or namespace held before was deleted with it, and is copied again.
@@ -201,10 +210,10 @@ impl<'a> NamespaceCopy<'a> {
                 ),
             });
         }
-        let present = object
+        let destination_fields = object
             .get(&self.destination)
             .filter(|_| change.decision == Decision::Update);
-        let (path, mut fields) = fields::request(object, &change.wanted, present.as_ref());
+        let (path, mut fields) = fields::request(object, &change.wanted, destination_fields.as_ref());
         fields.extend(change.extra.clone());
         let body = Body {
             fields,
@@ -229,23 +238,25 @@ impl<'a> NamespaceCopy<'a> {
         Ok(Written::Stored { fields, warnings })
     }
 
-    fn conclude(&mut self, change: &Change<'a>, written: Written) -> Applied {
-        let (object, mut remarks) = (&change.object, change.remarks.clone());
-        let (status, reason) = match (written, &change.decision) {
+    fn conclude(&mut self, change: &Change<'a>, write_result: Written) -> Applied {
+        let (object, mut notes) = (&change.object, change.remarks.clone());
+        let (status, reason) = match (write_result, &change.decision) {
             (Written::Rejected(reason), _) => (Status::Rejected, Some(reason)),
             (Written::Stored { fields, warnings }, decision) => {
                 // An unknown field that has a value is among the differences.
-                remarks.extend(
+                notes.extend(
                     warnings
                         .into_iter()
                         .filter(|warning| !warning.contains("unrecognized parameters")),
                 );
-                let lost = differences(object, &change.wanted, fields.as_ref().unwrap_or(&Fields::new()));
+                let lost_fields =
+                    differences(object, &change.wanted, fields.as_ref().unwrap_or(&Fields::new()));
                 object.set(&mut self.destination, fields);
                 self.record_match(change);
                 match decision {
-                    _ if !lost.is_empty() => {
-                        let reason = format!("Conclave does not store the source's {}", lost.join(", "));
+                    _ if !lost_fields.is_empty() => {
+                        let reason =
+                            format!("Conclave does not store the source's {}", lost_fields.join(", "));
                         (Status::Differs, Some(reason))
                     }
                     Decision::Update => (Status::Updated, None),
@@ -254,8 +265,9 @@ impl<'a> NamespaceCopy<'a> {
             }
             (Written::Skipped, Decision::Held(status, reason)) => (*status, Some(reason.clone())),
             (Written::Skipped, Decision::Kept) => {
-                let kept = digest_of_both(object, &change.wanted, object.get(&self.destination).as_ref());
-                self.update_record(object, |record| record.kept = Some(kept));
+                let kept_digest =
+                    digest_of_both(object, &change.wanted, object.get(&self.destination).as_ref());
+                self.update_record(object, |record| record.kept = Some(kept_digest));
                 (Status::Kept, None)
             }
             (Written::Skipped, _) => {
@@ -266,7 +278,7 @@ impl<'a> NamespaceCopy<'a> {
         Applied {
             object: object.clone(),
             status,
-            detail: Vec::from_iter(reason.into_iter().chain(remarks)).join("; "),
+            detail: Vec::from_iter(reason.into_iter().chain(notes)).join("; "),
         }
     }
 
@@ -275,7 +287,7 @@ impl<'a> NamespaceCopy<'a> {
         let object = &change.object;
         let digest = object
             .get(&self.destination)
-            .map(|present| digest(object, &present));
+            .map(|destination_fields| digest(object, &destination_fields));
         let source_accessor = match object {
             Object::SecretMount(path) => self
                 .source
@@ -295,33 +307,35 @@ impl<'a> NamespaceCopy<'a> {
 /// The decision without the operator's choices of this run.
 fn decide(
     object: &Object,
-    wanted: &Fields,
-    present: Option<&Fields>,
+    source_fields: &Fields,
+    destination_fields: Option<&Fields>,
     record: &Record,
     is_default: bool,
 ) -> Decision {
-    let conflict = |reason: String| match record.kept == Some(digest_of_both(object, wanted, present)) {
+    let conflict = |reason: String| match record.kept
+        == Some(digest_of_both(object, source_fields, destination_fields))
+    {
         true => Decision::Kept,
         false => Decision::Held(
             Status::Conflict,
             format!("{reason}; choose with --overwrite or --keep"),
         ),
     };
-    let Some(present) = present else {
+    let Some(destination_fields) = destination_fields else {
         return match record.digest {
             Some(_) => conflict("it was deleted in Conclave".to_owned()),
             None => Decision::Create,
         };
     };
     let different = match object {
-        Object::Policy(_) => differences(object, wanted, present)
+        Object::Policy(_) => differences(object, source_fields, destination_fields)
             .join(", ")
             .replace("policy", "text"),
-        _ => differences(object, wanted, present).join(", "),
+        _ => differences(object, source_fields, destination_fields).join(", "),
     };
     match &record.digest {
         _ if different.is_empty() => Decision::Unchanged,
-        Some(imported) if *imported == digest(object, present) => Decision::Update,
+        Some(imported_digest) if *imported_digest == digest(object, destination_fields) => Decision::Update,
         Some(_) => conflict(format!("it was changed in Conclave, and differs in {different}")),
         None if is_default && record.kept.is_none() => Decision::Update,
         None => conflict(format!("Conclave has its own, which differs in {different}")),
@@ -329,10 +343,10 @@ fn decide(
 }
 
 /// A choice to keep Conclave's object holds until either side changes.
-fn digest_of_both(object: &Object, wanted: &Fields, present: Option<&Fields>) -> String {
+fn digest_of_both(object: &Object, source_fields: &Fields, destination_fields: Option<&Fields>) -> String {
     digest_of(&(
-        digest(object, wanted),
-        present.map(|present| digest(object, present)),
+        digest(object, source_fields),
+        destination_fields.map(|destination_fields| digest(object, destination_fields)),
     ))
 }
 
@@ -350,7 +364,7 @@ mod tests {
             digest: Some(digest(&object, &rate(at))),
             ..Record::default()
         };
-        let kept = Record {
+        let kept_record = Record {
             kept: Some(digest_of_both(&object, &rate(2), Some(&rate(3)))),
             ..imported(1)
         };
@@ -363,8 +377,8 @@ mod tests {
             (Some(1), &imported(1), false, Some(Decision::Update)),
             (Some(3), &imported(1), true, conflict.clone()),
             (None, &imported(1), false, conflict.clone()),
-            (Some(3), &kept, false, Some(Decision::Kept)),
-            (Some(4), &kept, false, conflict.clone()),
+            (Some(3), &kept_record, false, Some(Decision::Kept)),
+            (Some(4), &kept_record, false, conflict.clone()),
         ] {
             let decision = decide(&object, &rate(2), present.map(rate).as_ref(), record, is_default);
             let decision =

@@ -89,7 +89,7 @@ impl NamespaceCopy<'_> {
                 "approle" => "secret_ids",
                 _ => "",
             };
-            let supplied = credentials.get(&self.key(&role), field);
+            let supplied_values = credentials.get(&self.key(&role), field);
             let finding = comparison.roles.get(&(mount.clone(), name.clone()));
             let is_ready = finding.is_some_and(|finding| finding.verdict.is_safe())
                 && !self.failed.contains_key(&role)
@@ -97,11 +97,11 @@ impl NamespaceCopy<'_> {
             let missing = match engine.as_str() {
                 _ if !is_ready => None,
                 "userpass" => self
-                    .copy_password(&role, supplied.first().copied())
+                    .copy_password(&role, supplied_values.first().copied())
                     .await?
                     .then_some(MissingCredential::Password(&name)),
                 "approle" => self
-                    .copy_secret_ids(&role, &supplied)
+                    .copy_secret_ids(&role, &supplied_values)
                     .await?
                     .then_some(MissingCredential::SecretId(&name)),
                 "token" => self
@@ -177,7 +177,7 @@ impl NamespaceCopy<'_> {
             format!("{path}/secret-id/lookup"),
             body("secret_id", secret_id, json!({})),
         );
-        let present = match self.created.contains(role) {
+        let destination_entry = match self.created.contains(role) {
             true => None,
             false => {
                 self.destination_server
@@ -185,12 +185,12 @@ impl NamespaceCopy<'_> {
                     .await?
             }
         };
-        let local_accessor = present.map(|present| present.secret_id_accessor);
-        let is_here = local_accessor.is_some();
+        let local_accessor = destination_entry.map(|destination_entry| destination_entry.secret_id_accessor);
+        let is_in_destination = local_accessor.is_some();
         self.checked_accessors.extend(local_accessor.clone());
-        let found = match self.source_server.query::<SecretId>(&lookup, &request).await {
-            Ok(Some(found)) => found,
-            Ok(None) | Err(ClientError::Invalid(_)) => return Ok(invalid_at_source(is_here)),
+        let source_entry = match self.source_server.query::<SecretId>(&lookup, &request).await {
+            Ok(Some(source_entry)) => source_entry,
+            Ok(None) | Err(ClientError::Invalid(_)) => return Ok(invalid_at_source(is_in_destination)),
             Err(ClientError::Denied(_)) => {
                 return Ok((
                     Status::Unreadable,
@@ -199,24 +199,28 @@ impl NamespaceCopy<'_> {
             }
             Err(error) => return Err(error),
         };
-        let expiry = found
+        let expiry = source_entry
             .expiration_time
             .and_then(|time| time.parse::<Timestamp>().ok());
         let ttl_s = expiry
-            .filter(|_| found.secret_id_ttl > 0)
+            .filter(|_| source_entry.secret_id_ttl > 0)
             .map(|expiry| expiry.as_second() - Timestamp::now().as_second());
         if ttl_s.is_some_and(|ttl_s| ttl_s <= 0) {
-            return Ok(invalid_at_source(is_here));
+            return Ok(invalid_at_source(is_in_destination));
         }
         let limits = json!({
-            "metadata": found.metadata.map(|metadata| json!(metadata).to_string()),
-            "cidr_list": found.cidr_list,
-            "token_bound_cidrs": found.token_bound_cidrs,
-            "num_uses": found.secret_id_num_uses,
+            "metadata": source_entry.metadata.map(|metadata| json!(metadata).to_string()),
+            "cidr_list": source_entry.cidr_list,
+            "token_bound_cidrs": source_entry.token_bound_cidrs,
+            "num_uses": source_entry.secret_id_num_uses,
             // The clocks of the two hosts may differ.
-            "ttl": ttl_s.map(|ttl_s| ttl_s.unsigned_abs().min(found.secret_id_ttl)),
+            "ttl": ttl_s.map(|ttl_s| ttl_s.unsigned_abs().min(source_entry.secret_id_ttl)),
         });
-        let key = format!("#{}/secret-id/{}", self.key(role), found.secret_id_accessor);
+        let key = format!(
+            "#{}/secret-id/{}",
+            self.key(role),
+            source_entry.secret_id_accessor
+        );
         let request = body("secret_id", secret_id, limits);
         self.register_once(key, local_accessor, &format!("{path}/custom-secret-id"), request)
             .await
@@ -231,12 +235,12 @@ impl NamespaceCopy<'_> {
         let request = body("token", token, json!({}));
         let local_accessor = match self.destination_server.query::<Token>(LOOKUP, &request).await {
             Err(ClientError::Denied(_) | ClientError::Invalid(_)) => None,
-            present => present?.map(|present| present.accessor),
+            destination_token => destination_token?.map(|destination_token| destination_token.accessor),
         };
-        let is_here = local_accessor.is_some();
+        let is_in_destination = local_accessor.is_some();
         self.checked_accessors.extend(local_accessor.clone());
-        let found = match self.source_server.query::<Token>(LOOKUP, &request).await {
-            Ok(Some(found)) => found,
+        let source_token = match self.source_server.query::<Token>(LOOKUP, &request).await {
+            Ok(Some(source_token)) => source_token,
             Err(ClientError::Denied(reason)) if !reason.contains("bad token") => {
                 return Ok((
                     Status::Unreadable,
@@ -244,20 +248,20 @@ impl NamespaceCopy<'_> {
                 ));
             }
             Ok(None) | Err(ClientError::Denied(_) | ClientError::Invalid(_)) => {
-                return Ok(invalid_at_source(is_here));
+                return Ok(invalid_at_source(is_in_destination));
             }
             Err(error) => return Err(error),
         };
-        if let Some(verdict) = self.token_obstacle(&found, comparison) {
+        if let Some(verdict) = self.token_obstacle(&source_token, comparison) {
             return Ok(verdict);
         }
         let mount = self.source.auth_mounts.get("token");
         let mount_max_s = mount.and_then(|mount| mount.settings.get("max_lease_ttl")?.as_i64());
-        let settings = found.settings(mount_max_s, Timestamp::now().as_second());
+        let settings = source_token.settings(mount_max_s, Timestamp::now().as_second());
         let key = format!(
             "#{}/{}",
             full_path(&self.source.path, "auth/token"),
-            found.accessor
+            source_token.accessor
         );
         let request = body("token", token, json!({ "settings": settings }));
         self.register_once(key, local_accessor, "sys/import/token", request)
@@ -277,13 +281,14 @@ impl NamespaceCopy<'_> {
             return Some(block);
         }
         let entity = Some(&token.entity_id).filter(|id| !id.is_empty());
-        let needed = policies
+        let dependencies = policies
             .into_iter()
             .map(Object::Policy)
             .chain(entity.cloned().map(Object::Entity));
-        for object in needed {
-            let is_only_here = object.get(&self.source).is_none() && object.get(&self.destination).is_some();
-            if is_only_here || self.kept.contains(&object) || self.failed.contains_key(&object) {
+        for object in dependencies {
+            let is_destination_only =
+                object.get(&self.source).is_none() && object.get(&self.destination).is_some();
+            if is_destination_only || self.kept.contains(&object) || self.failed.contains_key(&object) {
                 return Some((
                     Status::Blocked,
                     format!("{} is not the same in Conclave", self.label(&object)),
@@ -364,11 +369,11 @@ impl NamespaceCopy<'_> {
 impl Token {
     /// The `settings` of `sys/import/token`, with which it lives no longer than at the source.
     fn settings(&self, token_mount_max_s: Option<i64>, now_s: i64) -> Value {
-        let left_of = |max_s: i64| (self.creation_time + max_s - now_s).max(self.ttl);
-        let explicit_s = (self.explicit_max_ttl > 0).then(|| left_of(self.explicit_max_ttl));
+        let remaining_s = |max_s: i64| (self.creation_time + max_s - now_s).max(self.ttl);
+        let explicit_s = (self.explicit_max_ttl > 0).then(|| remaining_s(self.explicit_max_ttl));
         let implicit_s = match token_mount_max_s {
             _ if self.period > 0 => None,
-            Some(max_s) if self.path.starts_with("auth/token/") => Some(left_of(max_s)),
+            Some(max_s) if self.path.starts_with("auth/token/") => Some(remaining_s(max_s)),
             // The maximum of the role that issued it is unknown.
             _ => Some(self.ttl),
         };
@@ -407,8 +412,8 @@ fn body<'a>(name: &'static str, value: &'a str, fields: Value) -> CredentialBody
     }
 }
 
-fn invalid_at_source(is_here: bool) -> Verdict {
-    match is_here {
+fn invalid_at_source(is_in_destination: bool) -> Verdict {
+    match is_in_destination {
         true => (
             Status::StillActive,
             "it is no longer valid at the source; revoke it in Conclave too".to_owned(),

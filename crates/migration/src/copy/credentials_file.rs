@@ -58,12 +58,13 @@ impl Credentials {
         };
         let mut credentials = Self::default();
         for (path, entry) in entries.map_err(|line| format!("line {line}: {EXPECTED}"))? {
-            let filled = entry
+            let nonempty_fields = entry
                 .fields()
                 .into_iter()
                 .filter(|(_, values)| !values.is_empty());
-            let filled: Vec<_> = filled.collect();
-            if !matches!(filled[..], [(_, values)] if values.iter().all(|value| !value.0.is_empty())) {
+            let nonempty_fields: Vec<_> = nonempty_fields.collect();
+            if !matches!(nonempty_fields[..], [(_, values)] if values.iter().all(|value| !value.0.is_empty()))
+            {
                 return Err(format!(
                     "{path}: it must have exactly one field, which is not empty"
                 ));
@@ -95,8 +96,8 @@ impl Credentials {
 
     /// The paths whose credentials nothing asked for.
     pub(super) fn unused(&self) -> impl Iterator<Item = &str> {
-        let unused = self.0.iter().filter(|(_, entry)| !entry.is_used.get());
-        unused.map(|(path, _)| path.as_str())
+        let unused_entries = self.0.iter().filter(|(_, entry)| !entry.is_used.get());
+        unused_entries.map(|(path, _)| path.as_str())
     }
 }
 

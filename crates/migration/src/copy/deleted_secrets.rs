@@ -34,18 +34,22 @@ struct Pruner<'p> {
 }
 
 impl NamespaceCopy<'_> {
-    /// Reports or prunes the secrets of a mount that `at_source` does not list. It is `None` if the whole mount is gone.
+    /// Reports or prunes the secrets of a mount that `source_listing` does not list. It is `None` if the whole mount is gone.
     pub(super) async fn sweep_mount(
         &mut self,
         mount: &str,
         source_id: &str,
-        at_source: Option<(&Source, &Listing)>,
+        source_listing: Option<(&Source, &Listing)>,
     ) -> Result<(), ClientError> {
         let (options, progress) = (self.run.options, self.run.progress);
-        let is_complete = at_source.is_none_or(|(_, listing)| listing.hidden.is_empty());
-        let may_be_at_source = |name: &str| {
-            at_source.is_some_and(|(_, listing)| {
-                listing.names.contains(name) || listing.hidden.iter().any(|folder| name.starts_with(folder))
+        let is_complete = source_listing.is_none_or(|(_, listing)| listing.hidden.is_empty());
+        let may_exist_at_source = |name: &str| {
+            source_listing.is_some_and(|(_, listing)| {
+                listing.names.contains(name)
+                    || listing
+                        .hidden
+                        .iter()
+                        .any(|hidden_prefix| name.starts_with(hidden_prefix))
             })
         };
         let prefix = self.secret_path(mount, "");
@@ -58,7 +62,7 @@ impl NamespaceCopy<'_> {
         let sweep =
             async |item: Result<WalkItem, ClientError>| -> Result<Option<(String, Verdict)>, ClientError> {
                 let name = match item? {
-                    WalkItem::Secret(name) if !may_be_at_source(&name) => name,
+                    WalkItem::Secret(name) if !may_exist_at_source(&name) => name,
                     _ => return Ok(None),
                 };
                 let verdict = pruner.ask(&name, true).await?;
@@ -66,7 +70,7 @@ impl NamespaceCopy<'_> {
                     return Ok(None);
                 }
                 // A policy can filter a listing, and a secret can be created during one.
-                if let Some((source, _)) = at_source
+                if let Some((source, _)) = source_listing
                     && !is_absent(source, &name).await?
                 {
                     return Ok(None);
@@ -78,15 +82,17 @@ impl NamespaceCopy<'_> {
                 Ok(Some((name, verdict)))
             };
         self.start_step("looking for deleted secrets in", mount, 0);
-        let present = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
+        let destination = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
         let mut swept = pin!(
-            walk::all(&present, progress.is_stopped)
+            walk::all(&destination, progress.is_stopped)
                 .map(|item| sweep(item))
                 .buffer_unordered(options.concurrency)
         );
-        while let Some(found) = swept.next().await {
+        while let Some(sweep_result) = swept.next().await {
             progress.tick();
-            let Some((name, verdict)) = found? else { continue };
+            let Some((name, verdict)) = sweep_result? else {
+                continue;
+            };
             let (status, detail) = match verdict {
                 Verdict::Changed => (
                     Status::DeletedAtSource,
@@ -100,7 +106,7 @@ impl NamespaceCopy<'_> {
                     Status::DeletedAtSource,
                     "it is still readable in Conclave; --prune deletes it",
                 ),
-                _ if present.has_versions => (Status::Pruned, "`conclave undelete` restores it"),
+                _ if destination.has_versions => (Status::Pruned, "`conclave undelete` restores it"),
                 _ => (Status::Pruned, "`conclave undelete` restores it within 7 days"),
             };
             self.report_secret(mount, &name, status, detail.to_owned());
@@ -114,9 +120,9 @@ impl NamespaceCopy<'_> {
         mount: &str,
         source_id: &str,
     ) -> Result<bool, ClientError> {
-        let present = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
+        let destination = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
         let pruner = &self.pruner(mount, source_id);
-        let verdicts = walk::all(&present, self.run.progress.is_stopped).map(|item| async move {
+        let verdicts = walk::all(&destination, self.run.progress.is_stopped).map(|item| async move {
             match item? {
                 WalkItem::Secret(name) => pruner.ask(&name, true).await,
                 WalkItem::Hidden(_) => Ok(Verdict::NotImported),

@@ -45,7 +45,7 @@ impl NamespaceCopy<'_> {
         if status == Status::Pruned && !options.is_dry_run {
             match secret.destroy(&self.destination_server, mount).await {
                 Err(ClientError::Invalid(reason)) => (status, rejection) = (Status::Rejected, reason),
-                destroyed => destroyed?,
+                destroy_result => destroy_result?,
             }
         }
         for &version in &secret.versions {

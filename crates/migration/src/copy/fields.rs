@@ -34,12 +34,17 @@ const UNSUPPORTED_FIELDS: [&str; 9] = [
     "secondary_rate",
 ];
 
-/// The names of the fields in `wanted` that have another value in `present`. Fields that only Conclave has are ignored.
-pub(super) fn differences(object: &Object, wanted: &Fields, present: &Fields) -> Vec<String> {
-    let present = canonical(object, present);
-    let differs = |(name, value): &(String, Value)| present.get(name).unwrap_or(&Value::Null) != value;
-    let wanted = canonical(object, wanted).into_iter();
-    wanted.filter(differs).map(|(name, _)| name).collect()
+/// The names of the fields in `source_fields` that have another value in `destination_fields`. Fields that only Conclave has are ignored.
+pub(super) fn differences(
+    object: &Object,
+    source_fields: &Fields,
+    destination_fields: &Fields,
+) -> Vec<String> {
+    let destination_fields = canonical(object, destination_fields);
+    let differs =
+        |(name, value): &(String, Value)| destination_fields.get(name).unwrap_or(&Value::Null) != value;
+    let source_fields = canonical(object, source_fields).into_iter();
+    source_fields.filter(differs).map(|(name, _)| name).collect()
 }
 
 /// A digest that changes if and only if a setting does.
@@ -75,34 +80,38 @@ pub(super) fn unsupported(fields: &Fields) -> Vec<&str> {
         "group_by" => value != "ip",
         _ => UNSUPPORTED_FIELDS.contains(&name),
     };
-    let found = fields
+    let unsupported_fields = fields
         .iter()
         .filter(|(name, value)| !is_unset(value) && is_unsupported(name, value));
-    found.map(|(name, _)| name.as_str()).collect()
+    unsupported_fields.map(|(name, _)| name.as_str()).collect()
 }
 
-/// The path and body of the request that gives an object the `wanted` fields. `present` is `None` if it is new.
-pub(super) fn request(object: &Object, wanted: &Fields, present: Option<&Fields>) -> (String, Fields) {
+/// The path and body of the request that gives an object the `source_fields`. `destination_fields` is `None` if it is new.
+pub(super) fn request(
+    object: &Object,
+    source_fields: &Fields,
+    destination_fields: Option<&Fields>,
+) -> (String, Fields) {
     let mut body = Fields::new();
-    for (name, value) in without_read_only(object, wanted) {
+    for (name, value) in without_read_only(object, source_fields) {
         // A write ignores `null`, so a setting is cleared with the empty value of its type.
-        let cleared = || {
-            present?
+        let empty_value = || {
+            destination_fields?
                 .get(&name)
                 .filter(|value| !is_unset(value))
                 .map(empty_like)
         };
-        if let Some(value) = Some(value).filter(|value| !value.is_null()).or_else(cleared) {
+        if let Some(value) = Some(value).filter(|value| !value.is_null()).or_else(empty_value) {
             body.insert(name, value);
         }
     }
     match object {
         Object::SecretMount(_) | Object::AuthMount(_) => {
             // Terraform compares options literally, so the copy must not name a version that the source leaves out.
-            if let Some(options) = wanted.get(LITERAL_OPTIONS) {
+            if let Some(options) = source_fields.get(LITERAL_OPTIONS) {
                 body.insert("options".to_owned(), options.clone());
             }
-            return mount_request(object, body, present.is_none());
+            return mount_request(object, body, destination_fields.is_none());
         }
         Object::Entity(_) => {
             return (
@@ -111,7 +120,7 @@ pub(super) fn request(object: &Object, wanted: &Fields, present: Option<&Fields>
             );
         }
         Object::Group(_) => return ("sys/import/group".to_owned(), to_fields(&json!({"group": body}))),
-        Object::Role { .. } if present.is_some() => drop(body.remove(LOCAL_SECRET_IDS)),
+        Object::Role { .. } if destination_fields.is_some() => drop(body.remove(LOCAL_SECRET_IDS)),
         Object::AuthConfig(_) => body.retain(|name, value| name != "ocsp_cache_size" || !is_unset(value)),
         Object::Policy(_) => body.retain(|name, value| name != "expiration" || !is_unset(value)),
         _ => {}
@@ -125,8 +134,10 @@ fn mount_request(object: &Object, mut settings: Fields, is_new: bool) -> (String
             *ttl_s = "system".into();
         }
     }
-    let fixed = MOUNT_FLAGS.iter().chain(&["type"]);
-    let mut body: Fields = fixed.filter_map(|name| settings.remove_entry(*name)).collect();
+    let top_level_names = MOUNT_FLAGS.iter().chain(&["type"]);
+    let mut body: Fields = top_level_names
+        .filter_map(|name| settings.remove_entry(*name))
+        .collect();
     if !is_new {
         return (format!("{}/tune", object.path()), settings);
     }
@@ -241,10 +252,10 @@ mod tests {
 
     #[test]
     fn an_update_clears_what_the_source_no_longer_sets() {
-        let wanted =
+        let source_fields =
             to_fields(&json!({"bound_audiences": null, "claim_mappings": null, "local_secret_ids": false}));
         let present = to_fields(&json!({"bound_audiences": ["a"], "claim_mappings": null}));
-        let (path, body) = request(&role(), &wanted, Some(&present));
+        let (path, body) = request(&role(), &source_fields, Some(&present));
         assert_eq!(
             (path.as_str(), Value::from(body)),
             ("auth/jwt/role/web", json!({"bound_audiences": []}))
@@ -254,18 +265,18 @@ mod tests {
     #[test]
     fn a_mount_is_enabled_with_its_settings_in_config_and_tuned_without() {
         let mount = Object::AuthMount("ci".to_owned());
-        let wanted = to_fields(&json!({
+        let source_fields = to_fields(&json!({
             "type": "jwt", "accessor": "a", "local": true, "description": "d", "default_lease_ttl": 60,
             "max_lease_ttl": SYSTEM_TTL_S,
         }));
         let config = json!({"default_lease_ttl": 60, "max_lease_ttl": "system"});
-        let (path, body) = request(&mount, &wanted, None);
+        let (path, body) = request(&mount, &source_fields, None);
         assert_eq!(path, "sys/auth/ci");
         assert_eq!(
             Value::from(body),
             json!({"type": "jwt", "local": true, "description": "d", "config": config})
         );
-        let (path, body) = request(&mount, &wanted, Some(&wanted));
+        let (path, body) = request(&mount, &source_fields, Some(&source_fields));
         assert_eq!(path, "sys/auth/ci/tune");
         assert_eq!(
             Value::from(body),

@@ -49,9 +49,9 @@ impl<'a> NamespaceCopy<'a> {
             return Ok(());
         }
         // This depends on the aliases of Conclave's groups, so it is taken before they change.
-        let reported_here = ReportedGroups::new(&self.destination);
+        let destination_reports = ReportedGroups::new(&self.destination);
         self.copy_groups().await?;
-        let has_written = self.copy_entities(&reported_here).await?;
+        let has_written = self.copy_entities(&destination_reports).await?;
         if has_written {
             self.refresh_external_groups().await?;
         }
@@ -74,12 +74,12 @@ impl<'a> NamespaceCopy<'a> {
     async fn copy_groups(&mut self) -> Result<(), ClientError> {
         let mut obstacles = Obstacles::new();
         for (id, group) in &self.source.groups {
-            let is_kept = || self.choice(&Object::Group(id.clone())) == Some(Choice::Keep);
+            let is_keep_chosen = || self.choice(&Object::Group(id.clone())) == Some(Choice::Keep);
             if let Some(obstacle) = self.policy_obstacle(&group.policies) {
                 obstacles.insert(id.clone(), obstacle.clone());
                 for member in with_member_groups(&self.source, id)
                     .into_iter()
-                    .filter(|_| !is_kept())
+                    .filter(|_| !is_keep_chosen())
                 {
                     obstacles
                         .entry(member.id.clone())
@@ -87,9 +87,10 @@ impl<'a> NamespaceCopy<'a> {
                 }
             }
         }
-        let present = self.destination.groups.values();
+        let destination_groups = self.destination.groups.values();
         let mut holders = Holders::new(
-            present.map(|group| (Object::Group(group.id.clone()), claims(&group.name, &group.alias))),
+            destination_groups
+                .map(|group| (Object::Group(group.id.clone()), claims(&group.name, &group.alias))),
         );
         let ids: Vec<String> = self.source.groups.keys().cloned().collect();
         self.start_step("copying", "identity/group", ids.len());
@@ -108,35 +109,35 @@ impl<'a> NamespaceCopy<'a> {
         obstacle: Option<(Status, String)>,
         holders: &mut Holders,
     ) -> Change<'a> {
-        let (mut wanted, mut remarks) = (source.clone(), Vec::new());
-        let present = self
+        let (mut new_group, mut notes) = (source.clone(), Vec::new());
+        let destination_alias = self
             .destination
             .groups
             .get(&source.id)
             .and_then(|group| group.alias.as_ref());
-        wanted.alias = wanted
+        new_group.alias = new_group
             .alias
-            .and_then(|alias| self.translate(alias, present, &mut remarks));
-        if wanted.is_external() && wanted.alias.is_none() {
-            wanted.member_entity_ids.clear();
+            .and_then(|alias| self.translate(alias, destination_alias, &mut notes));
+        if new_group.is_external() && new_group.alias.is_none() {
+            new_group.member_entity_ids.clear();
         }
-        let mut change = self.plan(Object::Group(source.id.clone()), to_fields(&wanted), false);
+        let mut change = self.plan(Object::Group(source.id.clone()), to_fields(&new_group), false);
         if source.has_members_outside(&self.source) {
-            remarks.push(
+            notes.push(
                 "it lists members that are not in its namespace, and those do not get its policies"
                     .to_owned(),
             );
         }
-        change.remarks = remarks;
+        change.remarks = notes;
         match obstacle {
             Some((status, reason)) => change.decision = Decision::Held(status, reason),
-            None => self.resolve_claims(&mut change, claims(&wanted.name, &wanted.alias), holders),
+            None => self.resolve_claims(&mut change, claims(&new_group.name, &new_group.alias), holders),
         }
         change
     }
 
     /// Returns whether any entity was written.
-    async fn copy_entities(&mut self, reported_here: &ReportedGroups) -> Result<bool, ClientError> {
+    async fn copy_entities(&mut self, destination_reports: &ReportedGroups) -> Result<bool, ClientError> {
         let mut obstacles = Obstacles::new();
         for id in self.source.groups.keys() {
             let Some(obstacle) = self.obstacle(&Object::Group(id.clone())) else {
@@ -151,14 +152,14 @@ impl<'a> NamespaceCopy<'a> {
                     .or_insert_with(|| obstacle.clone());
             }
         }
-        let present = self.destination.entities.values();
-        let mut holders = Holders::new(present.map(|entity| {
+        let destination_entities = self.destination.entities.values();
+        let mut holders = Holders::new(destination_entities.map(|entity| {
             (
                 Object::Entity(entity.id.clone()),
                 claims(&entity.name, &entity.aliases),
             )
         }));
-        let reported = [&ReportedGroups::new(&self.source), reported_here];
+        let group_reports = [&ReportedGroups::new(&self.source), destination_reports];
         let ids: Vec<String> = self.source.entities.keys().cloned().collect();
         self.start_step("copying", "identity/entity", ids.len());
         let mut has_written = false;
@@ -167,26 +168,26 @@ impl<'a> NamespaceCopy<'a> {
                 self.plan_entity(
                     &self.source.entities[id],
                     obstacles.remove(id),
-                    reported,
+                    group_reports,
                     &mut holders,
                 )
             };
             let changes: Vec<Change<'a>> = ids.iter().map(plan).collect();
             has_written |= changes.iter().any(|change| change.decision.writes());
-            for (mut applied, id) in self.apply(&changes).await?.into_iter().zip(ids) {
-                let is_enabled_here = self
+            for (mut outcome, id) in self.apply(&changes).await?.into_iter().zip(ids) {
+                let is_still_enabled = self
                     .destination
                     .entities
                     .get(id)
                     .is_some_and(|entity| !entity.disabled);
-                if self.source.entities[id].disabled && is_enabled_here {
-                    applied.status = Status::StillActive;
-                    applied.detail = format!(
+                if self.source.entities[id].disabled && is_still_enabled {
+                    outcome.status = Status::StillActive;
+                    outcome.detail = format!(
                         "it is disabled at the source, but not in Conclave; {}",
-                        applied.detail
+                        outcome.detail
                     );
                 }
-                self.finish(applied);
+                self.finish(outcome);
             }
         }
         self.refresh_robbed(holders).await?;
@@ -197,28 +198,28 @@ impl<'a> NamespaceCopy<'a> {
         &self,
         source: &Entity,
         obstacle: Option<(Status, String)>,
-        [reported_at_source, reported_here]: [&ReportedGroups; 2],
+        [reported_at_source, destination_reports]: [&ReportedGroups; 2],
         holders: &mut Holders,
     ) -> Change<'a> {
-        let (object, present) = (
+        let (object, destination_entity) = (
             Object::Entity(source.id.clone()),
             self.destination.entities.get(&source.id),
         );
-        let present_alias = |id: &str| present?.aliases.iter().find(|alias| alias.id == id);
-        let (mut remarks, mut aliases, mut groups) = (Vec::new(), Vec::new(), Vec::new());
+        let present_alias = |id: &str| destination_entity?.aliases.iter().find(|alias| alias.id == id);
+        let (mut notes, mut aliases, mut groups) = (Vec::new(), Vec::new(), Vec::new());
         for alias in &source.aliases {
-            if let Some(translated) = self.translate(alias.clone(), present_alias(&alias.id), &mut remarks) {
-                aliases.push(translated);
+            if let Some(new_alias) = self.translate(alias.clone(), present_alias(&alias.id), &mut notes) {
+                aliases.push(new_alias);
                 groups.push(reported_at_source.of(source, alias));
             }
         }
-        let wanted_logins = logins_digest(aliases.iter().zip(groups.iter().cloned()));
-        let present_logins = present.map(|entity| {
+        let source_logins = logins_digest(aliases.iter().zip(groups.iter().cloned()));
+        let present_logins = destination_entity.map(|entity| {
             logins_digest(
                 entity
                     .aliases
                     .iter()
-                    .map(|alias| (alias, reported_here.of(entity, alias))),
+                    .map(|alias| (alias, destination_reports.of(entity, alias))),
             )
         });
         // What a login in Conclave has reported since the last import is newer than the source's.
@@ -227,36 +228,36 @@ impl<'a> NamespaceCopy<'a> {
             .and_then(|record| record.logins_digest.clone());
         let takes_logins = present_logins.is_none()
             || present_logins == imported_logins
-            || present_logins.as_ref() == Some(&wanted_logins)
+            || present_logins.as_ref() == Some(&source_logins)
             || self.choice(&object) == Some(Choice::Overwrite);
         for alias in aliases.iter_mut().filter(|_| !takes_logins) {
-            if let Some(present) = present_alias(&alias.id) {
-                alias.metadata.clone_from(&present.metadata);
+            if let Some(destination_alias) = present_alias(&alias.id) {
+                alias.metadata.clone_from(&destination_alias.metadata);
             }
         }
-        let wanted = Entity {
+        let new_entity = Entity {
             aliases,
             ..source.clone()
         };
-        let mut fields = to_fields(&wanted);
+        let mut fields = to_fields(&new_entity);
         let sent_aliases = fields
             .get_mut("aliases")
             .and_then(Value::as_array_mut)
             .into_iter()
             .flatten();
-        for ((sent, alias), groups) in sent_aliases.zip(&wanted.aliases).zip(groups) {
+        for ((alias_json, alias), groups) in sent_aliases.zip(&new_entity.aliases).zip(groups) {
             if takes_logins || present_alias(&alias.id).is_none() {
-                sent["groups"] = Value::from_iter(groups);
+                alias_json["groups"] = Value::from_iter(groups);
             }
         }
         let mut change = self.plan(object, fields, false);
         if takes_logins
             && change.decision == Decision::Unchanged
-            && present_logins.as_ref() != Some(&wanted_logins)
+            && present_logins.as_ref() != Some(&source_logins)
         {
             change.decision = Decision::Update;
         }
-        (change.remarks, change.logins_digest) = (remarks, takes_logins.then_some(wanted_logins));
+        (change.remarks, change.logins_digest) = (notes, takes_logins.then_some(source_logins));
         // A disabled entity has no permissions, so nothing keeps it from being written.
         match obstacle
             .or_else(|| self.policy_obstacle(&source.policies))
@@ -269,7 +270,11 @@ impl<'a> NamespaceCopy<'a> {
             .filter(|_| !source.disabled)
         {
             Some((status, reason)) => change.decision = Decision::Held(status, reason),
-            None => self.resolve_claims(&mut change, claims(&wanted.name, &wanted.aliases), holders),
+            None => self.resolve_claims(
+                &mut change,
+                claims(&new_entity.name, &new_entity.aliases),
+                holders,
+            ),
         }
         change
     }
@@ -286,16 +291,18 @@ impl<'a> NamespaceCopy<'a> {
     fn translate(
         &self,
         mut alias: Alias,
-        present: Option<&Alias>,
-        remarks: &mut Vec<String>,
+        destination_alias: Option<&Alias>,
+        notes: &mut Vec<String>,
     ) -> Option<Alias> {
-        let present = present
-            .filter(|present| present.id == alias.id && mount_of(&self.destination, present).is_some());
-        let known = present.map(|present| present.mount_accessor.as_str());
-        let Some(accessor) = self.accessors.get(&alias.mount_accessor).or(known) else {
+        let destination_alias = destination_alias.filter(|destination_alias| {
+            destination_alias.id == alias.id && mount_of(&self.destination, destination_alias).is_some()
+        });
+        let existing_accessor =
+            destination_alias.map(|destination_alias| destination_alias.mount_accessor.as_str());
+        let Some(accessor) = self.accessors.get(&alias.mount_accessor).or(existing_accessor) else {
             let mount = mount_of(&self.source, &alias);
             let mount = mount.map_or(alias.mount_accessor, |(path, _)| format!("auth/{path}"));
-            remarks.push(format!("without its alias at {mount}, which was not copied"));
+            notes.push(format!("without its alias at {mount}, which was not copied"));
             return None;
         };
         alias.mount_accessor = accessor.to_owned();
@@ -346,7 +353,7 @@ impl<'a> NamespaceCopy<'a> {
 
     /// What an entity or group has at the source, with Conclave's accessors.
     fn claims_at_source(&self, object: &Object) -> Vec<Claim> {
-        let found = match object {
+        let name_and_aliases = match object {
             Object::Entity(id) => self
                 .source
                 .entities
@@ -359,7 +366,7 @@ impl<'a> NamespaceCopy<'a> {
                 .map(|group| (&group.name, group.alias.as_slice())),
             _ => None,
         };
-        let Some((name, aliases)) = found else {
+        let Some((name, aliases)) = name_and_aliases else {
             return Vec::new();
         };
         let aliases = aliases
@@ -372,10 +379,10 @@ impl<'a> NamespaceCopy<'a> {
     fn namesake_obstacle(&self, alias: &Alias) -> Option<(Status, String)> {
         let (path, _) = mount_of(&self.source, alias).filter(|(_, mount)| mount.engine == "userpass")?;
         let user = self.role_object(path, &alias.name.to_lowercase());
-        let present = user
+        let destination_fields = user
             .get(&self.destination)
             .filter(|_| self.record(&user).is_none())?;
-        let is_same = differences(&user, &user.get(&self.source)?, &present).is_empty();
+        let is_same = differences(&user, &user.get(&self.source)?, &destination_fields).is_empty();
         (!is_same && self.choice(&user).is_none())
             .then(|| (Status::Blocked, format!("it depends on {}", self.label(&user))))
     }
@@ -427,10 +434,12 @@ impl<'a> NamespaceCopy<'a> {
                 let object = Object::Group(id);
                 let fields = object.read(&self.destination_server, &self.destination).await?;
                 object.set(&mut self.destination, fields);
-            } else if let (Some(source), Some(planned)) =
+            } else if let (Some(source), Some(destination)) =
                 (self.source.groups.get(&id), self.destination.groups.get_mut(&id))
             {
-                planned.member_entity_ids.clone_from(&source.member_entity_ids);
+                destination
+                    .member_entity_ids
+                    .clone_from(&source.member_entity_ids);
             }
             self.run.progress.tick();
         }
@@ -440,17 +449,17 @@ impl<'a> NamespaceCopy<'a> {
 
 impl ReportedGroups {
     fn new(namespace: &Namespace) -> Self {
-        let mut reported: HashMap<_, BTreeSet<String>> = HashMap::new();
+        let mut group_names: HashMap<_, BTreeSet<String>> = HashMap::new();
         for group in namespace.groups.values().filter(|group| group.is_external()) {
             let Some(alias) = &group.alias else { continue };
             for id in &group.member_entity_ids {
-                reported
+                group_names
                     .entry((id.clone(), alias.mount_accessor.clone()))
                     .or_default()
                     .insert(alias.name.clone());
             }
         }
-        Self(reported)
+        Self(group_names)
     }
 
     fn of(&self, entity: &Entity, alias: &Alias) -> BTreeSet<String> {
@@ -460,9 +469,9 @@ impl ReportedGroups {
 }
 
 impl Holders {
-    fn new(all: impl Iterator<Item = (Object, Vec<Claim>)>) -> Self {
-        let pairs =
-            all.flat_map(|(object, claims)| claims.into_iter().map(move |claim| (claim, object.clone())));
+    fn new(object_claims: impl Iterator<Item = (Object, Vec<Claim>)>) -> Self {
+        let pairs = object_claims
+            .flat_map(|(object, claims)| claims.into_iter().map(move |claim| (claim, object.clone())));
         Self {
             by_claim: pairs.collect(),
             robbed: BTreeMap::new(),

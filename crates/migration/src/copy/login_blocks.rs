@@ -60,20 +60,20 @@ impl LoginBlocks {
 
 /// A group and all groups whose members are also its members.
 pub(super) fn with_member_groups<'n>(namespace: &'n Namespace, id: &str) -> Vec<&'n Group> {
-    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
-    let mut unvisited = Vec::from_iter(namespace.groups.get(id));
-    while let Some(group) = unvisited.pop() {
-        if seen.insert(&group.id) {
-            unvisited.extend(
+    let (mut groups, mut visited) = (Vec::new(), BTreeSet::new());
+    let mut pending = Vec::from_iter(namespace.groups.get(id));
+    while let Some(group) = pending.pop() {
+        if visited.insert(&group.id) {
+            pending.extend(
                 group
                     .member_group_ids
                     .iter()
                     .filter_map(|id| namespace.groups.get(id)),
             );
-            found.push(group);
+            groups.push(group);
         }
     }
-    found
+    groups
 }
 
 /// The path of an alias's auth mount, and the mount.

@@ -81,7 +81,7 @@ pub fn copy_all<'a>(
             Err(ClientError::Denied(_)) => return Err(ClientError::Denied(ADMINISTRATOR_NEEDED.to_owned())),
             destination => destination?,
         };
-        let copying = async {
+        let import = async {
             let run = Run {
                 source: &source,
                 destination: &destination,
@@ -94,7 +94,7 @@ pub fn copy_all<'a>(
             run.copy(report).await
         };
         let result = tokio::select! {
-            result = copying => result,
+            result = import => result,
             never = keep_renewing(&destination) => match never {},
         };
         destination.revoke_token().await;

@@ -68,27 +68,27 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     fn plan_mount(&self, object: Object) -> Change<'a> {
-        let (wanted, present) = (
+        let (source_fields, destination_fields) = (
             object.get(&self.source).unwrap_or_default(),
             object.get(&self.destination),
         );
-        let is_default = present
-            .as_ref()
-            .is_some_and(|present| has_default_settings(&object, present, &wanted));
-        let mut change = self.plan(object, wanted, is_default);
+        let is_default = destination_fields.as_ref().is_some_and(|destination_fields| {
+            has_default_settings(&object, destination_fields, &source_fields)
+        });
+        let mut change = self.plan(object, source_fields, is_default);
         let version = |fields: &Fields| fields.get("options").map(|options| options["version"].clone());
-        if let Some(present) = present {
-            let is_downgrade =
-                version(&present) == Some(json!("2")) && version(&change.wanted) == Some(json!("1"));
-            if present["type"] == change.wanted["type"] && !is_downgrade {
+        if let Some(destination_fields) = destination_fields {
+            let is_downgrade = version(&destination_fields) == Some(json!("2"))
+                && version(&change.wanted) == Some(json!("1"));
+            if destination_fields["type"] == change.wanted["type"] && !is_downgrade {
                 change
                     .wanted
-                    .insert("accessor".to_owned(), present["accessor"].clone());
+                    .insert("accessor".to_owned(), destination_fields["accessor"].clone());
             } else if self.choice(&change.object) == Some(Choice::Overwrite) {
                 change.decision = Decision::Replace;
-                let remark =
+                let note =
                     "the mount that was at this path is disabled; `conclave mount restore` brings it back";
-                change.remarks.push(remark.to_owned());
+                change.remarks.push(note.to_owned());
             } else {
                 let reason = "Conclave has a mount of another type or KV version at this path, so nothing in it was \
                               copied; --overwrite disables Conclave's";
@@ -100,19 +100,19 @@ impl<'a> NamespaceCopy<'a> {
             .get("user_lockout_config")
             .is_some_and(|config| !normalize::is_unset(config))
         {
-            let remark = "its lockout settings are not copied: five failures lock a user out for 15 minutes";
-            change.remarks.push(remark.to_owned());
+            let note = "its lockout settings are not copied: five failures lock a user out for 15 minutes";
+            change.remarks.push(note.to_owned());
         }
         change
     }
 
     /// Plans a mount's `config`, unless neither server has a setting in it.
     fn plan_config(&self, object: Object) -> Option<Change<'a>> {
-        let wanted = object.get(&self.source)?;
+        let source_fields = object.get(&self.source)?;
         let is_default = self.has_no_settings(&object);
-        let is_unset_here = is_default || object.get(&self.destination).is_none();
-        let is_trivial = is_unset_here && fields::are_unset(&object, &wanted);
-        (!is_trivial).then(|| self.plan(object, wanted, is_default))
+        let is_destination_unset = is_default || object.get(&self.destination).is_none();
+        let is_trivial = is_destination_unset && fields::are_unset(&object, &source_fields);
+        (!is_trivial).then(|| self.plan(object, source_fields, is_default))
     }
 
     async fn copy_auth_mount_contents(&mut self, path: &str) -> Result<(), ClientError> {
@@ -127,7 +127,7 @@ impl<'a> NamespaceCopy<'a> {
             CLIENT_SECRET
         };
         let credentials = &self.run.options.credentials;
-        let supplied = credentials
+        let credential = credentials
             .get(&self.key(&config), credential_field)
             .first()
             .copied();
@@ -135,7 +135,7 @@ impl<'a> NamespaceCopy<'a> {
             .destination
             .auth_mounts
             .get(path)
-            .is_none_or(|present| present.engine != engine)
+            .is_none_or(|destination_mount| destination_mount.engine != engine)
         {
             let reason = format!("it depends on {}", self.label(&mount));
             self.login_blocks.block_mount(path, Status::Blocked, reason);
@@ -143,7 +143,7 @@ impl<'a> NamespaceCopy<'a> {
         }
         let is_imported = self.record(&mount).is_some_and(|record| record.is_created)
             || self.record(&config).is_some_and(|record| record.digest.is_some());
-        self.copy_auth_config(path, credential_field, supplied).await?;
+        self.copy_auth_config(path, credential_field, credential).await?;
         // If Conclave's own mount trusts another issuer, its logins must not get the source's entities.
         if is_imported || !self.failed.contains_key(&config) {
             let (source, destination) = (
@@ -152,22 +152,25 @@ impl<'a> NamespaceCopy<'a> {
             );
             self.accessors.insert(&source.accessor, &destination.accessor);
         }
-        let (mut needed, mut changes) = (vec![mount, config], Vec::new());
-        for (name, wanted) in &self.source.auth_mounts[path].crls {
+        let (mut dependencies, mut changes) = (vec![mount, config], Vec::new());
+        for (name, source_fields) in &self.source.auth_mounts[path].crls {
             let object = Object::Crl {
                 mount: path.to_owned(),
                 name: name.clone(),
             };
-            needed.push(object.clone());
-            let mut change = self.plan(object, wanted.clone(), false);
-            if wanted.get("is_fetched") == Some(&Value::Bool(true)) {
-                let remark = "the source fetches it from a URL, and Conclave does not: upload each new CRL";
-                change.remarks.push(remark.to_owned());
+            dependencies.push(object.clone());
+            let mut change = self.plan(object, source_fields.clone(), false);
+            if source_fields.get("is_fetched") == Some(&Value::Bool(true)) {
+                let note = "the source fetches it from a URL, and Conclave does not: upload each new CRL";
+                change.remarks.push(note.to_owned());
             }
             changes.push(change);
         }
         self.apply_and_report(changes).await?;
-        if let Some((status, reason)) = needed.iter().find_map(|needed| self.obstacle(needed)) {
+        if let Some((status, reason)) = dependencies
+            .iter()
+            .find_map(|dependency| self.obstacle(dependency))
+        {
             self.login_blocks.block_mount(path, status, reason);
         }
         if self.source.gaps.contains(&Gap::Crls(path.to_owned())) {
@@ -182,7 +185,7 @@ impl<'a> NamespaceCopy<'a> {
         &mut self,
         path: &str,
         field: &'static str,
-        supplied: Option<&'a str>,
+        credential: Option<&'a str>,
     ) -> Result<(), ClientError> {
         let object = Object::AuthConfig(path.to_owned());
         let Some(mut change) = self.plan_config(object.clone()) else {
@@ -194,12 +197,12 @@ impl<'a> NamespaceCopy<'a> {
             return Ok(());
         };
         let is_needed = has_credential(&change.wanted, field) || is_set(&change.wanted, "oidc_client_id");
-        let supplied = supplied.filter(|_| is_needed || field == REVIEWER_JWT);
+        let credential = credential.filter(|_| is_needed || field == REVIEWER_JWT);
         let is_stored = object
             .get(&self.destination)
-            .is_some_and(|present| has_credential(&present, field));
+            .is_some_and(|destination_fields| has_credential(&destination_fields, field));
         let overwrites = || self.choice(&object) == Some(Choice::Overwrite);
-        match (&change.decision, supplied) {
+        match (&change.decision, credential) {
             (Decision::Unchanged, Some(_)) if !is_stored || overwrites() => {
                 change.decision = Decision::Update
             }
@@ -212,19 +215,19 @@ impl<'a> NamespaceCopy<'a> {
             _ => {}
         }
         let placeholder = (is_needed && field == CLIENT_SECRET).then_some(PLACEHOLDER_CLIENT_SECRET);
-        change.credential = supplied.or(placeholder).map(|value| (field, value));
+        change.credential = credential.or(placeholder).map(|value| (field, value));
         if field == REVIEWER_JWT
             && !is_needed
             && !is_set(&change.wanted, "disable_local_ca_jwt")
-            && supplied.is_none()
+            && credential.is_none()
         {
-            let remark = "tokens are reviewed with Conclave's own service account if it runs in that cluster, and \
+            let note = "tokens are reviewed with Conclave's own service account if it runs in that cluster, and \
                           otherwise with the client's";
-            change.remarks.push(remark.to_owned());
+            change.remarks.push(note.to_owned());
         }
         let is_missing = is_needed
             && if change.decision.writes() {
-                supplied.is_none()
+                credential.is_none()
             } else {
                 !is_stored
             };
@@ -257,10 +260,12 @@ fn is_set(fields: &Fields, name: &str) -> bool {
 }
 
 /// Whether a mount of the wanted type and version has only default settings.
-fn has_default_settings(object: &Object, present: &Fields, wanted: &Fields) -> bool {
-    let description = present["description"].as_str().unwrap_or_default();
-    let version = wanted.get("options").map(|options| &options["version"]);
-    let entry = json!({"type": wanted["type"], "description": description, "options": {"version": version}});
+fn has_default_settings(object: &Object, destination_fields: &Fields, source_fields: &Fields) -> bool {
+    let description = destination_fields["description"].as_str().unwrap_or_default();
+    let version = source_fields.get("options").map(|options| &options["version"]);
+    let entry =
+        json!({"type": source_fields["type"], "description": description, "options": {"version": version}});
     let default = normalize::mount(&entry, matches!(object, Object::AuthMount(_)));
-    DEFAULT_DESCRIPTIONS.contains(&description) && fields::differences(object, &default, present).is_empty()
+    DEFAULT_DESCRIPTIONS.contains(&description)
+        && fields::differences(object, &default, destination_fields).is_empty()
 }

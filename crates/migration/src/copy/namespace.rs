@@ -138,21 +138,21 @@ impl<'a> NamespaceCopy<'a> {
         // A deleted role goes first, because the source may have widened its policies since.
         let is_role = |object: &Object| matches!(object, Object::Role { .. });
         let (roles, others) = self.deleted_objects().into_iter().partition(is_role);
-        let mut left = self.prune(roles).await?;
+        let mut remaining = self.prune(roles).await?;
         self.copy_policies().await?;
         self.copy_identities().await?;
         // An entity or a policy that was deleted at the source can make a role wider here, so it goes before the roles
         // are compared. One that still restricts a role can go only after that role's update.
         let others = self.prune(others).await?;
-        let (changes, planned) = self.plan_roles();
+        let (changes, planned_comparison) = self.plan_roles();
         // An active role follows its policies immediately. A new one waits until there are secrets to read.
         let (new, active) = changes.into_iter().partition(|change| self.needs_staging(change));
         self.copy_roles(active).await?;
         self.copy_secrets().await?;
         self.copy_roles(new).await?;
-        left.extend(self.prune(others.into_keys().collect()).await?);
-        self.report_deleted(left).await?;
-        let comparison = self.compare_permissions(planned);
+        remaining.extend(self.prune(others.into_keys().collect()).await?);
+        self.report_deleted(remaining).await?;
+        let comparison = self.compare_permissions(planned_comparison);
         self.copy_credentials(&comparison).await?;
         self.report_revoked_credentials().await?;
         self.report.permissions(&self.source, comparison);
@@ -237,17 +237,17 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     /// Reports an object's result. With `--keep`, the operator accepts that it did not move.
-    pub(super) fn finish(&mut self, applied: Applied) {
+    pub(super) fn finish(&mut self, outcome: Applied) {
         let Applied {
             object,
             mut status,
             detail,
-        } = applied;
-        let is_held = matches!(
+        } = outcome;
+        let has_failed = matches!(
             status,
             Status::Conflict | Status::Blocked | Status::Rejected | Status::Unreadable | Status::Differs
         );
-        if is_held && self.choice(&object) == Some(Choice::Keep) {
+        if has_failed && self.choice(&object) == Some(Choice::Keep) {
             status = Status::Kept;
         }
         let (kind, label) = (self.kind(&object), self.label(&object));
@@ -260,19 +260,20 @@ impl<'a> NamespaceCopy<'a> {
         }
     }
 
-    /// The status and reason for an object that depends on `needed`, if that failed to move.
-    pub(super) fn obstacle(&self, needed: &Object) -> Option<(Status, String)> {
-        let status = match self.failed.get(needed)? {
+    /// The status and reason for an object that depends on `dependency`, if that failed to move.
+    pub(super) fn obstacle(&self, dependency: &Object) -> Option<(Status, String)> {
+        let status = match self.failed.get(dependency)? {
             Status::Unreadable => Status::Unreadable,
             _ => Status::Blocked,
         };
-        Some((status, format!("it depends on {}", self.label(needed))))
+        Some((status, format!("it depends on {}", self.label(dependency))))
     }
 
     /// Whether Conclave has the object, with no setting.
     pub(super) fn has_no_settings(&self, object: &Object) -> bool {
-        let present = object.get(&self.destination);
-        present.is_some_and(|present| super::fields::are_unset(object, &present))
+        let destination_fields = object.get(&self.destination);
+        destination_fields
+            .is_some_and(|destination_fields| super::fields::are_unset(object, &destination_fields))
     }
 
     pub(super) fn choice(&self, object: &Object) -> Option<Choice> {
@@ -282,7 +283,7 @@ impl<'a> NamespaceCopy<'a> {
     /// The object's path in the report and in the operator's choices. It names an entity or a group, not its ID.
     pub(super) fn label(&self, object: &Object) -> String {
         let sides = [&self.source, &self.destination];
-        let named = match object {
+        let kind_and_name = match object {
             Object::Entity(id) => sides
                 .iter()
                 .find_map(|side| Some(("entity", &side.entities.get(id)?.name))),
@@ -291,7 +292,7 @@ impl<'a> NamespaceCopy<'a> {
                 .find_map(|side| Some(("group", &side.groups.get(id)?.name))),
             _ => None,
         };
-        match named {
+        match kind_and_name {
             Some((kind, name)) => full_path(&self.source.path, &format!("identity/{kind}/name/{name}")),
             None => self.key(object),
         }
@@ -347,8 +348,8 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     /// Starts a step of the progress display.
-    pub(super) fn start_step(&self, verb: &str, what: &str, total: usize) {
-        let step = format!("{verb} {}", full_path(&self.source.path, what));
+    pub(super) fn start_step(&self, verb: &str, path: &str, total: usize) {
+        let step = format!("{verb} {}", full_path(&self.source.path, path));
         self.run.progress.start(step, total);
     }
 }

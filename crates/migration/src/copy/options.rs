@@ -50,9 +50,9 @@ pub(super) enum Choice {
 impl Choices {
     /// A pattern is a path as the report shows it, in which `*` matches anything.
     pub fn new(overwrite: &[String], keep: &[String]) -> Self {
-        let all = overwrite.iter().map(|glob| (Choice::Overwrite, glob));
-        let all = all.chain(keep.iter().map(|glob| (Choice::Keep, glob)));
-        let patterns = all.map(|(choice, glob)| ChoicePattern {
+        let globs = overwrite.iter().map(|glob| (Choice::Overwrite, glob));
+        let globs = globs.chain(keep.iter().map(|glob| (Choice::Keep, glob)));
+        let patterns = globs.map(|(choice, glob)| ChoicePattern {
             choice,
             glob: glob.trim_matches('/').to_owned(),
             is_used: Cell::new(false),
@@ -63,16 +63,16 @@ impl Choices {
     /// The choice of the longest pattern that matches. Of two that are equally long, `--keep` wins.
     pub(super) fn of(&self, path: &str) -> Option<Choice> {
         let path = path.trim_end_matches('/');
-        let matching = self.0.iter().filter(|pattern| matches_glob(&pattern.glob, path));
-        let pattern = matching.max_by_key(|pattern| pattern.glob.len())?;
+        let candidates = self.0.iter().filter(|pattern| matches_glob(&pattern.glob, path));
+        let pattern = candidates.max_by_key(|pattern| pattern.glob.len())?;
         pattern.is_used.set(true);
         Some(pattern.choice)
     }
 
     /// The options that never applied, as they were given.
     pub(super) fn unused(&self) -> impl Iterator<Item = String> {
-        let unused = self.0.iter().filter(|pattern| !pattern.is_used.get());
-        unused.map(|pattern| match pattern.choice {
+        let unused_patterns = self.0.iter().filter(|pattern| !pattern.is_used.get());
+        unused_patterns.map(|pattern| match pattern.choice {
             Choice::Overwrite => format!("--overwrite {}", pattern.glob),
             Choice::Keep => format!("--keep {}", pattern.glob),
         })

@@ -30,8 +30,8 @@ impl<'a> NamespaceCopy<'a> {
             .collect();
         for name in self.source.password_policies.keys() {
             let object = Object::PasswordPolicy(name.clone());
-            let wanted = object.get(&self.source).unwrap_or_default();
-            changes.push(self.plan(object, wanted, false));
+            let source_fields = object.get(&self.source).unwrap_or_default();
+            changes.push(self.plan(object, source_fields, false));
         }
         self.start_step("copying", "sys/policies", changes.len());
         self.apply_and_report(changes).await
@@ -39,22 +39,27 @@ impl<'a> NamespaceCopy<'a> {
 
     fn plan_policy(&self, name: &str, source_text: &str) -> Change<'a> {
         let object = Object::Policy(name.to_owned());
-        let (text, mut wanted) = (
+        let (text, mut source_fields) = (
             self.accessors.rewrite(source_text),
             object.get(&self.source).unwrap_or_default(),
         );
-        let is_default = self.destination.policies.get(name).is_some_and(|present| {
-            // An import without `--all` copies the text, but not the template options.
-            let lacks_options = present.trim() == text.trim()
-                && self
-                    .destination
-                    .template_options
-                    .get(name)
-                    .is_none_or(|options| *options == Default::default());
-            lacks_options || name == "default" && is_stock_default(present) && is_stock_default(&text)
-        });
-        wanted.insert("policy".to_owned(), text.into());
-        let mut change = self.plan(object, wanted, is_default);
+        let is_default = self
+            .destination
+            .policies
+            .get(name)
+            .is_some_and(|destination_text| {
+                // An import without `--all` copies the text, but not the template options.
+                let lacks_options = destination_text.trim() == text.trim()
+                    && self
+                        .destination
+                        .template_options
+                        .get(name)
+                        .is_none_or(|options| *options == Default::default());
+                lacks_options
+                    || name == "default" && is_stock_default(destination_text) && is_stock_default(&text)
+            });
+        source_fields.insert("policy".to_owned(), text.into());
+        let mut change = self.plan(object, source_fields, is_default);
         match Policy::parse(source_text).map(|policy| policy.outline()) {
             Err(error) => change.decision = Decision::Held(Status::Rejected, error.to_string()),
             Ok(rules) => {
@@ -89,7 +94,7 @@ fn is_stock_default(text: &str) -> bool {
                 && rule.capabilities.iter().all(is_plain)
         };
         rules.retain(|rule| !is_optional(rule));
-        rules.sort_by(|one, other| one.path.cmp(&other.path));
+        rules.sort_by(|rule, other| rule.path.cmp(&other.path));
         Some(rules)
     };
     common_rules(text) == common_rules(conclave_vault_policy::DEFAULT)

@@ -38,16 +38,16 @@ impl NamespaceCopy<'_> {
             Object::Policy(name) => name != "default",
             _ => true,
         };
-        let recorded = self.ledger.objects(&self.source.path).map(|(object, _)| object);
-        let deleted = recorded
+        let recorded_objects = self.ledger.objects(&self.source.path).map(|(object, _)| object);
+        let deleted_objects = recorded_objects
             .filter(is_listed)
             .filter(|object| self.is_gone_at_source(object));
-        deleted.cloned().collect()
+        deleted_objects.cloned().collect()
     }
 
     /// Whether the source lacks an object, and the token would have seen it.
     pub(super) fn is_gone_at_source(&self, object: &Object) -> bool {
-        let (mount, own_gaps) = match object.clone() {
+        let (mount, object_gaps) = match object.clone() {
             Object::Namespace(_) => (None, vec![Gap::Namespaces]),
             Object::SecretMount(_) | Object::AuthMount(_) => (None, vec![Gap::MountTable]),
             Object::KvConfig(path) => (None, vec![Gap::Config(path)]),
@@ -67,15 +67,15 @@ impl NamespaceCopy<'_> {
         let is_mount_hidden = gaps.contains(&Gap::MountTable)
             && mount.is_some_and(|path| !self.source.auth_mounts.contains_key(&path));
         !is_mount_hidden
-            && !own_gaps.iter().any(|gap| gaps.contains(gap))
+            && !object_gaps.iter().any(|gap| gaps.contains(gap))
             && object.get(&self.source).is_none()
     }
 
     /// Deletes what may be deleted of these objects, which are gone at the source.
-    pub(super) async fn prune(&mut self, deleted: Vec<Object>) -> Result<Remaining, ClientError> {
+    pub(super) async fn prune(&mut self, deleted_objects: Vec<Object>) -> Result<Remaining, ClientError> {
         let mut remaining = Remaining::new();
-        let (mut simple, mut granting, mut mounts) = (Vec::new(), Vec::new(), Vec::new());
-        for object in deleted {
+        let (mut simple, mut access_objects, mut mounts) = (Vec::new(), Vec::new(), Vec::new());
+        for object in deleted_objects {
             if object.get(&self.destination).is_none() {
                 if self.record(&object).is_some_and(|record| record.pruned.is_none()) {
                     let key = self.key(&object);
@@ -89,7 +89,9 @@ impl NamespaceCopy<'_> {
             };
             match (reason, &object) {
                 (Some(reason), _) => drop(remaining.insert(object, reason)),
-                (None, Object::Policy(_) | Object::Group(_) | Object::Entity(_)) => granting.push(object),
+                (None, Object::Policy(_) | Object::Group(_) | Object::Entity(_)) => {
+                    access_objects.push(object)
+                }
                 (None, Object::SecretMount(_) | Object::AuthMount(_)) => mounts.push(object),
                 (None, _) => simple.push(object),
             }
@@ -97,10 +99,10 @@ impl NamespaceCopy<'_> {
         for object in &simple {
             self.delete(object).await?;
         }
-        let safe = self.safe_to_delete(&granting).await?;
+        let safe = self.safe_to_delete(&access_objects).await?;
         // An entity goes before its groups, and a policy last, so that no step in between drops a denial.
-        granting.sort_by(|one, other| other.cmp(one));
-        for object in granting {
+        access_objects.sort_by(|object, other| other.cmp(object));
+        for object in access_objects {
             match safe.contains(&object) {
                 true => self.delete(&object).await?,
                 false => drop(remaining.insert(object, WOULD_WIDEN)),
@@ -190,8 +192,8 @@ impl NamespaceCopy<'_> {
     async fn delete(&mut self, object: &Object) -> Result<(), ClientError> {
         self.run.progress.check()?;
         let (kind, label) = (self.kind(object), self.label(object));
-        let present = object.get(&self.destination).unwrap_or_default();
-        let (path, mut body) = fields::request(object, &present, None);
+        let destination_fields = object.get(&self.destination).unwrap_or_default();
+        let (path, mut body) = fields::request(object, &destination_fields, None);
         if matches!(object, Object::Role { directory, .. } if directory == "users") {
             body.insert("password_hash".to_owned(), PLACEHOLDER_PASSWORD_HASH.into());
         }

@@ -21,24 +21,27 @@ impl NamespaceCopy<'_> {
     }
 
     pub(super) async fn copy_quotas(&mut self) -> Result<(), ClientError> {
-        let recorded = self.ledger.objects("").map(|(object, _)| object);
-        let deleted =
-            recorded.filter(|object| matches!(object, Object::Quota(_)) && self.is_gone_at_source(object));
-        let deleted = deleted.cloned().collect();
-        let left = self.prune(deleted).await?;
-        self.report_deleted(left).await?;
+        let recorded_objects = self.ledger.objects("").map(|(object, _)| object);
+        let deleted_quotas = recorded_objects
+            .filter(|object| matches!(object, Object::Quota(_)) && self.is_gone_at_source(object));
+        let deleted_quotas = deleted_quotas.cloned().collect();
+        let remaining = self.prune(deleted_quotas).await?;
+        self.report_deleted(remaining).await?;
         let mut changes = Vec::new();
-        if let Some(wanted) = &self.source.quota_config {
+        if let Some(source_fields) = &self.source.quota_config {
             let is_default = self
                 .destination
                 .quota_config
                 .as_ref()
                 .is_some_and(is_default_config);
-            changes.push(self.plan(Object::QuotaConfig, wanted.clone(), is_default));
+            changes.push(self.plan(Object::QuotaConfig, source_fields.clone(), is_default));
         }
-        for (name, wanted) in &self.source.quotas {
-            let mut change = self.plan(Object::Quota(name.clone()), wanted.clone(), false);
-            let path = wanted.get("path").and_then(Value::as_str).unwrap_or_default();
+        for (name, source_fields) in &self.source.quotas {
+            let mut change = self.plan(Object::Quota(name.clone()), source_fields.clone(), false);
+            let path = source_fields
+                .get("path")
+                .and_then(Value::as_str)
+                .unwrap_or_default();
             if self.is_in_unsupported_mount(path) {
                 change.decision = Decision::Held(
                     Status::Unsupported,

@@ -32,12 +32,12 @@ impl<'a> NamespaceCopy<'a> {
                     .map(|(name, role)| self.plan_role(path, name, role)),
             );
         }
-        let planned = self.compare_planned(&changes);
+        let planned_comparison = self.compare_planned(&changes);
         for change in &mut changes {
             let Object::Role { mount, name, .. } = &change.object else {
                 continue;
             };
-            let finding = planned.roles.get(&(mount.clone(), name.clone()));
+            let finding = planned_comparison.roles.get(&(mount.clone(), name.clone()));
             let is_wider = finding.is_some_and(|finding| finding.verdict == Verdict::Wider);
             if is_wider && change.object.get(&self.destination).is_some() && !self.is_staged(&change.object) {
                 change.remarks.push("it stays active in Conclave".to_owned());
@@ -61,7 +61,7 @@ impl<'a> NamespaceCopy<'a> {
                 ),
             };
         }
-        (changes, planned)
+        (changes, planned_comparison)
     }
 
     pub(super) async fn copy_roles(&mut self, mut changes: Vec<Change<'a>>) -> Result<(), ClientError> {
@@ -107,25 +107,29 @@ impl<'a> NamespaceCopy<'a> {
     /// Compares the permissions as they would be after these changes.
     fn compare_planned(&mut self, changes: &[Change<'a>]) -> PermissionComparison {
         self.start_step("comparing", "permissions", 0);
-        let mut former = Vec::new();
+        let mut previous_fields = Vec::new();
         for change in changes.iter().filter(|change| change.decision.writes()) {
-            former.push((&change.object, change.object.get(&self.destination)));
+            previous_fields.push((&change.object, change.object.get(&self.destination)));
             change
                 .object
                 .set(&mut self.destination, Some(change.wanted.clone()));
         }
         let comparison = compare::permissions(&self.source, &self.destination);
-        for (object, fields) in former {
+        for (object, fields) in previous_fields {
             object.set(&mut self.destination, fields);
         }
         comparison
     }
 
-    /// Compares the permissions that Conclave has now. Roles that were held back keep their `planned` finding.
-    pub(super) fn compare_permissions(&mut self, planned: PermissionComparison) -> PermissionComparison {
+    /// Compares the permissions that Conclave has now. Roles that were held back keep their finding from
+    /// `planned_comparison`.
+    pub(super) fn compare_permissions(
+        &mut self,
+        planned_comparison: PermissionComparison,
+    ) -> PermissionComparison {
         self.start_step("comparing", "permissions", 0);
         let mut comparison = compare::permissions(&self.source, &self.destination);
-        for ((mount, name), finding) in planned.roles {
+        for ((mount, name), finding) in planned_comparison.roles {
             if self.failed.contains_key(&self.role_object(&mount, &name)) {
                 comparison.roles.entry((mount, name)).or_insert(finding);
             }
@@ -136,7 +140,7 @@ impl<'a> NamespaceCopy<'a> {
             .iter()
             .filter(|(_, mount)| mount.role_directory().is_some())
         {
-            let present = self
+            let destination_roles = self
                 .destination
                 .auth_mounts
                 .get(path)
@@ -148,7 +152,7 @@ impl<'a> NamespaceCopy<'a> {
                     && self.record(&object).is_none()
                     && self.is_gone_at_source(&object)
             };
-            let count = present.filter(is_own).count();
+            let count = destination_roles.filter(is_own).count();
             if count > 0 {
                 let path = full_path(&self.source.path, &format!("auth/{path}"));
                 self.report.note(format!(
@@ -163,31 +167,31 @@ impl<'a> NamespaceCopy<'a> {
         let (new, mut ready): (Vec<_>, Vec<_>) =
             changes.into_iter().partition(|change| self.needs_staging(change));
         let first_new = ready.len();
-        let staged: Vec<Change<'a>> = new.iter().map(staged_copy).collect();
-        for (applied, mut change) in self.apply(&staged).await?.into_iter().zip(new) {
-            if matches!(applied.status, Status::Created | Status::Updated) {
+        let staged_changes: Vec<Change<'a>> = new.iter().map(staged_copy).collect();
+        for (outcome, mut change) in self.apply(&staged_changes).await?.into_iter().zip(new) {
+            if matches!(outcome.status, Status::Created | Status::Updated) {
                 change.decision = Decision::Update;
                 ready.push(change);
             } else {
-                self.finish_role(applied);
+                self.finish_role(outcome);
             }
         }
-        for (position, mut applied) in self.apply(&ready).await?.into_iter().enumerate() {
-            match applied.status {
-                Status::Updated if position >= first_new => applied.status = Status::Created,
+        for (position, mut outcome) in self.apply(&ready).await?.into_iter().enumerate() {
+            match outcome.status {
+                Status::Updated if position >= first_new => outcome.status = Status::Created,
                 Status::Differs => drop(self.apply(&[staged_copy(&ready[position])]).await?),
                 _ => {}
             }
-            self.finish_role(applied);
+            self.finish_role(outcome);
         }
         Ok(())
     }
 
-    fn finish_role(&mut self, mut applied: Applied) {
-        if self.is_staged(&applied.object) {
-            applied.detail += &format!("; it is bound to {STAGING_ADDRESS}, so no one can log in");
+    fn finish_role(&mut self, mut outcome: Applied) {
+        if self.is_staged(&outcome.object) {
+            outcome.detail += &format!("; it is bound to {STAGING_ADDRESS}, so no one can log in");
         }
-        self.finish(applied);
+        self.finish(outcome);
     }
 
     pub(super) fn needs_staging(&self, change: &Change<'a>) -> bool {
@@ -196,18 +200,20 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     pub(super) fn is_staged(&self, role: &Object) -> bool {
-        let present = role.get(&self.destination);
-        present.is_some_and(|present| present.get("token_bound_cidrs") == Some(&json!([STAGING_ADDRESS])))
+        let destination_fields = role.get(&self.destination);
+        destination_fields.is_some_and(|destination_fields| {
+            destination_fields.get("token_bound_cidrs") == Some(&json!([STAGING_ADDRESS]))
+        })
     }
 }
 
 /// The same change, for a role through which no one can log in.
 fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
-    let (mut wanted, mut extra) = (change.wanted.clone(), Fields::new());
-    wanted.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
+    let (mut staged_fields, mut extra) = (change.wanted.clone(), Fields::new());
+    staged_fields.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
     // AppRole checks only this list at a login.
-    if wanted.contains_key("role_id") {
-        wanted.insert(
+    if staged_fields.contains_key("role_id") {
+        staged_fields.insert(
             "secret_id_bound_cidrs".to_owned(),
             json!([format!("{STAGING_ADDRESS}/32")]),
         );
@@ -218,7 +224,7 @@ fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
     }
     Change {
         object: change.object.clone(),
-        wanted,
+        wanted: staged_fields,
         decision: change.decision.clone(),
         extra,
         credential: None,

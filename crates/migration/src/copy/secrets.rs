@@ -138,15 +138,15 @@ impl NamespaceCopy<'_> {
         let copies = walk::all(source, is_stopped).map(|item| async move {
             match item? {
                 WalkItem::Secret(name) => source.copy(&name, destination).await,
-                WalkItem::Hidden(folder) => Ok(ImportResult::secret(folder, Outcome::Unreadable)),
+                WalkItem::Hidden(prefix) => Ok(ImportResult::secret(prefix, Outcome::Unreadable)),
             }
         });
         let mut copies = pin!(copies.buffer_unordered(self.run.options.concurrency));
-        let (mut listing, mut to_overwrite, mut result) = (Listing::default(), Vec::new(), Ok(()));
+        let (mut listing, mut conflicts, mut result) = (Listing::default(), Vec::new(), Ok(()));
         // After an error, the running copies finish, because one may have a version undeleted at the source.
-        while let Some(copied) = copies.next().await {
-            match copied {
-                Ok(copied) => to_overwrite.extend(self.record_copy(mount, copied, &mut listing)),
+        while let Some(copy_result) = copies.next().await {
+            match copy_result {
+                Ok(import_result) => conflicts.extend(self.record_copy(mount, import_result, &mut listing)),
                 Err(error) => result = result.and(Err(error)),
             }
             result = result.and(progress.check());
@@ -154,12 +154,13 @@ impl NamespaceCopy<'_> {
             progress.tick();
         }
         result?;
-        if !to_overwrite.is_empty() {
-            let present = Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
-            for (name, conflict) in to_overwrite {
+        if !conflicts.is_empty() {
+            let destination_mount =
+                Source::open(self.destination_server.clone(), &self.source.path, mount).await?;
+            for (name, conflict) in conflicts {
                 progress.check()?;
                 let (status, detail) = self
-                    .overwrite_secret(source, &present, mount, &name, conflict)
+                    .overwrite_secret(source, &destination_mount, mount, &name, conflict)
                     .await?;
                 self.report_secret(mount, &name, status, detail);
             }
@@ -171,17 +172,17 @@ impl NamespaceCopy<'_> {
     fn record_copy(
         &mut self,
         mount: &str,
-        copied: ImportResult,
+        import_result: ImportResult,
         listing: &mut Listing,
     ) -> Option<(String, String)> {
-        listing.destroyed.extend(DestroyedVersions::of(&copied));
+        listing.destroyed.extend(DestroyedVersions::of(&import_result));
         let ImportResult {
             name,
             outcome,
             only_numbers,
             is_new,
             ..
-        } = copied;
+        } = import_result;
         listing.names.insert(&name);
         if !matches!(outcome, Outcome::Copied | Outcome::Alike) {
             listing.reported.insert(&name);
@@ -218,7 +219,7 @@ impl NamespaceCopy<'_> {
     async fn overwrite_secret(
         &mut self,
         source: &Source,
-        present: &Source,
+        destination: &Source,
         mount: &str,
         name: &str,
         conflict: String,
@@ -268,9 +269,9 @@ impl NamespaceCopy<'_> {
         };
         let is_same = async || {
             Ok::<_, ClientError>(
-                read(present)
+                read(destination)
                     .await?
-                    .is_some_and(|here| here.as_bytes() == value.as_bytes()),
+                    .is_some_and(|destination_value| destination_value.as_bytes() == value.as_bytes()),
             )
         };
         let was_same = is_same().await?;
@@ -278,13 +279,13 @@ impl NamespaceCopy<'_> {
             let unparsable = |_| ClientError::Other(format!("{label}: the value is not JSON"));
             let data: &RawValue = serde_json::from_slice(value.as_bytes()).map_err(unparsable)?;
             let options = json!({ "cas": version });
-            let written = match source.has_versions {
+            let write_result = match source.has_versions {
                 true => server.write(&path, &Version { data, options }).await,
                 false => server.write(&path, &data).await,
             };
-            match written {
+            match write_result {
                 Err(ClientError::Invalid(reason)) => return Ok((Status::Rejected, reason)),
-                written => drop(written?),
+                write_result => drop(write_result?),
             }
             if !is_same().await? {
                 return Ok((
@@ -317,8 +318,8 @@ impl NamespaceCopy<'_> {
     /// With `--keep`, the operator accepts that a secret did not move.
     pub(super) fn report_secret(&mut self, mount: &str, name: &str, mut status: Status, detail: String) {
         let path = self.secret_path(mount, name);
-        let is_held = matches!(status, Status::Conflict | Status::Rejected | Status::Unreadable);
-        if is_held && self.run.options.choices.of(&path) == Some(Choice::Keep) {
+        let has_failed = matches!(status, Status::Conflict | Status::Rejected | Status::Unreadable);
+        if has_failed && self.run.options.choices.of(&path) == Some(Choice::Keep) {
             status = Status::Kept;
         }
         self.report.record(Kind::Secret, path, status, detail);

@@ -22,14 +22,14 @@ impl NamespaceCopy<'_> {
         if !self.source.path.is_empty() {
             return Ok(());
         }
-        let mut denied = Vec::new();
+        let mut denied_paths = Vec::new();
         for (path, describe) in SETTINGS {
             let data = match self.source_server.read::<Value>(path).await {
                 Ok(Some(data)) => data,
                 // The source does not have this feature either.
                 Ok(None) | Err(ClientError::Invalid(_)) => continue,
                 Err(ClientError::Denied(_)) => {
-                    denied.push(path);
+                    denied_paths.push(path);
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -44,10 +44,10 @@ impl NamespaceCopy<'_> {
                 );
             }
         }
-        if !denied.is_empty() {
+        if !denied_paths.is_empty() {
             self.report.note(format!(
                 "The source token needs `read` and `sudo` on {}, so it is unknown what is configured there. None of it is copied.",
-                denied.join(", ")
+                denied_paths.join(", ")
             ));
         }
         Ok(())

@@ -45,7 +45,7 @@ impl NamespaceCopy<'_> {
             return Ok(());
         }
         self.report.unsupported_mounts(&self.source);
-        let mut unlisted = Vec::new();
+        let mut unlisted_paths = Vec::new();
         for (directory, feature, restricts) in FEATURES {
             let names = match self.source_server.names_at_once(directory).await {
                 Ok(Some(names)) => names,
@@ -54,7 +54,7 @@ impl NamespaceCopy<'_> {
                     continue;
                 }
                 Ok(None) => {
-                    unlisted.push(full_path(&self.source.path, directory));
+                    unlisted_paths.push(full_path(&self.source.path, directory));
                     continue;
                 }
                 // The source does not have this feature either.
@@ -78,10 +78,10 @@ impl NamespaceCopy<'_> {
             restriction.block_roles(&self.source, &mut self.login_blocks);
         }
         self.report_foreign_members();
-        if !unlisted.is_empty() {
+        if !unlisted_paths.is_empty() {
             self.report.note(format!(
                 "The source token may not list {}. Conclave lacks these features, and enforces nothing that they restrict.",
-                unlisted.join(", ")
+                unlisted_paths.join(", ")
             ));
         }
         Ok(())
@@ -147,7 +147,7 @@ impl Restriction {
     fn block_roles(&self, source: &Namespace, blocks: &mut LoginBlocks) {
         let reason = format!("{} restricts it at the source", self.label);
         let lists =
-            |list: &Option<Vec<String>>, item: &String| list.iter().flatten().any(|listed| listed == item);
+            |list: &Option<Vec<String>>, item: &String| list.iter().flatten().any(|entry| entry == item);
         for (path, mount) in &source.auth_mounts {
             let is_covered = self.enforcement.as_ref().is_none_or(|enforcement| {
                 lists(&enforcement.auth_method_accessors, &mount.accessor)

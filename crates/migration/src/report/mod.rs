@@ -191,9 +191,9 @@ impl Report {
     /// The whole report, without a final newline. The caller escapes it for a terminal.
     pub fn render(&mut self, format: ReportFormat) -> String {
         self.objects
-            .sort_by(|one, other| (one.kind, &one.path).cmp(&(other.kind, &other.path)));
+            .sort_by(|row, other| (row.kind, &row.path).cmp(&(other.kind, &other.path)));
         self.permissions
-            .sort_by(|one, other| (one.kind, &one.path).cmp(&(other.kind, &other.path)));
+            .sort_by(|row, other| (row.kind, &row.path).cmp(&(other.kind, &other.path)));
         match format {
             ReportFormat::Table => text::table(self),
             ReportFormat::Markdown => text::markdown(self),
@@ -212,27 +212,27 @@ impl Report {
             return Err(ClientError::Other(reason.to_owned()));
         }
         let mut mismatches = self.failures(Failure::Mismatch);
-        let mut denied = self.failures(Failure::Denied);
+        let mut denials = self.failures(Failure::Denied);
         let wider = self.verdict_count(Verdict::Wider);
         if wider > 0 {
             mismatches.insert(0, format!("{wider} with wider permissions in Conclave"));
         }
         let unverifiable = self.verdict_count(Verdict::Unverifiable);
         if unverifiable > 0 {
-            let list = if denied.is_empty() {
+            let list = if denials.is_empty() {
                 &mut mismatches
             } else {
-                &mut denied
+                &mut denials
             };
             list.push(format!("{unverifiable} whose permissions cannot be compared"));
         }
         if !mismatches.is_empty() {
-            mismatches.extend(denied);
+            mismatches.extend(denials);
             let reason = format!("Conclave does not match the source: {}", mismatches.join(", "));
             return Err(ClientError::Invalid(reason));
         }
-        if !denied.is_empty() {
-            let reason = format!("the source token may not read everything: {}", denied.join(", "));
+        if !denials.is_empty() {
+            let reason = format!("the source token may not read everything: {}", denials.join(", "));
             return Err(ClientError::Denied(reason));
         }
         Ok(())

@@ -80,7 +80,7 @@ impl Kind {
 
     /// The noun for this many objects.
     pub(super) fn noun(self, count: u64) -> &'static str {
-        let (one, many) = match self {
+        let (singular, many) = match self {
             Self::Namespace => ("namespace", "namespaces"),
             Self::SecretsEngine => ("secrets engine", "secrets engines"),
             Self::AuthMount => ("auth mount", "auth mounts"),
@@ -98,7 +98,7 @@ impl Kind {
             Self::Version => ("version", "versions"),
             Self::Other => ("other object", "other objects"),
         };
-        if count == 1 { one } else { many }
+        if count == 1 { singular } else { many }
     }
 }
 

@@ -77,8 +77,8 @@ fn sections(report: &Report, rows_max: usize) -> Vec<Section> {
             report.omitted_secrets
         )));
     }
-    let mut unsupported = unsupported_mounts(report);
-    unsupported.extend(objects(
+    let mut unsupported_blocks = unsupported_mounts(report);
+    unsupported_blocks.extend(objects(
         report,
         report.objects.iter().filter(is_unsupported).collect(),
         usize::MAX,
@@ -89,7 +89,7 @@ fn sections(report: &Report, rows_max: usize) -> Vec<Section> {
             "Mounts",
             objects(report, report.objects.iter().filter(is_mount).collect(), rows_max),
         ),
-        ("Not supported", unsupported),
+        ("Not supported", unsupported_blocks),
         ("Manual steps", manual_steps(report)),
         ("Needs attention", attention),
         ("Comparison", comparison(report, rows_max)),
@@ -270,14 +270,14 @@ fn one_line(text: &str) -> String {
 }
 
 fn escape_markdown(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
+    let mut output = String::with_capacity(text.len());
     for letter in one_line(text).chars() {
         if "\\`*_[]<>|&~#".contains(letter) {
-            escaped.push('\\');
+            output.push('\\');
         }
-        escaped.push(letter);
+        output.push(letter);
     }
-    escaped
+    output
 }
 
 #[cfg(test)]

@@ -33,7 +33,7 @@ pub(super) fn find(source: &Namespace) -> Vec<UnsupportedMount> {
     });
     let policies: Vec<_> = policies.collect();
     let mounts = engines.chain(methods).map(|(kind, path, mount)| {
-        let mentioning = policies.iter().filter(|(_, text, rules)| {
+        let related_policies = policies.iter().filter(|(_, text, rules)| {
             let names_path = match rules {
                 Some(rules) => rules.iter().any(|rule| names_mount(&rule.path, &path)),
                 None => text.contains(&format!("\"{path}/")),
@@ -42,7 +42,7 @@ pub(super) fn find(source: &Namespace) -> Vec<UnsupportedMount> {
         });
         UnsupportedMount {
             kind,
-            policies: mentioning.map(|(name, ..)| (*name).clone()).collect(),
+            policies: related_policies.map(|(name, ..)| (*name).clone()).collect(),
             path: full_path(&source.path, &path),
             engine: mount.engine.clone(),
         }

@@ -109,7 +109,7 @@ impl Destination {
         secret: ImportSecret<Base64Value>,
         read: impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
     ) -> Result<ImportResult, ClientError> {
-        let mut copying = SecretCopy {
+        let mut secret_copy = SecretCopy {
             to: self,
             secret: ImportSecret {
                 mount: self.mount.clone(),
@@ -124,27 +124,27 @@ impl Destination {
             is_new: self.is_missing,
             held: None,
         };
-        let copied = match copying.run(&read).await {
-            Ok(Outcome::Copied) if self.is_dry_run => copying.check_sizes(&read).await,
-            copied => copied,
+        let copy_result = match secret_copy.run(&read).await {
+            Ok(Outcome::Copied) if self.is_dry_run => secret_copy.check_sizes(&read).await,
+            copy_result => copy_result,
         };
-        let outcome = match copied {
+        let outcome = match copy_result {
             Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
             Err(CopyError::All(error)) => return Err(error),
         };
-        copying.made.sort_unstable();
-        let versions = copying.secret.versions.iter();
-        let destroyed = versions.filter(|version| version.state == SourceVersionState::Destroyed);
-        let destroyed = destroyed.filter_map(|version| version.version);
+        secret_copy.made.sort_unstable();
+        let versions = secret_copy.secret.versions.iter();
+        let destroyed_versions = versions.filter(|version| version.state == SourceVersionState::Destroyed);
+        let destroyed_versions = destroyed_versions.filter_map(|version| version.version);
         Ok(ImportResult {
-            destroyed_at_source: destroyed
-                .filter(|number| copying.made.binary_search(number).is_err())
+            destroyed_at_source: destroyed_versions
+                .filter(|number| secret_copy.made.binary_search(number).is_err())
                 .collect(),
-            name: copying.secret.secret,
+            name: secret_copy.secret.secret,
             kind: None,
-            versions: copying.made,
-            only_numbers: copying.only_numbers,
-            is_new: copying.is_new,
+            versions: secret_copy.made,
+            only_numbers: secret_copy.only_numbers,
+            is_new: secret_copy.is_new,
             outcome,
         })
     }
@@ -158,10 +158,10 @@ impl SecretCopy<'_> {
         if self.to.is_stopped.load(Ordering::Relaxed) {
             return Ok(Outcome::Unfinished);
         }
-        let mut room = None;
+        let mut permit = None;
         // An unversioned secret can only be compared by its value.
         if let [only @ ImportVersion { version: None, .. }] = self.secret.versions.as_mut_slice() {
-            room = Some(self.to.room.acquire().await);
+            permit = Some(self.to.room.acquire().await);
             if self.to.is_stopped.load(Ordering::Relaxed) {
                 return Ok(Outcome::Unfinished);
             }
@@ -174,14 +174,14 @@ impl SecretCopy<'_> {
             self.record_dry_run_versions(self.version_numbers());
             return Ok(Outcome::Copied);
         }
-        let mut wanted = self.predicted_versions();
+        let mut needed_versions = self.predicted_versions();
         // Each request delivers at least one value, or shows that none is needed.
         for _ in 0..self.secret.versions.len() + 2 {
-            if !wanted.is_empty() {
-                if room.is_none() {
-                    room = Some(self.to.room.acquire().await);
+            if !needed_versions.is_empty() {
+                if permit.is_none() {
+                    permit = Some(self.to.room.acquire().await);
                 }
-                self.read_values(&wanted, read).await?;
+                self.read_values(&needed_versions, read).await?;
             }
             let SecretImported {
                 made,
@@ -197,18 +197,18 @@ impl SecretCopy<'_> {
             self.made.extend(made);
             self.is_changed |= changed;
             self.only_numbers = only_numbers;
-            wanted = unsure;
+            needed_versions = unsure;
             if self.to.is_dry_run {
                 // In a dry run, the cluster does not remember which versions it has compared.
-                wanted.retain(|number| !self.was_sent(*number));
-                if wanted.is_empty() {
+                needed_versions.retain(|number| !self.was_sent(*number));
+                if needed_versions.is_empty() {
                     self.record_dry_run_versions(missing);
                 }
             } else {
-                wanted.extend(&missing);
+                needed_versions.extend(&missing);
                 self.missing = missing;
             }
-            if wanted.is_empty() {
+            if needed_versions.is_empty() {
                 let is_copied = !self.made.is_empty() || self.is_changed;
                 return Ok(if is_copied {
                     Outcome::Copied
@@ -235,7 +235,7 @@ impl SecretCopy<'_> {
             if self.to.value_bytes_max.is_none() || !self.made.contains(&number) {
                 continue;
             }
-            let _room = self.to.room.acquire().await;
+            let _permit = self.to.room.acquire().await;
             if self.to.is_stopped.load(Ordering::Relaxed) {
                 return Ok(Outcome::Unfinished);
             }
@@ -256,8 +256,8 @@ impl SecretCopy<'_> {
         let without_value = |number: &u32| {
             let is_hidden =
                 |state| matches!(state, SourceVersionState::Disabled | SourceVersionState::Deleted);
-            let mut all = self.secret.versions.iter();
-            all.any(|version| version.version == Some(*number) && is_hidden(version.state))
+            let mut source_versions = self.secret.versions.iter();
+            source_versions.any(|version| version.version == Some(*number) && is_hidden(version.state))
         };
         let without_value: Vec<u32> = versions.iter().copied().filter(without_value).collect();
         self.only_numbers.extend(without_value);
@@ -280,14 +280,14 @@ impl SecretCopy<'_> {
     }
 
     /// Records whether the secret was new to the cluster.
-    fn record_whether_new(&mut self, answer: &SecretImported) {
-        let new = answer.made.len() + answer.missing.len();
+    fn record_whether_new(&mut self, response: &SecretImported) {
+        let new = response.made.len() + response.missing.len();
         let is_unversioned = self
             .secret
             .versions
             .iter()
             .any(|version| version.version.is_none());
-        self.is_new = new == self.secret.versions.len() && (!is_unversioned || answer.made == [1]);
+        self.is_new = new == self.secret.versions.len() && (!is_unversioned || response.made == [1]);
         if new > 0 && new == self.secret.versions.len() {
             self.to.new_in_a_row.fetch_add(1, Ordering::Relaxed);
         } else {
@@ -297,13 +297,13 @@ impl SecretCopy<'_> {
 
     /// Sends the secret with the values that have been read so far.
     async fn send(&mut self) -> Result<SecretImported, CopyError> {
-        let sent = self
+        let sent_versions = self
             .secret
             .versions
             .iter()
             .filter(|version| version.value.is_some());
-        let numbers: Vec<u32> = sent.filter_map(|version| version.version).collect();
-        let answer = self.to.client.import_secret(&self.secret).await;
+        let numbers: Vec<u32> = sent_versions.filter_map(|version| version.version).collect();
+        let response = self.to.client.import_secret(&self.secret).await;
         for version in &mut self.secret.versions {
             if version.value.take().is_some() && self.to.is_dry_run {
                 // Mark the version as compared.
@@ -311,7 +311,7 @@ impl SecretCopy<'_> {
             }
         }
         let is_first = !self.is_answered;
-        let answer = answer.map_err(|error| match cluster_error(error) {
+        let response = response.map_err(|error| match cluster_error(error) {
             // The first request may also be rejected for the secret's metadata, so only later ones blame the
             // version.
             CopyError::Secret(Outcome::Refused(reason))
@@ -325,10 +325,10 @@ impl SecretCopy<'_> {
             halt => halt,
         })?;
         if is_first {
-            self.record_whether_new(&answer);
+            self.record_whether_new(&response);
             self.is_answered = true;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     fn was_sent(&self, number: u32) -> bool {
@@ -339,11 +339,11 @@ impl SecretCopy<'_> {
     /// Reads as many of the needed values as fit into one request.
     async fn read_values(
         &mut self,
-        wanted: &[u32],
+        needed_versions: &[u32],
         read: &impl AsyncFn(u32) -> Result<Plaintext, CopyError>,
     ) -> Result<(), CopyError> {
         let (mut bytes, mut values) = (0, 0);
-        for &number in wanted {
+        for &number in needed_versions {
             let versions = &mut self.secret.versions;
             let Some(version) = versions
                 .iter_mut()
@@ -357,7 +357,10 @@ impl SecretCopy<'_> {
             if version.state != SourceVersionState::Enabled && !is_to_recover {
                 continue;
             }
-            let value = match self.held.take_if(|(held, _)| *held == number) {
+            let value = match self
+                .held
+                .take_if(|(deferred_number, _)| *deferred_number == number)
+            {
                 Some((_, value)) => value,
                 None => read(number).await?,
             };
@@ -381,10 +384,10 @@ impl SecretCopy<'_> {
 const SENT_MARKER: &str = "compared";
 
 /// A version with this number and state, and no other attributes.
-pub fn version(number: u32, written: &str, state: SourceVersionState) -> ImportVersion<Base64Value> {
+pub fn version(number: u32, write_time: &str, state: SourceVersionState) -> ImportVersion<Base64Value> {
     ImportVersion {
         version: Some(number),
-        written: written.to_owned(),
+        written: write_time.to_owned(),
         state,
         value: None,
         description: String::new(),

@@ -40,11 +40,14 @@ impl DestroyedVersions {
         let metadata = cluster
             .read::<Metadata>(&self.url_path(mount, "metadata")?)
             .await?;
-        let present = metadata
+        let destination_versions = metadata
             .and_then(|metadata| metadata.versions)
             .unwrap_or_default();
-        self.versions
-            .retain(|number| present.get(number).is_some_and(|version| !version.destroyed));
+        self.versions.retain(|number| {
+            destination_versions
+                .get(number)
+                .is_some_and(|version| !version.destroyed)
+        });
         Ok(())
     }
 

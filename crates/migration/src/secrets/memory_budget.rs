@@ -27,8 +27,8 @@ impl MemoryBudget {
     /// Waits until the budget allows the values of one more secret.
     pub(super) async fn acquire(&self) -> SemaphorePermit<'_> {
         let kib = self.expected_kib.load(Ordering::Relaxed).clamp(1, BUDGET_KIB);
-        let entered = self.kib.acquire_many(kib).await;
-        entered.expect("the semaphore is never closed")
+        let permit = self.kib.acquire_many(kib).await;
+        permit.expect("the semaphore is never closed")
     }
 
     /// Updates the estimate with a secret's actual size.

@@ -128,19 +128,23 @@ impl Source {
         stream::unfold(Some(begin), move |walk| async move {
             let (mut secrets, mut page) = walk?;
             while secrets.is_empty() {
-                let (number, listed, before) = page?;
+                let (number, listed_count, before) = page?;
                 match self.next_page(number, before).await {
-                    Ok(found) => {
-                        let listed = listed + found.secrets.len();
-                        page = match PageEnd::after(found.secrets.len(), listed, found.total_count) {
-                            PageEnd::More => Some((number + 1, listed, Some(found.end_marker()))),
+                    Ok(response) => {
+                        let listed_count = listed_count + response.secrets.len();
+                        page = match PageEnd::after(
+                            response.secrets.len(),
+                            listed_count,
+                            response.total_count,
+                        ) {
+                            PageEnd::More => Some((number + 1, listed_count, Some(response.end_marker()))),
                             PageEnd::Complete => None,
                             PageEnd::Incomplete => {
                                 self.has_shifted.set(true);
                                 None
                             }
                         };
-                        secrets = found.secrets;
+                        secrets = response.secrets;
                     }
                     Err(error) => return Some((Err(error), None)),
                 }
@@ -197,7 +201,7 @@ impl Source {
             .iter()
             .filter(|version| version.state == SourceVersionState::Enabled);
         let readable = readable.filter_map(|version| version.version).max();
-        let wanted = ImportSecret {
+        let request = ImportSecret {
             mount: String::new(),
             secret: name,
             source: format!("{}/{}", self.region, self.project),
@@ -207,7 +211,7 @@ impl Source {
             versions,
             dry_run: false,
         };
-        to.copy(wanted, async |version| self.value(&secret.id, version).await)
+        to.copy(request, async |version| self.value(&secret.id, version).await)
             .await
     }
 
@@ -220,29 +224,29 @@ impl Source {
         }
         const ALL_STATUSES: &str =
             "status=enabled&status=disabled&status=scheduled_for_deletion&status=deleted";
-        let (mut all, mut at_first) = (Vec::new(), None);
+        let (mut all_versions, mut initial_count) = (Vec::new(), None);
         for page in 1.. {
             let path = format!(
                 "{}/{id}/versions?{ALL_STATUSES}&page={page}&page_size={PAGE_SIZE}",
                 self.secrets
             );
-            let answer = self.http.get(&path).await.map_err(source_error)?;
+            let response = self.http.get(&path).await.map_err(source_error)?;
             let Versions {
                 versions,
                 total_count,
-            } = answer.expect().map_err(source_error)?;
-            if *at_first.get_or_insert(total_count) != total_count {
+            } = response.expect().map_err(source_error)?;
+            if *initial_count.get_or_insert(total_count) != total_count {
                 return Err(CopyError::Secret(changed_at_source()));
             }
-            let end = PageEnd::after(versions.len(), all.len() + versions.len(), total_count);
-            all.extend(versions);
+            let end = PageEnd::after(versions.len(), all_versions.len() + versions.len(), total_count);
+            all_versions.extend(versions);
             match end {
                 PageEnd::More => {}
                 PageEnd::Complete => break,
                 PageEnd::Incomplete => return Err(CopyError::Secret(changed_at_source())),
             }
         }
-        Ok(all)
+        Ok(all_versions)
     }
 
     async fn value(&self, id: &str, version: u32) -> Result<Plaintext, CopyError> {
@@ -254,18 +258,21 @@ impl Source {
             data_crc32: Option<u32>,
         }
         let path = format!("{}/{id}/versions/{version}/access", self.secrets);
-        let answer = self.http.get(&path).await.map_err(source_error)?;
-        if !answer.status.is_success() {
-            return Err(source_error(answer.refusal()));
+        let response = self.http.get(&path).await.map_err(source_error)?;
+        if !response.status.is_success() {
+            return Err(source_error(response.refusal()));
         }
-        let accessed: AccessResponse<'_> = answer.read().map_err(source_error)?;
-        let mut value = Zeroizing::new(vec![0; accessed.data.len() / 4 * 3 + 3]);
-        let length = STANDARD.decode_slice(accessed.data, &mut value).ok();
-        let broken = |what: &str| CopyError::Secret(Outcome::Refused(format!("version {version}: {what}")));
-        value.truncate(length.ok_or_else(|| broken("the source returned data that is not valid base64"))?);
+        let payload: AccessResponse<'_> = response.read().map_err(source_error)?;
+        let mut value = Zeroizing::new(vec![0; payload.data.len() / 4 * 3 + 3]);
+        let length = STANDARD.decode_slice(payload.data, &mut value).ok();
+        let corrupt_error =
+            |reason: &str| CopyError::Secret(Outcome::Refused(format!("version {version}: {reason}")));
+        value.truncate(
+            length.ok_or_else(|| corrupt_error("the source returned data that is not valid base64"))?,
+        );
         let is_whole = |crc32: u32| crc32 == crc32fast::hash(&value);
-        if !accessed.data_crc32.is_none_or(is_whole) {
-            return Err(broken(
+        if !payload.data_crc32.is_none_or(is_whole) {
+            return Err(corrupt_error(
                 "the source returned data that does not match its checksum",
             ));
         }
@@ -307,7 +314,7 @@ impl Secret {
     fn full_name(&self) -> String {
         match self.path.trim_matches('/') {
             "" => self.name.clone(),
-            folder => format!("{folder}/{}", self.name),
+            prefix => format!("{prefix}/{}", self.name),
         }
     }
 
@@ -404,12 +411,12 @@ mod tests {
                 ExpiryAction::DeleteForAWeek
             )
         );
-        let found = |json: &str| {
+        let import_version = |json: &str| {
             serde_json::from_str::<Version>(json)
                 .expect("a version")
                 .to_import_version()
         };
-        for (said, state) in [
+        for (fields, state) in [
             (r#""status":"enabled""#, SourceVersionState::Enabled),
             (r#""status":"disabled""#, SourceVersionState::Disabled),
             (
@@ -423,9 +430,9 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                found(&format!(r#"{{"revision":1,{said}}}"#)).state,
+                import_version(&format!(r#"{{"revision":1,{fields}}}"#)).state,
                 state,
-                "{said}"
+                "{fields}"
             );
         }
     }

@@ -74,12 +74,12 @@ impl Source {
     pub async fn open(server: Server, namespace: &str, mount: &str) -> Result<Self, ClientError> {
         let name = mount.trim_matches('/');
         let mounts = server.mounts().await?;
-        let Some(mounted) = mounts.secret.get(&format!("{name}/")) else {
+        let Some(mount_entry) = mounts.secret.get(&format!("{name}/")) else {
             let reason =
                 format!("the source shows no mount {name:?} to this token; check --mount and --namespace");
             return Err(ClientError::NotFound(reason));
         };
-        let engine = mounted["type"].as_str().unwrap_or_default();
+        let engine = mount_entry["type"].as_str().unwrap_or_default();
         // `generic` is the original name of KV v1.
         if !matches!(engine, "kv" | "generic") {
             let reason = format!("{name:?} at the source is not a KV mount: its type is {engine:?}");
@@ -88,11 +88,11 @@ impl Source {
         let unaddressable = || ClientError::Invalid(format!("{name:?} is not a valid mount path"));
         let mut source = Self {
             path: encode_path(name).ok_or_else(unaddressable)?,
-            id: match mounted["accessor"].as_str() {
+            id: match mount_entry["accessor"].as_str() {
                 None | Some("") => full_path(namespace, name),
                 Some(accessor) => accessor.to_owned(),
             },
-            has_versions: mounted["options"]["version"] == "2",
+            has_versions: mount_entry["options"]["version"] == "2",
             rules: Some(KvSettings::default()),
             can_look_up_token: server.is_token_valid().await?,
             undeletions: None,
@@ -109,12 +109,12 @@ impl Source {
     }
 
     /// Lists one page of a folder. Returns `None` if the token may not list it.
-    pub async fn list(&self, folder: &str, after: &str) -> Result<Option<Page>, ClientError> {
-        let Some(folder) = encode_path(folder) else {
+    pub async fn list(&self, prefix: &str, after: &str) -> Result<Option<Page>, ClientError> {
+        let Some(prefix) = encode_path(prefix) else {
             return Ok(None);
         };
         let metadata = if self.has_versions { "metadata/" } else { "" };
-        let path = format!("{}/{metadata}{folder}", self.path);
+        let path = format!("{}/{metadata}{prefix}", self.path);
         match self.server.list(&path, after).await {
             Err(ClientError::Denied(_)) => self.check_token().await.map(|()| None),
             page => page.map(Some),
@@ -137,11 +137,11 @@ impl Source {
             let reason = "its name is not valid in a Vault path".to_owned();
             return Ok(ImportResult::secret(name, Outcome::Refused(reason)));
         };
-        let found = match self.has_versions {
+        let secret = match self.has_versions {
             true => self.metadata(name, &path).await,
             false => Ok(self.describe_kv_v1_secret(name)),
         };
-        let secret = match found {
+        let secret = match secret {
             Ok(secret) => secret,
             Err(CopyError::Secret(outcome)) => {
                 if outcome == Outcome::Unreadable {
@@ -151,16 +151,17 @@ impl Source {
             }
             Err(CopyError::All(error)) => return Err(error),
         };
-        let deleted = secret.versions.iter();
-        let deleted = deleted.filter(|version| version.state == SourceVersionState::Recoverable);
-        let deleted: Vec<u32> = deleted.filter_map(|version| version.version).collect();
+        let deleted_versions = secret.versions.iter();
+        let deleted_versions =
+            deleted_versions.filter(|version| version.state == SourceVersionState::Recoverable);
+        let deleted_versions: Vec<u32> = deleted_versions.filter_map(|version| version.version).collect();
         let read = async |version: u32| {
             if !self.has_versions {
                 return self.value(&format!("{}/{path}", self.path)).await;
             }
             let path = format!("{}/data/{path}?version={version}", self.path);
             let value = match &self.undeletions {
-                Some(undeletions) if deleted.contains(&version) => {
+                Some(undeletions) if deleted_versions.contains(&version) => {
                     self.while_undeleted(&**undeletions, name, version, self.value(&path))
                         .await
                 }
@@ -173,16 +174,16 @@ impl Source {
                 halt => halt,
             })
         };
-        let imported = to.copy(secret, read).await?;
-        if imported.outcome == Outcome::Unreadable {
+        let import_result = to.copy(secret, read).await?;
+        if import_result.outcome == Outcome::Unreadable {
             self.check_token().await?;
         }
-        Ok(imported)
+        Ok(import_result)
     }
 
     async fn metadata(&self, name: &str, path: &str) -> Result<ImportSecret<Base64Value>, CopyError> {
-        let found = self.server.read(&format!("{}/metadata/{path}", self.path)).await;
-        let metadata: Metadata = found
+        let metadata = self.server.read(&format!("{}/metadata/{path}", self.path)).await;
+        let metadata: Metadata = metadata
             .map_err(source_error)?
             .ok_or_else(|| CopyError::Secret(changed_at_source()))?;
         let now = Timestamp::now();
@@ -198,22 +199,22 @@ impl Source {
     }
 
     fn import_version(&self, number: u32, version: &Version, now: Timestamp) -> ImportVersion<Base64Value> {
-        let mut found = version.to_import_version(number, now);
-        if found.state == SourceVersionState::Deleted && self.undeletions.is_some() {
-            found.state = SourceVersionState::Recoverable;
+        let mut import_version = version.to_import_version(number, now);
+        if import_version.state == SourceVersionState::Deleted && self.undeletions.is_some() {
+            import_version.state = SourceVersionState::Recoverable;
         }
-        found
+        import_version
     }
 
     fn import_metadata(&self, metadata: &Metadata) -> ImportMetadata {
-        let said = |number: u32| Some(number).filter(|number| *number > 0);
+        let nonzero = |number: u32| Some(number).filter(|number| *number > 0);
         let rules = &metadata.rules;
         let lifetime_ms = duration_ms(&rules.delete_version_after);
         ImportMetadata {
             custom: metadata.custom_metadata.clone().unwrap_or_default(),
             changes: metadata.current_metadata_version,
             metadata_check_and_set_required: metadata.metadata_cas_required,
-            keep_versions: said(rules.max_versions),
+            keep_versions: nonzero(rules.max_versions),
             keep_versions_in_force: effective_max_versions(rules, self.rules.as_ref()),
             check_and_set_required: rules.cas_required,
             on_end: match lifetime_ms {
@@ -259,23 +260,23 @@ impl Source {
             #[serde(borrow)]
             data: Option<&'a RawValue>,
         }
-        let answer = self.server.get(path).await.map_err(source_error)?;
-        if !answer.status.is_success() {
-            return Err(source_error(answer.refusal()));
+        let response = self.server.get(path).await.map_err(source_error)?;
+        if !response.status.is_success() {
+            return Err(source_error(response.refusal()));
         }
-        let mut found: ValueResponse<'_> = answer.read().map_err(source_error)?;
+        let mut body: ValueResponse<'_> = response.read().map_err(source_error)?;
         if self.has_versions
-            && let Some(around) = found.data
+            && let Some(envelope) = body.data
         {
             let unclear = |_| {
                 CopyError::Secret(Outcome::Refused(
                     "the source returned a value that cannot be parsed".to_owned(),
                 ))
             };
-            found = serde_json::from_str(around.get()).map_err(unclear)?;
+            body = serde_json::from_str(envelope.get()).map_err(unclear)?;
         }
         // Some servers have versions without data.
-        let data = found.data.map_or("{}", RawValue::get);
+        let data = body.data.map_or("{}", RawValue::get);
         let object = Object::parse(data.as_bytes());
         let object = object.map_err(|error| CopyError::Secret(Outcome::Refused(error.to_string())))?;
         Ok(object.into_value())
@@ -290,25 +291,26 @@ impl KvSettings {
 
     /// Whether both have the same effect.
     pub fn is_same(&self, other: &Self) -> bool {
-        let nothing = |text: &str| matches!(text, "" | "0s");
-        let (own, others) = (&self.delete_version_after, &other.delete_version_after);
+        let is_unset = |text: &str| matches!(text, "" | "0s");
+        let (ttl, others) = (&self.delete_version_after, &other.delete_version_after);
         self.max_versions == other.max_versions
             && self.cas_required == other.cas_required
-            && (own == others || nothing(own) && nothing(others))
+            && (ttl == others || is_unset(ttl) && is_unset(others))
     }
 }
 
 impl Version {
     fn to_import_version(&self, number: u32, now: Timestamp) -> ImportVersion<Base64Value> {
-        let ends: Option<Timestamp> = self.deletion_time.parse().ok();
-        let state = match ends {
+        let deletion_time: Option<Timestamp> = self.deletion_time.parse().ok();
+        let state = match deletion_time {
             _ if self.destroyed => SourceVersionState::Destroyed,
-            Some(ends) if ends <= now => SourceVersionState::Deleted,
+            Some(deletion_time) if deletion_time <= now => SourceVersionState::Deleted,
             _ => SourceVersionState::Enabled,
         };
-        let ends = ends.filter(|_| state == SourceVersionState::Enabled);
+        let deletion_time = deletion_time.filter(|_| state == SourceVersionState::Enabled);
         ImportVersion {
-            expires_ms: ends.and_then(|ends| u64::try_from(ends.as_millisecond()).ok()),
+            expires_ms: deletion_time
+                .and_then(|deletion_time| u64::try_from(deletion_time.as_millisecond()).ok()),
             on_end: ExpiryAction::Delete,
             ..destination::version(number, &self.created_time, state)
         }
@@ -317,10 +319,10 @@ impl Version {
 
 /// A secret's effective `max_versions`: the greater of its own and its mount's. `None` if the mount's is
 /// unknown, so that the import destroys no version.
-fn effective_max_versions(own: &KvSettings, store: Option<&KvSettings>) -> Option<u32> {
-    Some(match own.max_versions.max(store?.max_versions) {
+fn effective_max_versions(secret_settings: &KvSettings, store: Option<&KvSettings>) -> Option<u32> {
+    Some(match secret_settings.max_versions.max(store?.max_versions) {
         0 => DEFAULT_MAX_VERSIONS,
-        said => said,
+        max_versions => max_versions,
     })
 }
 
@@ -368,9 +370,13 @@ mod tests {
                 Some(1_780_272_001_500),
             ),
         ] {
-            let found = version(deleted, destroyed).to_import_version(3, now);
-            assert_eq!((found.state, found.expires_ms), (state, expires_ms), "{deleted}");
-            assert_eq!(found.written, "2026-01-01T00:00:00.123456789Z");
+            let import_version = version(deleted, destroyed).to_import_version(3, now);
+            assert_eq!(
+                (import_version.state, import_version.expires_ms),
+                (state, expires_ms),
+                "{deleted}"
+            );
+            assert_eq!(import_version.written, "2026-01-01T00:00:00.123456789Z");
         }
         assert_eq!(duration_ms("768h0m1.5s"), Some(2_764_801_500));
         assert_eq!(duration_ms("0s"), None);

@@ -60,32 +60,32 @@ impl Source {
         version: u32,
         read: impl Future<Output = Result<Plaintext, CopyError>>,
     ) -> Result<Plaintext, CopyError> {
-        let refused = |error| match error {
+        let to_copy_error = |error| match error {
             ClientError::Denied(_) => {
                 let reason = "the source token may not undelete it and delete it again";
                 CopyError::Secret(Outcome::Refused(reason.to_owned()))
             }
             error => source_error(error),
         };
-        let of_folder = |reason| CopyError::All(ClientError::Other(reason));
+        let journal_error = |reason| CopyError::All(ClientError::Other(reason));
         let versions = [version];
         // The version is already deleted, so this only tests the permission.
-        let tried = self.change("delete", secret, &versions).await;
-        tried.map_err(refused)?;
+        let probe_result = self.change("delete", secret, &versions).await;
+        probe_result.map_err(to_copy_error)?;
         undeletions
             .before_undelete(secret, &versions)
             .await
-            .map_err(of_folder)?;
+            .map_err(journal_error)?;
         let value = match self.change("undelete", secret, &versions).await {
             Ok(()) => read.await,
             // The undelete may have taken effect despite the error.
-            Err(error) => Err(refused(error)),
+            Err(error) => Err(to_copy_error(error)),
         };
         if let Err(error) = self.change("delete", secret, &versions).await {
             let reason = format!("{secret}: version {version} could not be deleted again: {error}");
             return Err(CopyError::All(ClientError::Unavailable(reason)));
         }
-        undeletions.after_delete(secret).map_err(of_folder)?;
+        undeletions.after_delete(secret).map_err(journal_error)?;
         value
     }
 

@@ -41,7 +41,7 @@ pub fn all<'a>(
             return None;
         }
         match walk.next().await {
-            Ok(found) => found.map(|found| (Ok(found), Some(walk))),
+            Ok(item) => item.map(|item| (Ok(item), Some(walk))),
             Err(error) => Some((Err(error), None)),
         }
     })
@@ -81,17 +81,17 @@ impl Walk<'_> {
                 let Some(part) = self.unlisted.pop() else { break };
                 self.listing.push(list(self.source, part).boxed_local());
             }
-            let listed = match self.found.is_empty() {
+            let listing = match self.found.is_empty() {
                 true => self.listing.next().await,
                 // Poll the listings without waiting, so that they progress while queued secrets are copied.
                 false => self.listing.next().now_or_never().flatten(),
             };
-            if let Some(listed) = listed {
-                let Listing { found, unlisted } = listed?;
+            if let Some(listing) = listing {
+                let Listing { found, unlisted } = listing?;
                 self.found.extend(found);
                 self.unlisted.extend(unlisted);
-            } else if let Some(found) = self.found.pop_front() {
-                return Ok(Some(found));
+            } else if let Some(item) = self.found.pop_front() {
+                return Ok(Some(item));
             } else if self.unlisted.is_empty() {
                 return Ok(None);
             }
@@ -111,7 +111,7 @@ async fn list(source: &Source, part: PendingPage) -> Result<Listing, ClientError
             unlisted: Vec::new(),
         });
     };
-    let mut listed = Listing {
+    let mut listing = Listing {
         found: VecDeque::new(),
         unlisted: Vec::new(),
     };
@@ -119,17 +119,17 @@ async fn list(source: &Source, part: PendingPage) -> Result<Listing, ClientError
         let name = format!("{folder}{name}");
         // A folder that no URL can address is reported like a secret.
         if name.ends_with('/') && encode_path(&name).is_some() {
-            listed.unlisted.push(PendingPage {
+            listing.unlisted.push(PendingPage {
                 folder: name,
                 after: String::new(),
             });
         } else {
-            listed.found.push_back(WalkItem::Secret(name));
+            listing.found.push_back(WalkItem::Secret(name));
         }
     }
-    listed.unlisted.reverse();
+    listing.unlisted.reverse();
     if let Some(after) = page.last {
-        listed.unlisted.insert(0, PendingPage { folder, after });
+        listing.unlisted.insert(0, PendingPage { folder, after });
     }
-    Ok(listed)
+    Ok(listing)
 }

@@ -83,7 +83,7 @@ pub fn mount(entry: &Value, is_auth: bool) -> Fields {
 
 /// The fields of any object but a mount.
 pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, ClientError> {
-    let malformed = || ClientError::Other(format!("{}: cannot parse the server's response", object.path()));
+    let parse_error = || ClientError::Other(format!("{}: cannot parse the server's response", object.path()));
     match object {
         Object::Namespace(_) => {
             fields = to_fields(&json!({"custom_metadata": fields.get("custom_metadata")}))
@@ -91,13 +91,13 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
         Object::Policy(_) => fields = policy(&fields),
         Object::PasswordPolicy(_) => fields.retain(|name, _| name == "policy"),
         Object::Entity(_) => {
-            let mut entity: Entity = from_fields(fields).ok_or_else(malformed)?;
-            entity.aliases.sort_by(|one, other| one.id.cmp(&other.id));
+            let mut entity: Entity = from_fields(fields).ok_or_else(parse_error)?;
+            entity.aliases.sort_by(|alias, other| alias.id.cmp(&other.id));
             entity.policies = entity.policies.iter().map(|name| name.to_lowercase()).collect();
             fields = to_fields(&entity);
         }
         Object::Group(_) => {
-            let mut group: Group = from_fields(fields).ok_or_else(malformed)?;
+            let mut group: Group = from_fields(fields).ok_or_else(parse_error)?;
             group.alias.take_if(|alias| alias.id.is_empty());
             group.policies = group.policies.iter().map(|name| name.to_lowercase()).collect();
             if !group.is_external() {
@@ -110,8 +110,8 @@ pub(super) fn object(object: &Object, mut fields: Fields) -> Result<Fields, Clie
             // A token role omits these when they are not set.
             fields.entry("token_bound_cidrs").or_insert(Value::Null);
             fields.entry("token_num_uses").or_insert(Value::Null);
-            for (deprecated, current) in DEPRECATED_ROLE_FIELDS {
-                if let Some(value) = fields.remove(deprecated)
+            for (old_name, current) in DEPRECATED_ROLE_FIELDS {
+                if let Some(value) = fields.remove(old_name)
                     && fields.get(current).is_none_or(is_unset)
                     && !is_unset(&value)
                 {

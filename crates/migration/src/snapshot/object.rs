@@ -70,13 +70,13 @@ impl Object {
         encode(&self.path())
     }
 
-    /// Reads it from a server, in the form that [`Self::get`] returns. `within` needs to have its mount.
-    pub async fn read(&self, server: &Server, within: &Namespace) -> Result<Option<Fields>, ClientError> {
+    /// Reads it from a server, in the form that [`Self::get`] returns. `namespace` needs to have its mount.
+    pub async fn read(&self, server: &Server, namespace: &Namespace) -> Result<Option<Fields>, ClientError> {
         let path = self.url_path()?;
         let (table, mount) = match self {
             Self::SecretMount(mount) => ("sys/mounts", mount),
             Self::AuthMount(mount) => ("sys/auth", mount),
-            _ => return self.read_path(server, &path, within).await,
+            _ => return self.read_path(server, &path, namespace).await,
         };
         let mut table: Fields = server.read(table).await?.unwrap_or_default();
         match table.remove(&format!("{mount}/")) {
@@ -109,7 +109,7 @@ impl Object {
         &self,
         server: &Server,
         path: &str,
-        within: &Namespace,
+        namespace: &Namespace,
     ) -> Result<Option<Fields>, ClientError> {
         let mut fields = match server.read::<Fields>(path).await {
             Ok(Some(fields)) => fields,
@@ -118,7 +118,7 @@ impl Object {
             other => return other,
         };
         if let Self::Role { mount, .. } = self
-            && within
+            && namespace
                 .auth_mounts
                 .get(mount)
                 .is_some_and(|mount| mount.engine == "approle")
@@ -243,7 +243,7 @@ impl Mount {
 
 /// A mount with the same accessor keeps its configuration and roles.
 fn put_mount(mounts: &mut BTreeMap<String, Mount>, path: &str, fields: Option<Fields>) {
-    let former = mounts.remove(path);
+    let previous_mount = mounts.remove(path);
     let Some(mut settings) = fields else { return };
     let mut text = |name: &str| {
         let value = settings.remove(name).unwrap_or_default();
@@ -254,21 +254,21 @@ fn put_mount(mounts: &mut BTreeMap<String, Mount>, path: &str, fields: Option<Fi
         .iter()
         .filter_map(|name| settings.remove_entry(*name))
         .collect();
-    let former = former.filter(|former| former.accessor == accessor);
+    let previous_mount = previous_mount.filter(|previous_mount| previous_mount.accessor == accessor);
     let mount = Mount {
         engine,
         accessor,
         settings,
         flags,
-        ..former.unwrap_or_default()
+        ..previous_mount.unwrap_or_default()
     };
     mounts.insert(path.to_owned(), mount);
 }
 
-fn put<T>(all: &mut BTreeMap<String, T>, name: &str, value: Option<T>) {
+fn put<T>(map: &mut BTreeMap<String, T>, name: &str, value: Option<T>) {
     match value {
-        Some(value) => drop(all.insert(name.to_owned(), value)),
-        None => drop(all.remove(name)),
+        Some(value) => drop(map.insert(name.to_owned(), value)),
+        None => drop(map.remove(name)),
     }
 }
 

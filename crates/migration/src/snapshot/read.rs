@@ -188,13 +188,13 @@ impl Reader<'_> {
     /// Reads objects concurrently, and records a gap for each that the token may not read or no URL can address.
     async fn read(
         &mut self,
-        what: &str,
+        path: &str,
         objects: Vec<Object>,
         gap: impl Fn(&Object) -> Gap,
     ) -> Result<(), ClientError> {
         let step = format!(
             "reading {} of {}",
-            full_path(&self.namespace.path, what),
+            full_path(&self.namespace.path, path),
             self.side
         );
         self.progress.start(step, objects.len());
@@ -206,17 +206,17 @@ impl Reader<'_> {
                 progress.tick();
                 (object, fields)
             });
-            let mut found = Vec::new();
+            let mut results = Vec::new();
             let mut reads = reads.buffer_unordered(self.concurrency);
             while let Some((object, fields)) = reads.next().await {
-                found.push(match fields {
+                results.push(match fields {
                     Err(ClientError::Denied(_)) => (object, None),
                     Err(_) if object.url_path().is_err() => (object, None),
                     fields => (object, Some(fields?)),
                 });
             }
             drop(reads);
-            for (object, fields) in found {
+            for (object, fields) in results {
                 match fields {
                     Some(fields) => object.set(&mut self.namespace, fields),
                     None => drop(self.namespace.gaps.insert(gap(object))),
@@ -234,10 +234,10 @@ impl Namespace {
     /// The names of the policies that roles, entities and groups have, and `default`.
     pub fn named_policies(&self) -> BTreeSet<String> {
         let roles = self.auth_mounts.values().flat_map(|mount| mount.roles.values());
-        let of_entities = self.entities.values().flat_map(|entity| &entity.policies);
-        let of_groups = self.groups.values().flat_map(|group| &group.policies);
+        let entity_policies = self.entities.values().flat_map(|entity| &entity.policies);
+        let group_policies = self.groups.values().flat_map(|group| &group.policies);
         let mut names: BTreeSet<String> = roles.flat_map(role_policies).collect();
-        names.extend(of_entities.chain(of_groups).cloned());
+        names.extend(entity_policies.chain(group_policies).cloned());
         names.insert("default".to_owned());
         names
     }

@@ -35,9 +35,9 @@ impl Exporter<'_> {
         let first_leaf = page.records.first().map_or(0, |record| record.leaf);
         loop {
             if let (Some(progress), Some(last)) = (&progress, page.records.last()) {
-                let done = last.leaf.saturating_sub(first_leaf);
-                progress.set_position(done, request.size.saturating_sub(first_leaf));
-                progress.set_message(format!("exporting: {done} entries"));
+                let position = last.leaf.saturating_sub(first_leaf);
+                progress.set_position(position, request.size.saturating_sub(first_leaf));
+                progress.set_message(format!("exporting: {position} entries"));
             }
             for mut record in page.records {
                 if !needs_name && !scope.selects(&record.action, &record.outcome) {
@@ -96,8 +96,8 @@ impl Exporter<'_> {
         let Some(store) = store else {
             return self.client.audit_export(request).await;
         };
-        let mut in_store = SecretExportRequest::default();
-        (in_store.store, in_store.page) = (store.clone(), request.clone());
-        self.client.audit_export_secret(&in_store).await
+        let mut secret_request = SecretExportRequest::default();
+        (secret_request.store, secret_request.page) = (store.clone(), request.clone());
+        self.client.audit_export_secret(&secret_request).await
     }
 }

@@ -122,7 +122,7 @@ impl Export {
                 has_node_gaps: false,
                 summary: ExportSummary::default(),
             };
-            let written = if is_partial {
+            let bundle_file = if is_partial {
                 Some(exporter.write_partial(file).await?)
             } else if secrets::are_selected(selection) {
                 exporter.write_secrets(file, &selections).await?
@@ -131,7 +131,7 @@ impl Export {
                 let header = exporter.header(&checkpoint)?;
                 exporter.write_complete(file, header).await?
             };
-            let Some(file) = written else {
+            let Some(file) = bundle_file else {
                 if can_be_repeated {
                     continue;
                 }
@@ -175,34 +175,38 @@ impl Exporter<'_> {
     }
 
     /// Builds the header of a bundle without a secret, and notes the checkpoint in the summary.
-    fn header(&mut self, signed: &AuditCheckpoint) -> Result<BundleHeader, CliError> {
+    fn header(&mut self, signed_checkpoint: &AuditCheckpoint) -> Result<BundleHeader, CliError> {
         let AuditSelection {
             since_ms, until_ms, ..
         } = *self.selection;
-        let checkpoint = Checkpoint::read_unverified(&signed.checkpoint).map_err(unverifiable)?;
+        let checkpoint = Checkpoint::read_unverified(&signed_checkpoint.checkpoint).map_err(unverifiable)?;
         let time_ms = checkpoint.roots.time_ms;
         if since_ms.is_some_and(|since_ms| since_ms > time_ms) {
             return Err(CliError::Usage("--since is in the future".to_owned()));
         }
-        if self.summary.unsigned_by != signed.unsigned_by {
-            warn_about_missing_signatures(self.format, signed);
-            self.summary.unsigned_by.clone_from(&signed.unsigned_by);
+        if self.summary.unsigned_by != signed_checkpoint.unsigned_by {
+            warn_about_missing_signatures(self.format, signed_checkpoint);
+            self.summary
+                .unsigned_by
+                .clone_from(&signed_checkpoint.unsigned_by);
         }
-        self.summary.size = signed.size;
+        self.summary.size = signed_checkpoint.size;
         self.summary.since_ms = since_ms;
         self.summary.until_ms = until_ms.map_or(time_ms, |until_ms| until_ms.min(time_ms));
         self.summary.pruned_until_ms = pruned_until_ms(&checkpoint, since_ms);
-        let continues = self.previous_size.zip(signed.consistency_proof.clone());
+        let consistency_proof = self
+            .previous_size
+            .zip(signed_checkpoint.consistency_proof.clone());
         Ok(BundleHeader {
             conclave_audit_bundle: FORMAT,
-            checkpoint: signed.checkpoint.clone(),
+            checkpoint: signed_checkpoint.checkpoint.clone(),
             secret: None,
             since_ms,
             until_ms,
             leaves: None,
             place_proof: Vec::new(),
             pruned: None,
-            continues: continues.map(|(size, proof)| ConsistencyProof { size, proof }),
+            continues: consistency_proof.map(|(size, proof)| ConsistencyProof { size, proof }),
             scope: BundleScope {
                 actions: self.selection.actions.clone(),
                 outcome: self.selection.outcome.clone(),
@@ -268,8 +272,8 @@ fn unverifiable(reason: impl std::fmt::Display) -> CliError {
 
 /// The log size in a checkpoint file. The signature is left to `audit verify`.
 fn size_of_checkpoint(path: &Path) -> Result<u64, CliError> {
-    let named = |error: &dyn std::fmt::Display| CliError::Invalid(format!("{}: {error}", path.display()));
-    let note = text::read(path, NOTE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
-    let checkpoint = Checkpoint::read_unverified(&note).map_err(|error| named(&error))?;
+    let with_path = |error: &dyn std::fmt::Display| CliError::Invalid(format!("{}: {error}", path.display()));
+    let note = text::read(path, NOTE_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
+    let checkpoint = Checkpoint::read_unverified(&note).map_err(|error| with_path(&error))?;
     Ok(checkpoint.roots.size)
 }

@@ -50,17 +50,17 @@ impl Exporter<'_> {
         };
         let mut bundle = BundleWriter::begin(file, &header)?;
         let mut verifier = Verifier::of_own(header).map_err(unverifiable)?;
-        let (mut coverage, mut omitted) = (AuditCoverage::default(), 0);
+        let (mut coverage, mut omitted_count) = (AuditCoverage::default(), 0);
         loop {
             coverage.merge(page.coverage);
             // Entries from the checkpoint's last millisecond may follow it, so they are not counted.
             let is_earlier = |time_ms: u64| time_ms < self.summary.until_ms;
-            let found = page.records.iter().map(|found| &found.entry);
-            omitted += found.clone().filter(|entry| is_earlier(entry.time_ms)).count();
-            let ids: Vec<String> = found.map(|entry| entry.id.clone()).collect();
+            let entries = page.records.iter().map(|search_entry| &search_entry.entry);
+            omitted_count += entries.clone().filter(|entry| is_earlier(entry.time_ms)).count();
+            let ids: Vec<String> = entries.map(|entry| entry.id.clone()).collect();
             if !ids.is_empty() {
                 for record in self.entries(ids).await? {
-                    omitted = omitted.saturating_sub(usize::from(is_earlier(record.time_ms)));
+                    omitted_count = omitted_count.saturating_sub(usize::from(is_earlier(record.time_ms)));
                     verifier.add(&record);
                     bundle.add(&record)?;
                 }
@@ -85,17 +85,17 @@ impl Exporter<'_> {
         }
         (self.summary.records, self.summary.partial) = (report.records, true);
         self.summary.gaps = other_gaps(&coverage);
-        self.summary.notices = notices(coverage, omitted);
+        self.summary.notices = notices(coverage, omitted_count);
         Ok(file)
     }
 }
 
-fn notices(coverage: AuditCoverage, omitted: usize) -> Vec<String> {
+fn notices(coverage: AuditCoverage, omitted_count: usize) -> Vec<String> {
     let mut notices = coverage.notices;
     notices.extend(coverage.identities_since_ms.map(unknown_identities_warning));
-    if omitted > 0 {
+    if omitted_count > 0 {
         notices.push(format!(
-            "WARNING: {omitted} matching entries are not exported, because they were pruned from the log or are \
+            "WARNING: {omitted_count} matching entries are not exported, because they were pruned from the log or are \
              older than its proofs."
         ));
     }

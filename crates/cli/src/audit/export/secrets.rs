@@ -45,25 +45,28 @@ impl Exporter<'_> {
         };
         self.note_plan(&request.selections, &plan)?;
         let common = self.header(&plan.checkpoint)?;
-        let mut done = 0;
+        let mut exported_count = 0;
         for batch in plan.secrets.chunks(SECRETS_PER_BATCH) {
             let Some(receipts) = self.receipts(batch).await? else {
                 return Ok(None);
             };
             let mut receipts = receipts.into_iter();
             for secret in batch {
-                progress.set_position(done, plan.secrets.len() as u64);
-                progress.set_message(format!("Exported {done} of {} secrets", plan.secrets.len()));
+                progress.set_position(exported_count, plan.secrets.len() as u64);
+                progress.set_message(format!(
+                    "Exported {exported_count} of {} secrets",
+                    plan.secrets.len()
+                ));
                 let mut header = common.clone();
                 header.secret = Some(secret.secret.clone());
                 header.place_proof.clone_from(&secret.place_proof);
                 header.scope.store.clone_from(&secret.store);
                 header.scope.receipts = receipts.by_ref().take(secret.receipts.len()).collect();
                 match self.write_complete(file, header).await? {
-                    Some(written) => file = written,
+                    Some(bundle_file) => file = bundle_file,
                     None => return Ok(None),
                 }
-                done += 1;
+                exported_count += 1;
             }
         }
         Ok(Some(file))
@@ -79,8 +82,8 @@ impl Exporter<'_> {
                 "Only entries about secrets are exported, not those about a whole mount, such as listings.";
             self.summary.notices.push(notice.to_owned());
         }
-        let counted = selections.iter().zip(&plan.matches);
-        for (selection, _) in counted.filter(|(_, matches)| **matches == 0) {
+        let match_counts = selections.iter().zip(&plan.matches);
+        for (selection, _) in match_counts.filter(|(_, matches)| **matches == 0) {
             let name = selection.secret.as_deref().unwrap_or_default();
             let mounts = if selection.implies_default_mount() {
                 "the secret/ mount; use --mount, --namespace or --all-mounts for others"
@@ -153,7 +156,7 @@ impl Exporter<'_> {
             header.secret = Some(name);
             header.place_proof = checkpoint.place_proof.unwrap_or_default();
             match self.write_complete(file, header).await? {
-                Some(written) => file = written,
+                Some(bundle_file) => file = bundle_file,
                 None => return Ok(None),
             }
         }
@@ -164,9 +167,9 @@ impl Exporter<'_> {
         &self,
         selections: &[AuditSelection],
     ) -> Result<BTreeSet<String>, CliError> {
-        let requested = selections.iter().filter_map(|selection| selection.secret.clone());
+        let selected_names = selections.iter().filter_map(|selection| selection.secret.clone());
         let (patterns, mut names): (BTreeSet<String>, BTreeSet<String>) =
-            requested.partition(|name| name.contains('*'));
+            selected_names.partition(|name| name.contains('*'));
         let mut request = AuditListRequest {
             since_ms: self.selection.since_ms,
             until_ms: self.selection.until_ms,
@@ -176,9 +179,11 @@ impl Exporter<'_> {
         // Search the audit log, because a listing would miss deleted secrets.
         while !patterns.is_empty() {
             let page = self.client.audit_list(&request).await?;
-            let in_default_mount = page.records.into_iter().filter(|record| record.store.is_none());
-            let found = in_default_mount.filter_map(|record| record.secret);
-            names.extend(found.filter(|name| patterns.iter().any(|pattern| matches_glob(pattern, name))));
+            let default_mount_records = page.records.into_iter().filter(|record| record.store.is_none());
+            let secret_names = default_mount_records.filter_map(|record| record.secret);
+            names.extend(
+                secret_names.filter(|name| patterns.iter().any(|pattern| matches_glob(pattern, name))),
+            );
             request.cursor = page.next;
             if request.cursor.is_none() {
                 break;

@@ -96,12 +96,12 @@ impl Webhook {
         let mut queue = EventQueue::start(follower, self.batch_events_max);
         while queue.fill().await {
             let batch = queue.batch(self.batch_bytes_max);
-            let accepted = if batch.is_empty() {
+            let accepted_count = if batch.is_empty() {
                 0
             } else {
                 self.deliver(&batch).await?
             };
-            if let (Some(after), Some(cursor)) = (queue.remove(accepted), &mut cursor) {
+            if let (Some(after), Some(cursor)) = (queue.remove(accepted_count), &mut cursor) {
                 cursor.store(after, queue.log_name())?;
             }
         }
@@ -120,8 +120,8 @@ impl Webhook {
             let id = &batch[rejection.accepted].id;
             match rejection.status {
                 Some(StatusCode::GONE) => {
-                    let refused = format!("the webhook rejected event {id} permanently (410 Gone)");
-                    return Err(CliError::Invalid(refused));
+                    let message = format!("the webhook rejected event {id} permanently (410 Gone)");
+                    return Err(CliError::Invalid(message));
                 }
                 Some(StatusCode::PAYLOAD_TOO_LARGE) if batch.len() > 1 => {
                     self.batch_bytes_max = body.len().min(self.batch_bytes_max) / 2;
@@ -133,8 +133,8 @@ impl Webhook {
                 }
                 _ => {}
             }
-            let requested = rejection.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
-            let wait = jittered(backoff.pause()).max(requested);
+            let retry_after = rejection.retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
+            let wait = jittered(backoff.pause()).max(retry_after);
             let (reason, seconds) = (rejection.reason, wait.as_secs_f32());
             print_stderr(&format!(
                 "Event {id} was not accepted: {reason}. Retrying in {seconds:.1} s."
@@ -209,7 +209,7 @@ impl BodyFormat {
     }
 
     fn encode(&self, batch: &[&Event]) -> String {
-        let joined = || {
+        let join_events = || {
             batch
                 .iter()
                 .map(|event| &*event.json)
@@ -217,8 +217,8 @@ impl BodyFormat {
                 .join(",")
         };
         match self {
-            Self::CloudEvent => joined(),
-            Self::CloudEventBatch => format!("[{}]", joined()),
+            Self::CloudEvent => join_events(),
+            Self::CloudEventBatch => format!("[{}]", join_events()),
             Self::SplunkHec { .. } => splunk::encode(batch),
             Self::ElasticBulk => elastic::encode(batch),
         }

@@ -102,7 +102,7 @@ impl WebhookOptions {
 
     fn http_client(&self, address: &Url, timeout: Duration) -> Result<reqwest::Client, CliError> {
         let trust = ServerTrust::from_file(self.webhook_ca.as_deref());
-        let mut tls = trust.map_err(|fault| CliError::Invalid(fault.to_string()))?.tls();
+        let mut tls = trust.map_err(|error| CliError::Invalid(error.to_string()))?.tls();
         if let (Some(certificate), Some(key)) = (&self.webhook_client_cert, &self.webhook_client_key) {
             let resolver = ReloadingCertificate::read(certificate, key);
             tls.client_auth_cert_resolver =

@@ -47,11 +47,11 @@ impl EventQueue {
         let log_name = Arc::new(OnceLock::new());
         let shared_log_name = log_name.clone();
         let reader = tokio::spawn(async move {
-            while let Some(followed) = follower.next().await? {
+            while let Some(stream_item) = follower.next().await? {
                 if let Some(log_name) = follower.log_name() {
                     shared_log_name.get_or_init(|| log_name.to_owned());
                 }
-                if sender.send(Item::from(followed)).await.is_err() {
+                if sender.send(Item::from(stream_item)).await.is_err() {
                     break;
                 }
             }
@@ -123,14 +123,14 @@ impl EventQueue {
 const EVENT_OVERHEAD_BYTES: usize = 200;
 
 impl From<Followed> for Item {
-    fn from(followed: Followed) -> Self {
+    fn from(stream_item: Followed) -> Self {
         Self {
-            after: followed.after,
-            event: followed.event.map(|received| Event {
-                source: received.event.source,
-                id: received.event.id,
-                time: received.event.time,
-                json: received.json,
+            after: stream_item.after,
+            event: stream_item.event.map(|message| Event {
+                source: message.event.source,
+                id: message.event.id,
+                time: message.event.time,
+                json: message.json,
             }),
         }
     }

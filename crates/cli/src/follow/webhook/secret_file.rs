@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 /// Reads a text file into memory that is wiped.
 pub fn read(path: &Path, limit_bytes: u64) -> Result<Zeroizing<String>, CliError> {
     let text = text::read(path, limit_bytes).map(Zeroizing::new);
-    text.map_err(|fault| CliError::Invalid(fault.to_string()))
+    text.map_err(|error| CliError::Invalid(error.to_string()))
 }
 
 /// Warns if every local user can access the file. For compatibility, this is not an error. `risk` is what its

@@ -64,8 +64,8 @@ impl Vault {
     pub(super) async fn copy_whole_server(&self, format: Format) -> Result<(), CliError> {
         let (report_format, output) = self.whole.formats(format)?;
         let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
-        let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
-        let http = KeyedClient::of_server(&self.address, authority, self.allow_http, timeout)?;
+        let (ca_path, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
+        let http = KeyedClient::of_server(&self.address, ca_path, self.allow_http, timeout)?;
         let source = Server::new(http.following_redirects(), &token, &self.namespace)?;
         let client = self.connection.client()?;
 
@@ -91,40 +91,40 @@ impl Vault {
             open_undelete_log: self.undelete.is_some().then_some(open_journal),
         };
         let mut report = Report::new(self.dry_run);
-        let (ended, has_started) = {
+        let (run_result, has_started) = {
             let (bar, has_started) = (Progress::start(format, "connecting".to_owned()), Cell::new(false));
-            let show = |step: &str, done: u64, total: u64| {
+            let show = |step: &str, position: u64, total: u64| {
                 has_started.set(true);
-                if done == 0 {
+                if position == 0 {
                     // A new step has its own estimate.
                     bar.set_position(0, 0);
                 }
-                bar.set_position(done, total);
+                bar.set_position(position, total);
                 if bar.is_shown() {
                     // The source chose the names in it.
                     let step = step.escape_debug();
-                    bar.set_message(if done == 0 {
+                    bar.set_message(if position == 0 {
                         step.to_string()
                     } else {
-                        format!("{step}: {done}")
+                        format!("{step}: {position}")
                     });
                 }
             };
             let is_stopped = AtomicBool::new(false);
             let steps = Steps::new(&show, &is_stopped);
-            let copying = copy::copy_all(&source, &client, &options, &steps, &mut report);
-            (run_until_signal(copying, &is_stopped).await?, has_started.get())
+            let import = copy::copy_all(&source, &client, &options, &steps, &mut report);
+            (run_until_signal(import, &is_stopped).await?, has_started.get())
         };
-        if ended.is_err() {
+        if run_result.is_err() {
             report.mark_interrupted();
         }
-        if has_started || ended.is_ok() {
+        if has_started || run_result.is_ok() {
             output.write_line(&report.render(report_format))?;
         }
         for journal in journals.take() {
             journal.report_leftovers(format)?;
         }
-        Ok(ended.and_then(|()| report.result())?)
+        Ok(run_result.and_then(|()| report.result())?)
     }
 }
 
@@ -148,7 +148,7 @@ impl WholeServer {
             return Ok(Credentials::default());
         };
         let text =
-            text::read(path, CREDENTIALS_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
+            text::read(path, CREDENTIALS_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
         Credentials::parse(&Zeroizing::new(text))
             .map_err(|reason| CliError::Invalid(format!("{}: {reason}", path.display())))
     }

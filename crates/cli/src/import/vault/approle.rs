@@ -25,26 +25,26 @@ const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities:
     has a restricting policy, the copied role grants more than the original.";
 
 pub(super) async fn copy(
-    there: &Server,
-    mounts_there: &Mounts,
-    here: &TargetCluster,
+    source: &Server,
+    source_mounts: &Mounts,
+    destination: &TargetCluster,
     is_dry_run: bool,
     report: &mut Report,
 ) -> Result<(), CliError> {
     let servers = Servers {
-        there,
-        here: &here.server,
+        there: source,
+        here: &destination.server,
         is_dry_run,
     };
-    let (mounts, accessors) = servers.prepare_mounts(mounts_there, report).await?;
+    let (mounts, accessors) = servers.prepare_mounts(source_mounts, report).await?;
     let mut policies = PolicyCopier::new(servers, accessors);
     policies.copy_all(report).await?;
     let mut roles = RoleCopier {
         servers,
         default: policies.compare_default(report).await?,
         policies,
-        entities_there: EntityLookup::new(there),
-        entities_here: EntityLookup::new(&here.server),
+        entities_there: EntityLookup::new(source),
+        entities_here: EntityLookup::new(&destination.server),
         are_entities_unchecked: false,
         is_default_used: false,
         reduced_roles: Vec::new(),
@@ -94,23 +94,23 @@ impl Servers<'_> {
     /// Creates the AppRole mounts that have roles, and pairs the auth mounts that have the same path and type on both servers.
     async fn prepare_mounts(
         &self,
-        mounts_there: &Mounts,
+        source_mounts: &Mounts,
         report: &mut Report,
     ) -> Result<(Vec<AppRoleMount>, AccessorMap), CliError> {
-        let accessor = |mounted: &Value| mounted["accessor"].as_str().unwrap_or_default().to_owned();
+        let accessor = |mount_entry: &Value| mount_entry["accessor"].as_str().unwrap_or_default().to_owned();
         let mut approle_mounts = Vec::new();
-        for (mount, there) in mounts_there
+        for (mount, source_mount) in source_mounts
             .auth
             .iter()
-            .filter(|(_, mounted)| mounted["type"] == "approle")
+            .filter(|(_, mount_entry)| mount_entry["type"] == "approle")
         {
             let mount = mount.trim_end_matches('/');
-            let folder = encode_path(mount).map(|path| format!("auth/{path}/role"));
-            let roles = match &folder {
-                Some(folder) => self.there.names(folder).await?,
+            let roles_path = encode_path(mount).map(|path| format!("auth/{path}/role"));
+            let roles = match &roles_path {
+                Some(roles_path) => self.there.names(roles_path).await?,
                 None => None,
             };
-            let (Some(folder), Some(roles)) = (folder, roles) else {
+            let (Some(roles_path), Some(roles)) = (roles_path, roles) else {
                 report.note(format!(
                     "Roles of auth/{mount} were left out: the source token may not list them."
                 ));
@@ -118,30 +118,33 @@ impl Servers<'_> {
             };
             if roles.is_empty() {
                 report.note(format!("auth/{mount} was left out: it has no roles."));
-            } else if self.ensure_auth_mount(mount, there, report).await? {
+            } else if self.ensure_auth_mount(mount, source_mount, report).await? {
                 approle_mounts.push(AppRoleMount {
                     name: mount.to_owned(),
-                    folder,
+                    folder: roles_path,
                     roles,
-                    accessor_there: accessor(there),
+                    accessor_there: accessor(source_mount),
                     accessor_here: None,
                 });
             }
         }
-        let mounts_here = self.here.mounts().await?;
+        let destination_mounts = self.here.mounts().await?;
         let mut accessors = AccessorMap::default();
         for mount in &mut approle_mounts {
-            mount.accessor_here = mounts_here.auth.get(&format!("{}/", mount.name)).map(accessor);
+            mount.accessor_here = destination_mounts
+                .auth
+                .get(&format!("{}/", mount.name))
+                .map(accessor);
             // A placeholder that remains if a dry run has not created the mount.
             accessors.insert(&mount.accessor_there, &mount.accessor_there);
         }
-        for (path, there) in &mounts_there.auth {
-            if let Some(here) = mounts_here
+        for (path, source_mount) in &source_mounts.auth {
+            if let Some(destination_mount) = destination_mounts
                 .auth
                 .get(path)
-                .filter(|here| here["type"] == there["type"])
+                .filter(|destination_mount| destination_mount["type"] == source_mount["type"])
             {
-                accessors.insert(&accessor(there), &accessor(here));
+                accessors.insert(&accessor(source_mount), &accessor(destination_mount));
             }
         }
         Ok((approle_mounts, accessors))
@@ -152,37 +155,37 @@ impl Servers<'_> {
     async fn ensure_auth_mount(
         &self,
         mount: &str,
-        there: &Value,
+        source_mount: &Value,
         report: &mut Report,
     ) -> Result<bool, CliError> {
         let mounts = self.here.mounts().await?;
         let (name, path) = (format!("auth/{mount}"), encode_path(mount).unwrap_or_default());
-        let here = mounts.auth.get(&format!("{mount}/"));
-        let token_type = type_of_tokens(there);
-        let outcome = match here {
-            Some(mounted) if mounted["type"] != "approle" => {
+        let destination_mount = mounts.auth.get(&format!("{mount}/"));
+        let token_type = type_of_tokens(source_mount);
+        let outcome = match destination_mount {
+            Some(mount_entry) if mount_entry["type"] != "approle" => {
                 Outcome::Differs("a different auth method is enabled at this path".to_owned())
             }
-            Some(mounted) if type_of_tokens(mounted) != token_type => Outcome::Differs(format!(
+            Some(mount_entry) if type_of_tokens(mount_entry) != token_type => Outcome::Differs(format!(
                 "its token type is different, so its roles were not copied; the source has token_type={token_type}"
             )),
-            _ => match self.mount_ttls(&path, there, here).await? {
-                (there, None) => {
-                    let mut wanted = json!({"type": "approle", "config": there});
-                    wanted["config"]["token_type"] = token_type.into();
-                    self.create(&format!("sys/auth/{path}"), &wanted).await?
+            _ => match self.mount_ttls(&path, source_mount, destination_mount).await? {
+                (source_ttls, None) => {
+                    let mut request = json!({"type": "approle", "config": source_ttls});
+                    request["config"]["token_type"] = token_type.into();
+                    self.create(&format!("sys/auth/{path}"), &request).await?
                 }
-                (there, Some(here)) if there == here => return Ok(true),
-                (there, Some(_)) => Outcome::Differs(format!(
+                (source_ttls, Some(destination_ttls)) if source_ttls == destination_ttls => return Ok(true),
+                (source_ttls, Some(_)) => Outcome::Differs(format!(
                     "its token TTLs are different, so its roles were not copied; the source has default_lease_ttl={} \
                      max_lease_ttl={}",
-                    there.default_lease_ttl, there.max_lease_ttl
+                    source_ttls.default_lease_ttl, source_ttls.max_lease_ttl
                 )),
             },
         };
-        let is_there = outcome == Outcome::Copied;
+        let is_created = outcome == Outcome::Copied;
         report.record(&ImportResult::other("login", name, outcome))?;
-        Ok(is_there)
+        Ok(is_created)
     }
 
     /// The TTLs of a mount at the source and at the destination. They include the server-wide defaults if the
@@ -190,16 +193,16 @@ impl Servers<'_> {
     async fn mount_ttls(
         &self,
         path: &str,
-        there: &Value,
-        here: Option<&Value>,
+        source_mount: &Value,
+        destination_mount: Option<&Value>,
     ) -> Result<(MountTtls, Option<MountTtls>), ClientError> {
-        let in_force = format!("sys/mounts/auth/{path}/tune");
-        match self.there.read(&in_force).await {
-            Ok(Some(there)) if here.is_none() => Ok((there, None)),
-            Ok(Some(there)) => Ok((there, self.here.read(&in_force).await?)),
+        let tune_path = format!("sys/mounts/auth/{path}/tune");
+        match self.there.read(&tune_path).await {
+            Ok(Some(source_ttls)) if destination_mount.is_none() => Ok((source_ttls, None)),
+            Ok(Some(source_ttls)) => Ok((source_ttls, self.here.read(&tune_path).await?)),
             Ok(None) | Err(ClientError::Denied(_)) => Ok((
-                MountTtls::from_mount_entry(there),
-                here.map(MountTtls::from_mount_entry),
+                MountTtls::from_mount_entry(source_mount),
+                destination_mount.map(MountTtls::from_mount_entry),
             )),
             Err(error) => Err(error),
         }
@@ -218,13 +221,15 @@ impl Servers<'_> {
         let lists = warnings
             .iter()
             .filter_map(|warning| warning.split_once("unrecognized parameters: ["));
-        let ignored = lists.flat_map(|(_, list)| list.trim_end_matches(']').split(' '));
-        let ignored: Vec<&str> = ignored.filter(|field| !is_same(&body[*field], None)).collect();
-        Ok(match ignored[..] {
+        let ignored_fields = lists.flat_map(|(_, list)| list.trim_end_matches(']').split(' '));
+        let ignored_fields: Vec<&str> = ignored_fields
+            .filter(|field| !is_same(&body[*field], None))
+            .collect();
+        Ok(match ignored_fields[..] {
             [] => Outcome::Copied,
             _ => Outcome::Differs(format!(
                 "it was copied without these unsupported fields: {}",
-                ignored.join(", ")
+                ignored_fields.join(", ")
             )),
         })
     }
@@ -270,32 +275,32 @@ impl RoleCopier<'_> {
     }
 
     async fn copy(&mut self, mount: &AppRoleMount, name: &str, path: &str) -> Result<Outcome, ClientError> {
-        let mut there = match read_role(self.servers.there, path).await {
+        let mut source_role = match read_role(self.servers.there, path).await {
             Ok(Some(role)) => role,
             Ok(None) => return Ok(changed_at_source()),
             Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
             Err(error) => return Err(error),
         };
-        let here = match read_role(self.servers.here, path).await {
+        let destination_role = match read_role(self.servers.here, path).await {
             // A dry run has not created the mount.
             Err(ClientError::NotFound(_)) => None,
-            found => found?,
+            role => role?,
         };
-        let obstacle = self.may_grant_more(mount, name, &there).await?;
-        let here = match (here, obstacle) {
+        let obstacle = self.may_grant_more(mount, name, &source_role).await?;
+        let destination_role = match (destination_role, obstacle) {
             (None, Some(reason)) => return Ok(Outcome::Refused(reason)),
             (Some(_), Some(reason)) => {
                 return Ok(Outcome::Differs(format!("it may grant more here: {reason}")));
             }
             (None, None) => {
-                there.retain(|_, value| !value.is_null());
-                return self.servers.create(path, &there.into()).await;
+                source_role.retain(|_, value| !value.is_null());
+                return self.servers.create(path, &source_role.into()).await;
             }
-            (Some(here), None) => here,
+            (Some(destination_role), None) => destination_role,
         };
-        let others: Vec<&str> = here
+        let others: Vec<&str> = destination_role
             .iter()
-            .filter(|(field, value)| !is_same(value, there.get(*field)))
+            .filter(|(field, value)| !is_same(value, source_role.get(*field)))
             .map(|(field, _)| field.as_str())
             .collect();
         Ok(match others.as_slice() {
@@ -312,25 +317,27 @@ impl RoleCopier<'_> {
         role: &Map<String, Value>,
     ) -> Result<Option<String>, ClientError> {
         // `policies` is the field's name in older servers.
-        let named = ["token_policies", "policies"].map(|field| role.get(field).and_then(Value::as_array));
-        let named: Vec<&str> = named
+        let policy_names =
+            ["token_policies", "policies"].map(|field| role.get(field).and_then(Value::as_array));
+        let policy_names: Vec<&str> = policy_names
             .into_iter()
             .flatten()
             .flatten()
             .filter_map(Value::as_str)
             .collect();
-        let mut own_rules = Vec::new();
-        for name in named.iter().filter(|name| !BUILT_IN.contains(name)) {
+        let mut role_rules = Vec::new();
+        for name in policy_names.iter().filter(|name| !BUILT_IN.contains(name)) {
             let policy = self.policies.copy(name).await?;
             if !matches!(policy.outcome, Outcome::Alike | Outcome::Copied) {
                 return Ok(Some(format!(
                     "the role uses policy {name:?}, which is missing or different in this cluster"
                 )));
             }
-            own_rules.extend(policy.rules.iter().flatten().cloned());
+            role_rules.extend(policy.rules.iter().flatten().cloned());
         }
-        let mut rules = own_rules.clone();
-        if named.contains(&DEFAULT) || role.get("token_no_default_policy") != Some(&Value::Bool(true)) {
+        let mut rules = role_rules.clone();
+        if policy_names.contains(&DEFAULT) || role.get("token_no_default_policy") != Some(&Value::Bool(true))
+        {
             self.is_default_used = true;
             rules.extend(self.default.rules.iter().cloned());
             if self.default.is_unparsable
@@ -338,7 +345,7 @@ impl RoleCopier<'_> {
                     .default
                     .lost
                     .iter()
-                    .any(|lost| loss_may_grant_more(lost, &rules))
+                    .any(|lost_rule| loss_may_grant_more(lost_rule, &rules))
             {
                 return Ok(Some(
                     "the policy \"default\" restricts it there; write the same text here".to_owned(),
@@ -346,25 +353,25 @@ impl RoleCopier<'_> {
             }
         }
         let role_id = role.get("role_id").and_then(Value::as_str).unwrap_or_default();
-        self.loses_restriction_with_entity(mount, name, role_id, &own_rules, &rules)
+        self.loses_restriction_with_entity(mount, name, role_id, &role_rules, &rules)
             .await
     }
 
-    /// `own_rules` are those of the policies that the role names, and `rules` also those of `default`.
+    /// `role_rules` are those of the policies that the role names, and `rules` also those of `default`.
     async fn loses_restriction_with_entity(
         &mut self,
         mount: &AppRoleMount,
         name: &str,
         role_id: &str,
-        own_rules: &[RuleOutline],
+        role_rules: &[RuleOutline],
         rules: &[RuleOutline],
     ) -> Result<Option<String>, ClientError> {
-        let templated = || {
-            own_rules
+        let templated_rules = || {
+            role_rules
                 .iter()
                 .filter(|rule| depends_on_entity(rule, &mount.accessor_there))
         };
-        let templated_restriction = templated()
+        let templated_restriction = templated_rules()
             .find(|rule| loss_may_grant_more(rule, rules))
             .map(|rule| {
                 format!(
@@ -372,7 +379,7 @@ impl RoleCopier<'_> {
                     rule.path
                 )
             });
-        let there = match self.entities_there.find(&mount.accessor_there, role_id).await {
+        let source_entity = match self.entities_there.find(&mount.accessor_there, role_id).await {
             Ok(Some(entity)) => entity,
             Ok(None) => return Ok(None),
             Err(ClientError::Denied(_) | ClientError::NotFound(_)) => {
@@ -384,24 +391,35 @@ impl RoleCopier<'_> {
             }
             Err(error) => return Err(error),
         };
-        let here = match &mount.accessor_here {
+        let destination_entity = match &mount.accessor_here {
             Some(accessor) => self.entities_here.find(accessor, role_id).await?,
             None => None,
         };
         const REMEDY: &str = "create its entity, alias and groups here, and import again";
-        if there.is_disabled && !here.as_ref().is_some_and(|here| here.is_disabled) {
+        if source_entity.is_disabled
+            && !destination_entity
+                .as_ref()
+                .is_some_and(|entity| entity.is_disabled)
+        {
             return Ok(Some(format!("its entity is disabled there; {REMEDY}")));
         }
         if templated_restriction.is_some() {
             return Ok(templated_restriction);
         }
-        let mut is_reduced = templated().next().is_some();
+        let mut is_reduced = templated_rules().next().is_some();
         let is_lost = |policy: &&String| {
-            *policy != DEFAULT && !here.as_ref().is_some_and(|here| here.policies.contains(*policy))
+            *policy != DEFAULT
+                && !destination_entity
+                    .as_ref()
+                    .is_some_and(|entity| entity.policies.contains(*policy))
         };
-        for policy in there.policies.iter().filter(is_lost) {
-            let lost = self.policies.copy(policy).await?.rules.as_ref();
-            if lost.is_none_or(|lost| lost.iter().any(|lost| loss_may_grant_more(lost, rules))) {
+        for policy in source_entity.policies.iter().filter(is_lost) {
+            let lost_rules = self.policies.copy(policy).await?.rules.as_ref();
+            if lost_rules.is_none_or(|lost_rules| {
+                lost_rules
+                    .iter()
+                    .any(|lost_rule| loss_may_grant_more(lost_rule, rules))
+            }) {
                 return Ok(Some(format!(
                     "the policy {policy:?} of its entity or groups restricts it there; {REMEDY}"
                 )));
@@ -417,14 +435,14 @@ impl RoleCopier<'_> {
 
 impl MountTtls {
     /// Reads the TTLs from a mount table entry, where 0 means the server-wide default.
-    fn from_mount_entry(mounted: &Value) -> Self {
-        Self::deserialize(&mounted["config"]).unwrap_or_default()
+    fn from_mount_entry(mount_entry: &Value) -> Self {
+        Self::deserialize(&mount_entry["config"]).unwrap_or_default()
     }
 }
 
 /// The `token_type` in an auth mount's entry of the mount table.
-fn type_of_tokens(mounted: &Value) -> &str {
-    mounted["config"]["token_type"]
+fn type_of_tokens(mount_entry: &Value) -> &str {
+    mount_entry["config"]["token_type"]
         .as_str()
         .unwrap_or("default-service")
 }
@@ -440,9 +458,9 @@ async fn read_role(server: &Server, path: &str) -> Result<Option<Map<String, Val
 }
 
 /// Compares two field values, treating all spellings of "unset" as equal.
-fn is_same(here: &Value, there: Option<&Value>) -> bool {
-    let there = there.unwrap_or(&Value::Null);
-    let says_nothing = |value: &Value| match value {
+fn is_same(destination: &Value, source: Option<&Value>) -> bool {
+    let source = source.unwrap_or(&Value::Null);
+    let is_unset = |value: &Value| match value {
         Value::Null | Value::Bool(false) => true,
         Value::String(text) => matches!(text.as_str(), "" | "default"),
         Value::Number(number) => number.as_f64() == Some(0.0),
@@ -450,5 +468,5 @@ fn is_same(here: &Value, there: Option<&Value>) -> bool {
         Value::Object(fields) => fields.is_empty(),
         Value::Bool(true) => false,
     };
-    here == there || says_nothing(here) && says_nothing(there)
+    destination == source || is_unset(destination) && is_unset(source)
 }

@@ -91,17 +91,19 @@ pub(super) fn depends_on_entity(rule: &RuleOutline, accessor: &str) -> bool {
     !rule.selectors().all(is_set_by_login)
 }
 
-/// Whether a token with the rules `kept` may gain a permission by losing the rule `lost`. An ordinary rule restricts too
+/// Whether a token with `remaining_rules` may gain a permission by losing `lost_rule`. An ordinary rule restricts too
 /// where it is the more specific one: it then hides the capabilities of the wider rule.
-pub(super) fn loss_may_grant_more(lost: &RuleOutline, kept: &[RuleOutline]) -> bool {
-    let mut overlapping = kept.iter().filter(|rule| *rule != lost && rule.may_overlap(lost));
-    overlapping.any(|rule| {
+pub(super) fn loss_may_grant_more(lost_rule: &RuleOutline, remaining_rules: &[RuleOutline]) -> bool {
+    let mut overlapping_rules = remaining_rules
+        .iter()
+        .filter(|rule| *rule != lost_rule && rule.may_overlap(lost_rule));
+    overlapping_rules.any(|rule| {
         let has_more = rule
             .capabilities
             .iter()
-            .any(|name| !lost.capabilities.contains(name));
+            .any(|name| !lost_rule.capabilities.contains(name));
         // Capabilities of rules for the same path add up.
-        lost.is_restrictive || (rule.path != lost.path && has_more)
+        lost_rule.is_restrictive || (rule.path != lost_rule.path && has_more)
     })
 }
 
@@ -117,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_rule_restricts_by_denying_constraining_or_being_more_specific() {
-        let kept = [rule("kv/app/*", r#"capabilities = ["read", "update"]"#)];
+        let remaining_rules = [rule("kv/app/*", r#"capabilities = ["read", "update"]"#)];
         for (path, body, restricts) in [
             ("kv/app/db", r#"capabilities = ["deny"]"#, true),
             ("kv/app/*", r#"capabilities = ["deny"]"#, true),
@@ -137,7 +139,7 @@ mod tests {
             ("kv/other", r#"capabilities = ["deny"]"#, false),
         ] {
             assert_eq!(
-                loss_may_grant_more(&rule(path, body), &kept),
+                loss_may_grant_more(&rule(path, body), &remaining_rules),
                 restricts,
                 "{path} {body}"
             );

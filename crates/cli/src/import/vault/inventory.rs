@@ -37,13 +37,13 @@ pub(super) async fn report_not_copied(
     scope: &ImportScope<'_>,
     report: &mut Report,
 ) -> Result<(), ClientError> {
-    let mut unlisted = Vec::new();
+    let mut unlisted_kinds = Vec::new();
     let (mounts, is_complete) = match mount_tables {
         Some(tables) => tables,
         None => source.all_mounts().await?,
     };
     if !is_complete {
-        unlisted.push("mounts that the token has no access to");
+        unlisted_kinds.push("mounts that the token has no access to");
     }
     let engines = describe(&mounts.secret, |path, _| path == scope.mount);
     report.not_copied("secrets engines", engines);
@@ -55,14 +55,14 @@ pub(super) async fn report_not_copied(
     for (kind, path) in policies.into_iter().chain(LISTS) {
         match source.names(path).await {
             Ok(Some(names)) => report.not_copied(kind, names),
-            Ok(None) | Err(ClientError::Invalid(_) | ClientError::Other(_)) => unlisted.push(kind),
+            Ok(None) | Err(ClientError::Invalid(_) | ClientError::Other(_)) => unlisted_kinds.push(kind),
             Err(error) => return Err(error),
         }
     }
-    if !unlisted.is_empty() {
+    if !unlisted_kinds.is_empty() {
         report.note(format!(
             "Not copied, and the source token cannot list them: {}.",
-            unlisted.join(", ")
+            unlisted_kinds.join(", ")
         ));
     }
     report.note("Tokens, leases, secret-ids, audit devices and the server's own settings are never copied.");
@@ -71,10 +71,10 @@ pub(super) async fn report_not_copied(
 
 /// Each mount as `path/ (type)`, without those that are built in or copied.
 fn describe(mounts: &Map<String, Value>, is_copied: impl Fn(&str, &str) -> bool) -> Vec<String> {
-    let described = mounts.iter().filter_map(|(path, mount)| {
+    let descriptions = mounts.iter().filter_map(|(path, mount)| {
         let kind = mount["type"].as_str().unwrap_or_default();
         let is_built_in = BUILT_IN_TYPES.contains(&kind.trim_start_matches("ns_"));
         (!is_built_in && !is_copied(path.trim_end_matches('/'), kind)).then(|| format!("{path} ({kind})"))
     });
-    described.collect()
+    descriptions.collect()
 }

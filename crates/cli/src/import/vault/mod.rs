@@ -124,22 +124,22 @@ impl Vault {
         if self.whole.all {
             return self.copy_whole_server(format).await;
         }
-        let Some(folder) = &self.undelete else {
+        let Some(directory) = &self.undelete else {
             return self.copy(format, None).await;
         };
         let store = full_path(&self.namespace, self.mount.trim_matches('/'));
         let store = format!("{}/{store}", self.address.trim_end_matches('/'));
-        let undeletions = UndeleteJournal::open(folder, store)?;
-        let ended = self.copy(format, Some(undeletions.clone())).await;
+        let undeletions = UndeleteJournal::open(directory, store)?;
+        let run_result = self.copy(format, Some(undeletions.clone())).await;
         // Report versions that are still undeleted, even after an error.
-        let told = undeletions.report_leftovers(format);
-        ended.and(told)
+        let report_result = undeletions.report_leftovers(format);
+        run_result.and(report_result)
     }
 
     async fn copy(&self, format: Format, undeletions: Option<UndeleteJournal>) -> Result<(), CliError> {
         let token = source_key::read(self.token_file.as_deref(), "--token-file", "VAULT_TOKEN")?;
-        let (authority, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
-        let http = KeyedClient::of_server(&self.address, authority, self.allow_http, timeout)?;
+        let (ca_path, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
+        let http = KeyedClient::of_server(&self.address, ca_path, self.allow_http, timeout)?;
         let server = Server::new(http, &token, &self.namespace)?;
         let client = self.connection.client()?;
         let mut source = Source::open(server.clone(), &self.namespace, &self.mount).await?;
@@ -152,10 +152,11 @@ impl Vault {
             }
         }
         let to = self.to.as_deref().map_or(mount, |to| to.trim_matches('/'));
-        let here = TargetCluster::open(&client, &self.namespace).await?;
-        let store = match &here {
-            Some(here) => {
-                here.ensure_mount((&source, mount), to, self.dry_run, &mut report)
+        let cluster = TargetCluster::open(&client, &self.namespace).await?;
+        let store = match &cluster {
+            Some(cluster) => {
+                cluster
+                    .ensure_mount((&source, mount), to, self.dry_run, &mut report)
                     .await?
             }
             None => MountState::Found,
@@ -164,7 +165,7 @@ impl Vault {
             None => report.note(format!(
                 "{MOUNT_CONFIG_SKIPPED_NOTE}: the source token may not read {mount}/config. {MOUNT_CONFIG_ADVICE}"
             )),
-            Some(rules) if here.is_none() && !rules.are_default() => report.note(format!(
+            Some(rules) if cluster.is_none() && !rules.are_default() => report.note(format!(
                 "{MOUNT_CONFIG_SKIPPED_NOTE}: {ADMINISTRATOR_NEEDED} {MOUNT_CONFIG_ADVICE}"
             )),
             Some(_) => {}
@@ -175,10 +176,10 @@ impl Vault {
         };
         let mut mount_tables = None;
         if !self.only_secrets {
-            match &here {
-                Some(here) if to == mount => {
+            match &cluster {
+                Some(cluster) if to == mount => {
                     let (mounts, _) = mount_tables.insert(server.all_mounts().await?);
-                    approle::copy(&server, mounts, here, self.dry_run, &mut report).await?;
+                    approle::copy(&server, mounts, cluster, self.dry_run, &mut report).await?;
                     scope.has_policies_and_roles = true;
                 }
                 Some(_) => report.note(format!(
@@ -189,39 +190,39 @@ impl Vault {
                 ),
             }
         }
-        if let Some(here) = here {
-            here.revoke_token().await;
+        if let Some(cluster) = cluster {
+            cluster.revoke_token().await;
         }
         let mut destination = Destination::new(client, full_path(&self.namespace, to), self.dry_run);
         destination.is_missing = store == MountState::Missing;
-        let mount_here = to;
+        let destination_mount = to;
         let (from, to) = (&source, &destination);
-        let copies = walk::all(from, &to.is_stopped).map(|found| async move {
-            match found? {
+        let copies = walk::all(from, &to.is_stopped).map(|walk_item| async move {
+            match walk_item? {
                 WalkItem::Secret(name) => from.copy(&name, to).await,
-                WalkItem::Hidden(folder) => Ok(ImportResult::secret(folder, Outcome::Unreadable)),
+                WalkItem::Hidden(prefix) => Ok(ImportResult::secret(prefix, Outcome::Unreadable)),
             }
         });
-        let mut destroyed = Vec::new();
+        let mut destroyed_versions = Vec::new();
         let copies = copies.buffer_unordered(self.concurrency);
         let copies = copies.inspect(|result: &Result<ImportResult, ClientError>| {
-            destroyed.extend(result.as_ref().ok().and_then(DestroyedVersions::of));
+            destroyed_versions.extend(result.as_ref().ok().and_then(DestroyedVersions::of));
         });
-        let mut ended = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
-        if ended.is_ok() {
-            ended = report_recoverable(
+        let mut run_result = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
+        if run_result.is_ok() {
+            run_result = report_recoverable(
                 &destination.client,
                 &self.namespace,
-                mount_here,
-                destroyed,
+                destination_mount,
+                destroyed_versions,
                 &mut report,
             )
             .await;
         }
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
-        } else if ended.is_ok() {
-            ended = inventory::report_not_copied(&server, mount_tables, &scope, &mut report)
+        } else if run_result.is_ok() {
+            run_result = inventory::report_not_copied(&server, mount_tables, &scope, &mut report)
                 .await
                 .map_err(CliError::from);
         }
@@ -231,6 +232,6 @@ impl Vault {
         if store == MountState::Found {
             report.note(DESTINATION_ONLY_NOTE);
         }
-        report.finish(ended)
+        report.finish(run_result)
     }
 }

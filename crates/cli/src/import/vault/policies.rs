@@ -75,31 +75,33 @@ impl<'a> PolicyCopier<'a> {
     /// Copies a policy, unless that was tried already.
     pub(super) async fn copy(&mut self, name: &str) -> Result<&CopiedPolicy, ClientError> {
         if !self.copied.contains_key(name) {
-            let copied = self.copy_once(name).await?;
-            self.copied.insert(name.to_owned(), copied);
+            let copied_policy = self.copy_once(name).await?;
+            self.copied.insert(name.to_owned(), copied_policy);
         }
         Ok(&self.copied[name])
     }
 
     async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
-        let unread = |outcome| Ok(CopiedPolicy { outcome, rules: None });
+        let without_rules = |outcome| Ok(CopiedPolicy { outcome, rules: None });
         let Some(path) = encode_path(name).map(|path| format!("{POLICIES}/{path}")) else {
-            return unread(Outcome::Refused(
+            return without_rules(Outcome::Refused(
                 "its name is not valid in a Vault path".to_owned(),
             ));
         };
-        let there: Option<PolicyText> = match self.servers.there.read(&path).await {
-            Err(ClientError::Denied(_)) => return unread(Outcome::Unreadable),
-            there => there?,
+        let source_policy: Option<PolicyText> = match self.servers.there.read(&path).await {
+            Err(ClientError::Denied(_)) => return without_rules(Outcome::Unreadable),
+            source_policy => source_policy?,
         };
-        let here: Option<PolicyText> = self.servers.here.read(&path).await?;
-        let parsed = there.as_ref().map(|there| Policy::parse(&there.policy));
-        let rules = match parsed.transpose() {
+        let destination_policy: Option<PolicyText> = self.servers.here.read(&path).await?;
+        let parse_result = source_policy
+            .as_ref()
+            .map(|source_policy| Policy::parse(&source_policy.policy));
+        let rules = match parse_result.transpose() {
             Ok(policy) => policy.map(|policy| policy.outline()).unwrap_or_default(),
-            Err(error) => return unread(Outcome::Refused(error.to_string())),
+            Err(error) => return without_rules(Outcome::Refused(error.to_string())),
         };
-        let text = there.map(|there| self.accessors.rewrite(&there.policy));
-        let outcome = match (self.accessors.unresolved(&rules), text, here) {
+        let text = source_policy.map(|source_policy| self.accessors.rewrite(&source_policy.policy));
+        let outcome = match (self.accessors.unresolved(&rules), text, destination_policy) {
             (Some(accessor), ..) => Outcome::Refused(format!(
                 "its templates name the auth mount with the accessor {accessor}, which does not exist here; enable that \
                  mount at the same path and import again"
@@ -107,7 +109,9 @@ impl<'a> PolicyCopier<'a> {
             (_, None, None) => Outcome::Alike,
             (_, None, Some(_)) => Outcome::Differs("it exists only in this cluster".to_owned()),
             (_, Some(text), None) => self.servers.create(&path, &json!({ "policy": text })).await?,
-            (_, Some(text), Some(here)) if text.trim() == here.policy.trim() => Outcome::Alike,
+            (_, Some(text), Some(destination_policy)) if text.trim() == destination_policy.policy.trim() => {
+                Outcome::Alike
+            }
             (_, Some(_), Some(_)) => Outcome::Differs("it has another text here".to_owned()),
         };
         let rules = Some(rules);
@@ -118,15 +122,15 @@ impl<'a> PolicyCopier<'a> {
     pub(super) async fn compare_default(&self, report: &mut Report) -> Result<DefaultPolicy, ClientError> {
         let path = format!("{POLICIES}/{DEFAULT}");
         let outline = |text: &str| Policy::parse(text).map(|policy| policy.outline());
-        let here: Option<PolicyText> = self.servers.here.read(&path).await?;
+        let destination_policy: Option<PolicyText> = self.servers.here.read(&path).await?;
         let mut default = DefaultPolicy {
-            rules: here
-                .and_then(|here| outline(&here.policy).ok())
+            rules: destination_policy
+                .and_then(|destination_policy| outline(&destination_policy.policy).ok())
                 .unwrap_or_default(),
             ..DefaultPolicy::default()
         };
-        let there = match self.servers.there.read::<PolicyText>(&path).await {
-            Ok(Some(there)) => outline(&self.accessors.rewrite(&there.policy)),
+        let source_rules = match self.servers.there.read::<PolicyText>(&path).await {
+            Ok(Some(source_policy)) => outline(&self.accessors.rewrite(&source_policy.policy)),
             Ok(None) => return Ok(default),
             Err(ClientError::Denied(_)) => {
                 report.note("The policy \"default\" was not compared: the source token may not read it.");
@@ -134,23 +138,23 @@ impl<'a> PolicyCopier<'a> {
             }
             Err(error) => return Err(error),
         };
-        let lost = match there {
-            Ok(there) => {
+        let lost_text = match source_rules {
+            Ok(source_rules) => {
                 let is_stock = |rule: &RuleOutline| {
                     !rule.is_restrictive && STOCK_DEFAULT_PATHS.contains(&rule.path.as_str())
                 };
-                let gained = default
+                let gained_rules = default
                     .rules
                     .iter()
-                    .filter(|rule| !there.contains(rule) && !rule.capabilities.is_empty());
-                default.gained = gained
+                    .filter(|rule| !source_rules.contains(rule) && !rule.capabilities.is_empty());
+                default.gained = gained_rules
                     .filter(|rule| !is_stock(rule))
                     .map(|rule| rule.path.clone())
                     .collect();
-                let lost = there
+                let lost_rules = source_rules
                     .into_iter()
                     .filter(|rule| !default.rules.contains(rule) && !is_stock(rule));
-                default.lost = lost.collect();
+                default.lost = lost_rules.collect();
                 let paths: Vec<&str> = default.lost.iter().map(|rule| rule.path.as_str()).collect();
                 paths.join(", ")
             }
@@ -159,9 +163,9 @@ impl<'a> PolicyCopier<'a> {
                 error.to_string()
             }
         };
-        if !lost.is_empty() {
+        if !lost_text.is_empty() {
             report.note(format!(
-                "The policy \"default\" is different at the source and is not copied. This cluster lacks these rules: {lost}"
+                "The policy \"default\" is different at the source and is not copied. This cluster lacks these rules: {lost_text}"
             ));
         }
         Ok(default)

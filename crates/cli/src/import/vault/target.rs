@@ -80,24 +80,24 @@ impl TargetCluster {
         let ttls = lease_ttls(&source.server, source_mount, source_entry).await?;
         let mounts = self.server.mounts().await?;
         let store = match mounts.secret.get(&format!("{mount}/")) {
-            Some(mounted) if mounted["type"] != "kv" => {
-                let engine = mounted["type"].as_str().unwrap_or_default();
+            Some(mount_entry) if mount_entry["type"] != "kv" => {
+                let engine = mount_entry["type"].as_str().unwrap_or_default();
                 let reason = format!(
                     "{name:?} in Conclave is not a KV mount: its type is {engine:?}; choose another path \
                      with --to"
                 );
                 return Err(ClientError::Invalid(reason).into());
             }
-            Some(mounted) => {
-                let here = mounted["options"]["version"].as_str().unwrap_or("1");
-                if here != version {
+            Some(mount_entry) => {
+                let destination_version = mount_entry["options"]["version"].as_str().unwrap_or("1");
+                if destination_version != version {
                     report.note(format!(
-                        "{name} is KV version {version} at the source but version {here} in this cluster, \
+                        "{name} is KV version {version} at the source but version {destination_version} in this cluster, \
                          so its clients must use different paths."
                     ));
                 } else if !source.has_versions {
-                    let present = lease_ttls(&self.server, mount, mounted.clone()).await?;
-                    self.copy_ttls((&ttls, &present), &name, &path, is_dry_run, report)
+                    let destination_ttls = lease_ttls(&self.server, mount, mount_entry.clone()).await?;
+                    self.copy_ttls((&ttls, &destination_ttls), &name, &path, is_dry_run, report)
                         .await?;
                 }
                 MountState::Found
@@ -107,8 +107,8 @@ impl TargetCluster {
                 if is_dry_run {
                     return Ok(MountState::Missing);
                 }
-                let wanted = json!({"type": "kv", "options": options, "config": ttls});
-                self.server.write(&format!("sys/mounts/{path}"), &wanted).await?;
+                let request = json!({"type": "kv", "options": options, "config": ttls});
+                self.server.write(&format!("sys/mounts/{path}"), &request).await?;
                 MountState::Made
             }
         };
@@ -122,19 +122,19 @@ impl TargetCluster {
     /// Copies the TTLs of an existing KV v1 mount, unless it has its own. They tell clients when to read a secret again.
     async fn copy_ttls(
         &self,
-        (wanted, present): (&Fields, &Fields),
+        (source_ttls, destination_ttls): (&Fields, &Fields),
         name: &str,
         path: &str,
         is_dry_run: bool,
         report: &mut Report,
     ) -> Result<(), CliError> {
-        if wanted == present {
+        if source_ttls == destination_ttls {
             return Ok(());
         }
-        let outcome = if present.is_empty() {
+        let outcome = if destination_ttls.is_empty() {
             if !is_dry_run {
                 self.server
-                    .write(&format!("sys/mounts/{path}/tune"), wanted)
+                    .write(&format!("sys/mounts/{path}/tune"), source_ttls)
                     .await?;
             }
             Outcome::Copied
@@ -147,20 +147,20 @@ impl TargetCluster {
     /// Copies the KV mount's configuration, unless the destination's was already changed.
     async fn copy_kv_config(
         &self,
-        there: &KvSettings,
+        source_settings: &KvSettings,
         name: &str,
         path: &str,
         is_dry_run: bool,
         report: &mut Report,
     ) -> Result<(), CliError> {
         let path = format!("{path}/config");
-        let here: KvSettings = self.server.read(&path).await?.unwrap_or_default();
-        if here.is_same(there) {
+        let destination_settings: KvSettings = self.server.read(&path).await?.unwrap_or_default();
+        if destination_settings.is_same(source_settings) {
             return Ok(());
         }
-        let outcome = if here.are_default() {
+        let outcome = if destination_settings.are_default() {
             if !is_dry_run {
-                for warning in warnings_of(&self.server.write(&path, there).await?) {
+                for warning in warnings_of(&self.server.write(&path, source_settings).await?) {
                     report.note(format!("{name}: {warning}"));
                 }
             }
@@ -172,16 +172,16 @@ impl TargetCluster {
     }
 
     async fn ensure_namespaces(&self, is_dry_run: bool, report: &mut Report) -> Result<bool, CliError> {
-        let mut above = String::new();
+        let mut parent_path = String::new();
         for part in self.namespace.split('/').filter(|part| !part.is_empty()) {
-            let server = self.server.in_namespace(&above)?;
+            let server = self.server.in_namespace(&parent_path)?;
             let unaddressable = || ClientError::Invalid(format!("{part:?} is not a valid namespace name"));
             let path = format!("sys/namespaces/{}", encode_path(part).ok_or_else(unaddressable)?);
-            above = full_path(&above, part);
+            parent_path = full_path(&parent_path, part);
             if server.read::<Value>(&path).await?.is_some() {
                 continue;
             }
-            report.record(&ImportResult::other("namespace", &above, Outcome::Copied))?;
+            report.record(&ImportResult::other("namespace", &parent_path, Outcome::Copied))?;
             if is_dry_run {
                 return Ok(false);
             }

@@ -54,8 +54,8 @@ impl UndeleteLog for UndeleteJournal {
         versions: &'a [u32],
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let begun = self.begin(secret, versions).await;
-            begun.map(drop).map_err(|error| error.to_string())
+            let journal_entry = self.begin(secret, versions).await;
+            journal_entry.map(drop).map_err(|error| error.to_string())
         })
     }
 
@@ -77,27 +77,27 @@ impl UndeleteLog for UndeleteJournal {
 
 impl UndeleteJournal {
     /// Opens the journal for a mount, and creates its directory if necessary.
-    pub(super) fn open(folder: &Path, store: String) -> Result<Self, CliError> {
-        let made = DirBuilder::new().recursive(true).mode(0o700).create(folder);
-        made.map_err(|error| journal_error(folder, &error))?;
+    pub(super) fn open(directory: &Path, store: String) -> Result<Self, CliError> {
+        let create_result = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        create_result.map_err(|error| journal_error(directory, &error))?;
         Ok(Self {
-            folder: folder.to_owned(),
+            folder: directory.to_owned(),
             store,
         })
     }
 
-    /// Opens the journal for one of several mounts, in a subdirectory of `folder`.
-    pub(super) fn open_below(folder: &Path, store: String) -> Result<Self, CliError> {
+    /// Opens the journal for one of several mounts, in a subdirectory of `directory`.
+    pub(super) fn open_below(directory: &Path, store: String) -> Result<Self, CliError> {
         let name = hex::encode(&Sha256::digest(&store)[..16]);
-        Self::open(&folder.join(name), store)
+        Self::open(&directory.join(name), store)
     }
 
     /// Reports the versions that are still undeleted. It uses standard error, because standard output may be
     /// what failed.
     pub(super) fn report_leftovers(&self, format: Format) -> Result<(), CliError> {
-        for left in self.leftovers()? {
-            format.print_to(Stream::Error, &json!({"undeleted": left}), || {
-                let (secret, versions) = (&left.secret, join_numbers(&left.versions));
+        for journal_entry in self.leftovers()? {
+            format.print_to(Stream::Error, &json!({"undeleted": journal_entry}), || {
+                let (secret, versions) = (&journal_entry.secret, join_numbers(&journal_entry.versions));
                 format!(
                     "{secret}: version {versions} is left undeleted at the source; the next import with \
                      the same --undelete deletes it"
@@ -109,45 +109,48 @@ impl UndeleteJournal {
 
     /// The versions that an interrupted import left undeleted.
     fn leftovers(&self) -> Result<Vec<JournalEntry>, CliError> {
-        let mut left = Vec::new();
+        let mut journal_entries = Vec::new();
         for entry in fs::read_dir(&self.folder).map_err(|error| journal_error(&self.folder, &error))? {
             let path = entry.map_err(|error| journal_error(&self.folder, &error))?.path();
-            if path.extension().is_none_or(|ending| ending != JOURNAL_EXTENSION) {
+            if path
+                .extension()
+                .is_none_or(|extension| extension != JOURNAL_EXTENSION)
+            {
                 continue;
             }
             let invalid = |reason: &str| CliError::Invalid(format!("{}: {reason}", path.display()));
             let text =
-                text::read(&path, FILE_BYTES_MAX).map_err(|fault| CliError::Invalid(fault.to_string()))?;
-            let undeleted: JournalEntry =
+                text::read(&path, FILE_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
+            let journal_entry: JournalEntry =
                 serde_json::from_str(&text).map_err(|_| invalid("not a journal file of --undelete"))?;
-            if undeleted.store != self.store {
-                let store = &undeleted.store;
+            if journal_entry.store != self.store {
+                let store = &journal_entry.store;
                 return Err(invalid(&format!(
                     "an import from {store} was interrupted: repeat that one first, or use another \
                      directory for --undelete"
                 )));
             }
-            left.push(undeleted);
+            journal_entries.push(journal_entry);
         }
-        Ok(left)
+        Ok(journal_entries)
     }
 
     /// Durably records versions before they are undeleted.
     async fn begin(&self, secret: &str, versions: &[u32]) -> Result<JournalEntry, CliError> {
-        let undeleted = JournalEntry {
+        let journal_entry = JournalEntry {
             store: self.store.clone(),
             secret: secret.to_owned(),
             versions: versions.to_owned(),
         };
-        let (path, text) = (self.path(secret), serde_json::to_string(&undeleted));
+        let (path, text) = (self.path(secret), serde_json::to_string(&journal_entry));
         let text = text.map_err(|error| CliError::Other(error.to_string()))?;
-        let written = spawn_blocking(move || {
+        let write_task = spawn_blocking(move || {
             let mut file = NewFile::begin(&path, 0o600)?;
             file.write_all(text.as_bytes())?;
             file.finish()
         });
-        written.await.map_err(io::Error::other)??;
-        Ok(undeleted)
+        write_task.await.map_err(io::Error::other)??;
+        Ok(journal_entry)
     }
 
     /// Removes the record after the versions were deleted again.
