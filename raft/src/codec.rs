@@ -66,7 +66,7 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     let (record, length) = decode_prefix(bytes)?;
     match bytes.len() - length {
         0 => Ok(record),
-        trailing => Err(CodecError::Trailing(trailing)),
+        trailing_bytes => Err(CodecError::Trailing(trailing_bytes)),
     }
 }
 
@@ -84,8 +84,8 @@ pub fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, usize), Co
     } else {
         decode_body::<T, RECORD_LIMIT_BYTES>(body)
     };
-    let (beginning, read) = decoded.map_err(|error| CodecError::Malformed(error.to_string()))?;
-    Ok((beginning, 1 + read))
+    let (prefix, read) = decoded.map_err(|error| CodecError::Malformed(error.to_string()))?;
+    Ok((prefix, 1 + read))
 }
 
 fn decode_body<T: DeserializeOwned, const LIMIT_BYTES: usize>(

@@ -347,21 +347,21 @@ pub(crate) fn round_trip(name: &str, seconds: f64) {
     gauge!(ROUND_TRIP_SECONDS, "member" => name.to_owned()).set(seconds);
 }
 
-pub(crate) fn election_timeout(in_force: Duration) {
-    gauge!(ELECTION_TIMEOUT_SECONDS).set(in_force.as_secs_f64());
+pub(crate) fn election_timeout(timeout: Duration) {
+    gauge!(ELECTION_TIMEOUT_SECONDS).set(timeout.as_secs_f64());
 }
 
-pub(crate) fn certificate_expires(at: SystemTime) {
-    let since_1970 = at.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+pub(crate) fn certificate_expires(expiry: SystemTime) {
+    let since_1970 = expiry.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     gauge!(CERTIFICATE_EXPIRY_SECONDS).set(since_1970.as_secs_f64());
 }
 
 /// Records when the first revocation list of a CA ("clients" or "nodes") expires, or NaN if no list has an
 /// expiry.
-pub fn revocation_lists_expire(of: &'static str, at: Option<SystemTime>) {
-    let since_1970 = at.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
-    gauge!(REVOCATION_LISTS_EXPIRY_SECONDS, "of" => of)
-        .set(since_1970.map_or(f64::NAN, |at| at.as_secs_f64()));
+pub fn revocation_lists_expire(ca: &'static str, expiry: Option<SystemTime>) {
+    let since_1970 = expiry.and_then(|expiry| expiry.duration_since(SystemTime::UNIX_EPOCH).ok());
+    gauge!(REVOCATION_LISTS_EXPIRY_SECONDS, "of" => ca)
+        .set(since_1970.map_or(f64::NAN, |duration| duration.as_secs_f64()));
 }
 
 /// The sizes of a column family.
@@ -382,15 +382,20 @@ pub(crate) fn column_family(database: &'static str, family: &'static str, sizes:
 }
 
 /// Records a database's background work. `compactions` and `stalls` are increments since the last call.
-pub(crate) fn background_work(database: &'static str, running: u64, compactions: u64, stalls: u64) {
-    gauge!(RUNNING_COMPACTIONS, "database" => database).set(running as f64);
+pub(crate) fn background_work(
+    database: &'static str,
+    running_compactions: u64,
+    compactions: u64,
+    stalls: u64,
+) {
+    gauge!(RUNNING_COMPACTIONS, "database" => database).set(running_compactions as f64);
     counter!(COMPACTIONS, "database" => database).increment(compactions);
     counter!(WRITE_STALLS, "database" => database).increment(stalls);
 }
 
-pub(crate) fn log_synced(took: Duration, entries: usize, bytes: usize) {
+pub(crate) fn log_synced(duration: Duration, entries: usize, bytes: usize) {
     counter!(LOG_SYNCS).increment(1);
-    histogram!(LOG_SYNC_SECONDS).record(took.as_secs_f64());
+    histogram!(LOG_SYNC_SECONDS).record(duration.as_secs_f64());
     if entries > 0 {
         histogram!(LOG_BATCH_ENTRIES).record(entries as f64);
         histogram!(LOG_BATCH_BYTES).record(bytes as f64);
@@ -401,19 +406,19 @@ pub(crate) fn log_bytes(bytes: u64) {
     gauge!(LOG_BYTES).set(bytes as f64);
 }
 
-pub(crate) fn applied(entries: usize, took: Duration) {
+pub(crate) fn applied(entries: usize, duration: Duration) {
     counter!(APPLIED_ENTRIES).increment(entries as u64);
-    histogram!(APPLY_SECONDS).record(took.as_secs_f64());
+    histogram!(APPLY_SECONDS).record(duration.as_secs_f64());
 }
 
-pub(crate) fn snapshot_taken(took: Duration) {
+pub(crate) fn snapshot_taken(duration: Duration) {
     counter!(SNAPSHOTS_TAKEN).increment(1);
-    histogram!(SNAPSHOT_SECONDS).record(took.as_secs_f64());
+    histogram!(SNAPSHOT_SECONDS).record(duration.as_secs_f64());
 }
 
-pub(crate) fn snapshot_installed(took: Duration) {
+pub(crate) fn snapshot_installed(duration: Duration) {
     counter!(SNAPSHOTS_INSTALLED).increment(1);
-    histogram!(SNAPSHOT_INSTALL_SECONDS).record(took.as_secs_f64());
+    histogram!(SNAPSHOT_INSTALL_SECONDS).record(duration.as_secs_f64());
 }
 
 pub(crate) fn snapshot_rejected() {
@@ -434,9 +439,9 @@ pub(crate) fn append_sent_bytes(bytes: usize) {
     CACHED_COUNTER.increment(bytes as u64);
 }
 
-pub(crate) fn connected(again: bool) {
+pub(crate) fn connected(is_reconnect: bool) {
     counter!(CONNECTIONS_MADE).increment(1);
-    if again {
+    if is_reconnect {
         counter!(RECONNECTS).increment(1);
     }
 }

@@ -92,8 +92,8 @@ impl RaftNode {
     ) -> Result<Self, StartError> {
         let (core, transport) = life::start(options, parts, state_machine, service).await?;
         let (proposals, queue) = mpsc::channel(proposing::QUEUE_CAPACITY);
-        let proposing = proposing::run(Arc::clone(&core), queue);
-        transport.spawn(Arc::clone(&core).supervise("hands proposals to Raft", proposing));
+        let proposal_task = proposing::run(Arc::clone(&core), queue);
+        transport.spawn(Arc::clone(&core).supervise("hands proposals to Raft", proposal_task));
         Ok(Self {
             inner: Arc::new(Inner {
                 core,
@@ -115,8 +115,8 @@ impl RaftNode {
         term: u64,
         payload: Bytes,
     ) -> impl Future<Output = Result<ProposalResult, ProposeError>> + Send + 'static {
-        let queued = self.queue(term, payload);
-        async move { queued?.await }
+        let outcome = self.queue(term, payload);
+        async move { outcome?.await }
     }
 
     /// Whether ordinary proposals are accepted, and not just those that free space. This node's disk must
@@ -133,18 +133,18 @@ impl RaftNode {
     pub async fn read_index(&self, deadline: Instant) -> Result<u64, ProposeError> {
         let raft = self.raft()?;
         let not_confirmed = ProposeError::NotLeader { leader: None };
-        let confirming = async {
+        let confirmation = async {
             tokio::select! {
                 biased;
-                confirmed = raft.get_read_linearizer(ReadPolicy::ReadIndex) => Some(confirmed),
+                linearizer = raft.get_read_linearizer(ReadPolicy::ReadIndex) => Some(linearizer),
                 () = self.inner.core.wait_retired() => None,
             }
         };
-        let Ok(Some(confirmed)) = timeout_at(deadline, confirming).await else {
+        let Ok(Some(linearizer)) = timeout_at(deadline, confirmation).await else {
             return Err(not_confirmed);
         };
-        match confirmed {
-            Ok(confirmed) => Ok(confirmed.read_log_id().log_id().index),
+        match linearizer {
+            Ok(linearizer) => Ok(linearizer.read_log_id().log_id().index),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
                 Err(ProposeError::NotLeader {
                     leader: forward.leader_id.map(RaftId),
@@ -156,13 +156,13 @@ impl RaftNode {
 
     /// Waits until `index` is applied on this node. Returns false when the deadline passed first.
     pub async fn wait_applied(&self, index: u64, deadline: Instant) -> bool {
-        let applied = &self.inner.core.applied_index;
-        if *applied.borrow() >= Some(index) {
+        let receiver = &self.inner.core.applied_index;
+        if *receiver.borrow() >= Some(index) {
             return true;
         }
-        let mut applied = applied.clone();
-        let applied = applied.wait_for(|applied| *applied >= Some(index));
-        matches!(timeout_at(deadline, applied).await, Ok(Ok(_)))
+        let mut receiver = receiver.clone();
+        let wait = receiver.wait_for(|applied| *applied >= Some(index));
+        matches!(timeout_at(deadline, wait).await, Ok(Ok(_)))
     }
 
     /// Sends a request to another node's [`PeerService`]. At most [`Self::CALLS_IN_FLIGHT`] can be pending
@@ -186,10 +186,10 @@ impl RaftNode {
         let to = record.name;
         let link = self.inner.transport.link(&target, Lane::Service);
         match link.request(RequestMessage::Service, request, deadline).await {
-            Ok((ResponseMessage::Service, answer)) => Ok(answer),
-            Ok((ResponseMessage::Refused(refusal), _)) => Err(CallError::Unreachable {
+            Ok((ResponseMessage::Service, response)) => Ok(response),
+            Ok((ResponseMessage::Refused(rejection), _)) => Err(CallError::Unreachable {
                 to,
-                reason: refusal.to_string(),
+                reason: rejection.to_string(),
             }),
             Ok(_) => Err(CallError::Unreachable {
                 to,
@@ -210,7 +210,7 @@ impl RaftNode {
     pub fn disks(&self) -> BTreeMap<RaftId, MemberDisk> {
         let core = &self.inner.core;
         let status = core.status.borrow();
-        let Ok(opened) = core.resources() else {
+        let Ok(resources) = core.resources() else {
             return BTreeMap::new();
         };
         if status.role != Role::Leader {
@@ -227,7 +227,7 @@ impl RaftNode {
                 below_reserve: core.peer_is_below_reserve(raft_id),
                 behind_bytes: member
                     .matched_index
-                    .map(|index| opened.log.bytes_after(Some(index))),
+                    .map(|index| resources.log.bytes_after(Some(index))),
             }
         };
         let members = status.members.iter();
@@ -271,8 +271,8 @@ impl RaftNode {
         if let Some(expires) = transport.network.expires() {
             metric_definitions::certificate_expires(expires);
         }
-        if let Ok(opened) = core.resources() {
-            opened.engine.show_metrics();
+        if let Ok(resources) = core.resources() {
+            resources.engine.show_metrics();
         }
     }
 
@@ -296,11 +296,11 @@ impl RaftNode {
         change: MembershipChange,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        let changing = async {
+        let operation = async {
             let _one_at_a_time = self.inner.core.changing.lock().await;
             membership::change(&self.inner.core, change).await
         };
-        timeout_at(deadline, changing).await.unwrap_or_else(|_| {
+        timeout_at(deadline, operation).await.unwrap_or_else(|_| {
             Err(MembershipError::Unfinished(
                 "the change did not finish in time".into(),
             ))
@@ -384,10 +384,10 @@ impl RaftNode {
         if !core.admits_proposal(&payload) {
             return Err(ProposeError::NoSpace);
         }
-        let (queued, outcome) = proposing::QueuedProposal::new(term, payload);
+        let (proposal, outcome) = proposing::QueuedProposal::new(term, payload);
         self.inner
             .proposals
-            .try_send(queued)
+            .try_send(proposal)
             .map_err(|error| match error {
                 mpsc::error::TrySendError::Full(_) => ProposeError::Busy,
                 mpsc::error::TrySendError::Closed(_) => ProposeError::NotLeader { leader: None },

@@ -115,9 +115,9 @@ impl Runtime {
             SmallRng::seed_from_u64(seed).fill_bytes(&mut bytes);
             return bytes;
         }
-        let mut filled = 0;
-        while filled < bytes.len() {
-            filled += getrandom(&mut bytes[filled..], GetRandomFlags::empty())
+        let mut offset = 0;
+        while offset < bytes.len() {
+            offset += getrandom(&mut bytes[offset..], GetRandomFlags::empty())
                 .expect("the kernel's random source, once seeded, does not fail for 16 bytes");
         }
         bytes
@@ -304,13 +304,13 @@ fn is_seeded() -> bool {
 
 /// Returns the current scope's seed and advances it.
 fn draw_seed() -> Option<u64> {
-    let drawn = SCOPE.try_with(|scope| {
+    let drawn_seed = SCOPE.try_with(|scope| {
         let seed = scope.seed.as_ref()?;
-        let drawn = seed.get();
-        seed.set(mix(drawn, NEXT_DRAW_STEP));
-        Some(drawn)
+        let current_seed = seed.get();
+        seed.set(mix(current_seed, NEXT_DRAW_STEP));
+        Some(current_seed)
     });
-    drawn.ok().flatten()
+    drawn_seed.ok().flatten()
 }
 
 /// Two different odd steps, so that a child's sequence and its parent's never coincide.
@@ -320,10 +320,10 @@ const NEXT_DRAW_STEP: u64 = 0xd1b5_4a32_d192_ed03;
 /// SplitMix64 (Steele, Lea, Flood 2014): a bijection in which each bit of the input affects half
 /// of the output.
 fn mix(seed: u64, step: u64) -> u64 {
-    let mut mixed = seed.wrapping_add(step);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
+    let mut hash = seed.wrapping_add(step);
+    hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+    hash ^ (hash >> 31)
 }
 
 // The released names of renamed items.
@@ -368,7 +368,7 @@ mod tests {
     async fn inside_a_scope_everything_runs_on_one_thread() {
         let here = thread::current().id();
         let ids = || async {
-            let (tell, told) = tokio::sync::oneshot::channel();
+            let (tell, receiver) = tokio::sync::oneshot::channel();
             let dedicated = Runtime::spawn_thread("dedicated", async {
                 let _ = tell.send((thread::current().id(), Runtime::random_16_bytes()));
             })
@@ -377,7 +377,7 @@ mod tests {
             let mut set = tokio::task::JoinSet::new();
             set.spawn(Runtime::inherited(async { Runtime::random_16_bytes() }));
             let drawn = set.join_next().await.unwrap().unwrap();
-            let (thread, other) = told.await.unwrap();
+            let (thread, other) = receiver.await.unwrap();
             drop(dedicated);
             (thread, blocking, [drawn, other])
         };

@@ -115,7 +115,7 @@ pub trait StateMachine: Send + Sync + 'static {
     /// # Errors
     /// `InvalidData` if the checkpoint is not what it claims to be; that is reported to the sender. Any other
     /// error, including cancellation by `check_may_continue`, is local.
-    fn verify(&self, checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()>;
+    fn verify(&self, checkpoint: &Checkpoint, should_continue: &dyn Fn() -> bool) -> io::Result<()>;
 
     /// Atomically replaces the state with a verified checkpoint: a crash leaves either the old state or the
     /// new one. Link or copy the checkpoint's files without changing them, because they become this node's

@@ -128,17 +128,19 @@ pub fn decode_membership(bytes: &[u8]) -> Result<Membership, CodecError> {
 ///
 /// # Errors
 /// See [`decode_membership`].
-pub fn stored_membership(known: Option<&(LogPosition, Bytes)>) -> Result<StoredMembership, CodecError> {
-    Ok(match known {
+pub fn stored_membership(
+    encoded_membership: Option<&(LogPosition, Bytes)>,
+) -> Result<StoredMembership, CodecError> {
+    Ok(match encoded_membership {
         None => StoredMembership::default(),
         Some((position, bytes)) => StoredMembership::new(Some((*position).into()), decode_membership(bytes)?),
     })
 }
 
 /// The inverse of [`stored_membership`].
-pub fn encode_stored_membership(stored: &StoredMembership) -> Option<(LogPosition, Bytes)> {
-    let log_id = stored.log_id().as_ref()?;
-    Some(((*log_id).into(), encode_membership(stored.membership())))
+pub fn encode_stored_membership(membership: &StoredMembership) -> Option<(LogPosition, Bytes)> {
+    let log_id = membership.log_id().as_ref()?;
+    Some(((*log_id).into(), encode_membership(membership.membership())))
 }
 
 // The released names of renamed items.

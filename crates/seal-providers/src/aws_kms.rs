@@ -135,8 +135,8 @@ impl AwsKmsKey {
             .body(http::json_body(body))
             .build()
             .map_err(describe)?;
-        let signed = self.credentials.sign(&mut request, "kms", &self.region).await;
-        signed.map_err(|error| error.to_string())?;
+        let sign_result = self.credentials.sign(&mut request, "kms", &self.region).await;
+        sign_result.map_err(|error| error.to_string())?;
         http::send(&client, request).await
     }
 
@@ -164,22 +164,23 @@ impl SealProvider for AwsKmsKey {
             let response = self
                 .call("Encrypt", ("Plaintext", plaintext.as_str()), context)
                 .await?;
-            let wrapped = response
+            let wrapped_key = response
                 .ciphertext_blob
                 .and_then(|text| STANDARD.decode(text).ok());
-            let wrapped = wrapped.filter(|wrapped| (1..=WRAPPED_BYTES_MAX).contains(&wrapped.len()));
-            wrapped.ok_or_else(|| self.unavailable("the response has no ciphertext"))
+            let wrapped_key =
+                wrapped_key.filter(|wrapped_key| (1..=WRAPPED_BYTES_MAX).contains(&wrapped_key.len()));
+            wrapped_key.ok_or_else(|| self.unavailable("the response has no ciphertext"))
         }
         .boxed()
     }
 
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
         async move {
-            let ciphertext = STANDARD.encode(wrapped);
+            let ciphertext = STANDARD.encode(wrapped_key);
             let response = self
                 .call("Decrypt", ("CiphertextBlob", ciphertext.as_str()), context)
                 .await?;

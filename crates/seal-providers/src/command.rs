@@ -70,9 +70,9 @@ impl CommandKey {
     async fn run(&self, operation: &str, input: &[u8]) -> Result<Zeroizing<Vec<u8>>, ProviderError> {
         self.check_program().map_err(ProviderError::Unavailable)?;
         let timeout_ms = self.settings.timeout_ms;
-        let running =
+        let exchange =
             tokio::time::timeout(Duration::from_millis(timeout_ms), self.exchange(operation, input));
-        match running.await {
+        match exchange.await {
             Ok(Ok(output)) => Ok(output),
             Ok(Err(error)) => Err(self.failure(operation, &error.to_string())),
             Err(_) => Err(self.failure(
@@ -155,12 +155,14 @@ impl SealProvider for CommandKey {
 
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
         async move {
             let cannot_unwrap = || ProviderError::CannotUnwrap { id: self.id.clone() };
-            let (stored_tag, ciphertext) = wrapped.split_at_checked(TAG_BYTES).ok_or_else(cannot_unwrap)?;
+            let (stored_tag, ciphertext) = wrapped_key
+                .split_at_checked(TAG_BYTES)
+                .ok_or_else(cannot_unwrap)?;
             let output = self.run("unwrap", ciphertext).await?;
             let Some(key) = Key::from_slice(&output) else {
                 let reason = format!(

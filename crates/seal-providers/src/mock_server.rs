@@ -17,12 +17,12 @@ impl MockServer {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::new(Mutex::new(Vec::new()));
-        let (responses, recorded) = (responses.to_vec(), Arc::clone(&requests));
+        let (responses, request_log) = (responses.to_vec(), Arc::clone(&requests));
         tokio::spawn(async move {
             for (status, body) in responses.into_iter().chain(std::iter::repeat((500, ""))) {
                 let mut stream = BufReader::new(listener.accept().await.unwrap().0);
                 let request = read_request(&mut stream).await;
-                recorded.lock().unwrap().push(request);
+                request_log.lock().unwrap().push(request);
                 let length = body.len();
                 let response = format!(
                     "HTTP/1.1 {status} X\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{body}"

@@ -172,19 +172,19 @@ impl TransitKey {
         let mount = self.settings.auth_mount.as_deref().unwrap_or(auth.as_str());
         let path = format!("auth/{}/login", mount.trim_matches('/'));
         // The lock is held during the request, so that concurrent calls cause one failed login.
-        let mut rejected = self.rejected_login.lock().await;
-        if let Some(rejected) = &*rejected {
-            rejected.check(secret)?;
+        let mut rejected_login = self.rejected_login.lock().await;
+        if let Some(rejected_login) = &*rejected_login {
+            rejected_login.check(secret)?;
         }
         let reply = self.post(client, &path, None, fields).await?;
         let response = parse(&path, &reply);
         // Vault has no lockout for the other methods, whose logins can also fail because of a third server.
         let error = response.as_ref().err().filter(|_| auth == TransitAuth::AppRole);
-        *rejected = error.and_then(|error| RejectedLogin::new(secret, reply.status, error));
-        let issued = response?
+        *rejected_login = error.and_then(|error| RejectedLogin::new(secret, reply.status, error));
+        let login = response?
             .auth
             .ok_or_else(|| format!("{path} returned no token"))?;
-        Ok(Zeroizing::new(issued.client_token))
+        Ok(Zeroizing::new(login.client_token))
     }
 
     /// Renews the token from the file, and returns a warning if it will expire all the same.
@@ -340,12 +340,12 @@ impl SealProvider for TransitKey {
 
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
         async move {
             let cannot_unwrap = || ProviderError::CannotUnwrap { id: self.id.clone() };
-            let ciphertext = std::str::from_utf8(wrapped).map_err(|_| cannot_unwrap())?;
+            let ciphertext = std::str::from_utf8(wrapped_key).map_err(|_| cannot_unwrap())?;
             let reply = self
                 .transform("decrypt", ("ciphertext", ciphertext), context)
                 .await?;

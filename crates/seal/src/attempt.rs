@@ -23,19 +23,19 @@ pub struct AttemptResult {
 }
 
 impl AttemptResult {
-    /// `held` is the keys that the node had before the attempt.
-    pub fn of(outcome: Result<LoadedKeyring, UnsealError>, held: Option<LoadedKeyring>) -> Self {
-        let (failure, held) = match (outcome, held) {
-            (Ok(opened), _) => {
+    /// `loaded_keyring` is the keys that the node had before the attempt.
+    pub fn of(outcome: Result<LoadedKeyring, UnsealError>, loaded_keyring: Option<LoadedKeyring>) -> Self {
+        let (failure, loaded_keyring) = match (outcome, loaded_keyring) {
+            (Ok(new_keyring), _) => {
                 return Self {
-                    keys: Ok(opened),
+                    keys: Ok(new_keyring),
                     warning: None,
                     standing: NextAction::Settled,
                 };
             }
-            (Err(failure), held) => (failure, held),
+            (Err(failure), loaded_keyring) => (failure, loaded_keyring),
         };
-        let after = match (&failure, &held) {
+        let after = match (&failure, &loaded_keyring) {
             (UnsealError::HoldsAllKeys(_), Some(_)) => {
                 Some("still has the keys in memory, but will start sealed")
             }
@@ -47,22 +47,22 @@ impl AttemptResult {
         };
         let is_lost = matches!(failure, UnsealError::Lost(_));
         let reason = failure.reason().clone();
-        let standing = match reason {
-            _ if is_lost && held.is_some() => NextAction::HoldsLost,
+        let next_action = match reason {
+            _ if is_lost && loaded_keyring.is_some() => NextAction::HoldsLost,
             SealedReason::NoKeyring(_) => NextAction::AwaitsKeyring,
             SealedReason::SealKey(_) | SealedReason::Unreadable(_) => NextAction::Hindered,
             _ => NextAction::Settled,
         };
-        match (after, held) {
-            (Some(after), Some(held)) => Self {
-                keys: Ok(held),
+        match (after, loaded_keyring) {
+            (Some(after), Some(loaded_keyring)) => Self {
+                keys: Ok(loaded_keyring),
                 warning: Some(format!("{reason}; this node {after}")),
-                standing,
+                standing: next_action,
             },
             _ => Self {
                 keys: Err(reason),
                 warning: None,
-                standing,
+                standing: next_action,
             },
         }
     }
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn a_transient_error_keeps_the_keys_and_is_retried() {
         let keyring = Arc::new(Keyring::generate());
-        let held = LoadedKeyring {
+        let loaded_keyring = LoadedKeyring {
             keyring,
             number: Version::FIRST,
             seal_key_id: "k".to_owned(),
@@ -122,7 +122,7 @@ mod tests {
             needed: "a".to_owned(),
             configured: "b".to_owned(),
         };
-        for (failure, keeps_keys, standing) in [
+        for (failure, keeps_keys, next_action) in [
             (UnsealError::from(unreadable()), true, NextAction::Hindered),
             (UnsealError::HoldsAllKeys(no_file()), true, NextAction::Hindered),
             (UnsealError::HoldsAllKeys(another()), true, NextAction::Settled),
@@ -135,8 +135,8 @@ mod tests {
                 NextAction::HoldsLost,
             ),
         ] {
-            let attempted = AttemptResult::of(Err(failure), Some(held.clone()));
-            assert_eq!(attempted.standing, standing);
+            let attempted = AttemptResult::of(Err(failure), Some(loaded_keyring.clone()));
+            assert_eq!(attempted.standing, next_action);
             assert_eq!(
                 (attempted.keys.is_ok(), attempted.warning.is_some()),
                 (keeps_keys, keeps_keys)
@@ -149,7 +149,7 @@ mod tests {
         }
         let gone = AttemptResult::of(Err(UnsealError::Lost(SealedReason::KeyringGone)), None);
         assert_eq!(gone.standing, NextAction::Settled);
-        let opened = AttemptResult::of(Ok(held), None);
+        let opened = AttemptResult::of(Ok(loaded_keyring), None);
         assert!(opened.keys.is_ok() && opened.warning.is_none());
     }
 }

@@ -24,20 +24,20 @@ const CLEAR_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Sealer {
     /// Registers a cache to be cleared whenever this node is sealed.
-    pub fn register_cache(&self, keeper: Weak<dyn PlaintextCache>) {
-        let mut keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
-        keepers.push(keeper);
+    pub fn register_cache(&self, cache: Weak<dyn PlaintextCache>) {
+        let mut caches = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
+        caches.push(cache);
     }
 
     fn registered_caches(&self) -> Vec<Weak<dyn PlaintextCache>> {
-        let keepers = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
-        keepers.clone()
+        let caches = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
+        caches.clone()
     }
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `register_cache`")]
-    pub fn forget_with(&self, keeper: Weak<dyn PlaintextCache>) {
-        self.register_cache(keeper)
+    pub fn forget_with(&self, cache: Weak<dyn PlaintextCache>) {
+        self.register_cache(cache)
     }
 }
 
@@ -47,14 +47,14 @@ pub async fn run(sealer: Weak<Sealer>) {
         return;
     };
     while status.wait_for(|status| status.sealed.is_some()).await.is_ok() {
-        let Some(keepers) = sealer.upgrade().map(|sealer| sealer.registered_caches()) else {
+        let Some(caches) = sealer.upgrade().map(|sealer| sealer.registered_caches()) else {
             return;
         };
-        let forgetting = spawn_blocking(move || {
-            let keepers = keepers.iter().filter_map(Weak::upgrade);
-            keepers.for_each(|keeper| keeper.forget_opened());
+        let eviction = spawn_blocking(move || {
+            let caches = caches.iter().filter_map(Weak::upgrade);
+            caches.for_each(|cache| cache.forget_opened());
         });
-        if let Err(error) = forgetting.await {
+        if let Err(error) = eviction.await {
             tracing::error!(target: LOG_TARGET, %error, "failed to clear the caches of the sealed node; decrypted data may remain in memory");
         }
         // A status change and a timeout both continue the loop.

@@ -83,12 +83,12 @@ pub fn encrypt_salted(
     binding: &impl CipherContext,
     make: impl FnOnce(&[u8; 32]) -> Zeroizing<Vec<u8>>,
 ) -> Ciphertext {
-    let drawn = random_bytes::<{ RANDOM_BYTES + 32 }>();
-    let (salt, drawn) = drawn
+    let entropy = random_bytes::<{ RANDOM_BYTES + 32 }>();
+    let (salt, entropy) = entropy
         .split_first_chunk()
         .expect("the buffer includes 32 bytes for the salt");
-    let drawn = *drawn.first_chunk().expect("DRAWN_BYTES remain after the salt");
-    encrypt_with(drawn, keyring, key_term, key, binding, &make(salt))
+    let entropy = *entropy.first_chunk().expect("DRAWN_BYTES remain after the salt");
+    encrypt_with(entropy, keyring, key_term, key, binding, &make(salt))
 }
 
 /// Random bytes per ciphertext: 16 for the value ID and the rest for the nonce. They are drawn in one system
@@ -96,24 +96,24 @@ pub fn encrypt_salted(
 const RANDOM_BYTES: usize = 48;
 
 fn encrypt_with(
-    drawn: [u8; RANDOM_BYTES],
+    entropy: [u8; RANDOM_BYTES],
     keyring: &KeyringId,
     key_term: u32,
     key: &Key,
     binding: &impl CipherContext,
     plaintext: &[u8],
 ) -> Ciphertext {
-    let (for_id, for_nonce) = drawn
+    let (id_bytes, nonce_entropy) = entropy
         .split_first_chunk()
         .expect("32 bytes are left for the nonce");
-    let value_id = ValueId(*for_id);
-    let associated = binding.associated_data(keyring, &value_id, key_term);
-    let nonce = derive_nonce(for_nonce, key, &associated, plaintext);
+    let value_id = ValueId(*id_bytes);
+    let associated_data = binding.associated_data(keyring, &value_id, key_term);
+    let nonce = derive_nonce(nonce_entropy, key, &associated_data, plaintext);
     Ciphertext {
         key_term,
         value_id,
         nonce,
-        ciphertext: xchacha::encrypt(key, &nonce, &associated, plaintext).into(),
+        ciphertext: xchacha::encrypt(key, &nonce, &associated_data, plaintext).into(),
     }
 }
 
@@ -122,20 +122,26 @@ pub fn decrypt(
     keyring: &KeyringId,
     key: &Key,
     binding: &impl CipherContext,
-    sealed: &Ciphertext,
+    ciphertext: &Ciphertext,
 ) -> Result<Zeroizing<Vec<u8>>, AeadError> {
-    let associated = binding.associated_data(keyring, &sealed.value_id, sealed.key_term);
-    xchacha::decrypt(key, &sealed.nonce, &associated, &sealed.ciphertext)
+    let associated_data = binding.associated_data(keyring, &ciphertext.value_id, ciphertext.key_term);
+    xchacha::decrypt(key, &ciphertext.nonce, &associated_data, &ciphertext.ciphertext)
 }
 
 /// Derives a nonce that is never used with a different plaintext or associated data under `key`.
-pub(super) fn fresh_nonce(key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
-    derive_nonce(&random_bytes::<32>(), key, associated, plaintext)
+pub(super) fn fresh_nonce(key: &Key, associated_data: &[u8], plaintext: &[u8]) -> [u8; 24] {
+    derive_nonce(&random_bytes::<32>(), key, associated_data, plaintext)
 }
 
-fn derive_nonce(drawn: &[u8], key: &Key, associated: &[u8], plaintext: &[u8]) -> [u8; 24] {
-    let length = (associated.len() as u64).to_be_bytes();
-    let mac = key.mac(&[b"conclave nonce 1\0", drawn, &length, associated, plaintext]);
+fn derive_nonce(entropy: &[u8], key: &Key, associated_data: &[u8], plaintext: &[u8]) -> [u8; 24] {
+    let length = (associated_data.len() as u64).to_be_bytes();
+    let mac = key.mac(&[
+        b"conclave nonce 1\0",
+        entropy,
+        &length,
+        associated_data,
+        plaintext,
+    ]);
     let mut nonce = [0; 24];
     nonce.copy_from_slice(&mac[..24]);
     nonce

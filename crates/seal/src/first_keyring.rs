@@ -37,48 +37,49 @@ impl Sealer {
         self.check_no_keyring_existed()?;
         let deadline = Instant::now() + Self::QUORUM_TIMEOUT;
         self.cluster.read_barrier(deadline).await.map_err(absent)?;
-        let place = self.look_up_keyring()?;
-        if !matches!(place.found, KeyringSlot::Nothing) {
-            return Ok(place);
+        let lookup = self.look_up_keyring()?;
+        if !matches!(lookup.found, KeyringSlot::Nothing) {
+            return Ok(lookup);
         }
         self.check_no_keyring_existed()?;
         let provider = provider.ok_or(SealedReason::NotInitialised)?;
         let command = stored_keyring::create_command(&Keyring::generate(), None, &*provider).await?;
-        let answer = self.cluster.propose(command, deadline).await.map_err(absent)?;
-        if !self.cluster.wait_applied(answer.index, deadline).await {
+        let response = self.cluster.propose(command, deadline).await.map_err(absent)?;
+        if !self.cluster.wait_applied(response.index, deadline).await {
             return Err(absent(ProposeError::OutcomeUnknown));
         }
-        let place = self.look_up_keyring()?;
-        match (&place.found, answer.outcome) {
+        let lookup = self.look_up_keyring()?;
+        match (&lookup.found, response.outcome) {
             (KeyringSlot::Nothing, Outcome::Refused { refusal, .. }) => {
                 Err(SealedReason::NoKeyring(refusal.to_string()))
             }
-            _ => Ok(place),
+            _ => Ok(lookup),
         }
     }
 
     /// Initializes a cluster with a Shamir seal: creates the first keyring, stores it atomically with the
-    /// steps from `also`, and returns the shares. All nodes, including this one, stay sealed until they are
-    /// given enough shares.
+    /// steps from `extra_steps`, and returns the shares. All nodes, including this one, stay sealed until
+    /// they are given enough shares.
     ///
     /// If several nodes are asked concurrently, only one succeeds and returns shares. If the outcome is
     /// unknown, no shares are returned. The cluster may then have a keyring that cannot be decrypted, and
     /// must be bootstrapped again.
     pub async fn initialise(
         &self,
-        dealing: &SplitRequest,
-        also: impl Fn(&Keyring) -> Vec<Step>,
+        split_request: &SplitRequest,
+        extra_steps: impl Fn(&Keyring) -> Vec<Step>,
         deadline: Instant,
     ) -> Result<Vec<Delivery<Share>>, ShareError> {
-        self.initialise_slots(Some(dealing), also, deadline).await
+        self.initialise_slots(Some(split_request), extra_steps, deadline)
+            .await
     }
 
     /// Like [`Self::initialise`], with a slot for each key in this node's configuration. Nodes that have one of those keys unseal
-    /// automatically. Without `dealing` there are no shares.
+    /// automatically. Without `split_request` there are no shares.
     pub async fn initialise_slots(
         &self,
-        dealing: Option<&SplitRequest>,
-        also: impl Fn(&Keyring) -> Vec<Step>,
+        split_request: Option<&SplitRequest>,
+        extra_steps: impl Fn(&Keyring) -> Vec<Step>,
         deadline: Instant,
     ) -> Result<Vec<Delivery<Share>>, ShareError> {
         if !self.source.awaits_init() {
@@ -93,30 +94,30 @@ impl Sealer {
         }
         self.check_no_keyring_existed()?;
         let keyring = Keyring::generate();
-        let (share_lock, shares) = match dealing.map(SplitRequest::deal).transpose()? {
-            Some((dealt, key, shares)) => (Some(ShareLock::new(dealt, &key, &keyring)), shares),
+        let (share_lock, shares) = match split_request.map(SplitRequest::deal).transpose()? {
+            Some((key_info, key, shares)) => (Some(ShareLock::new(key_info, &key, &keyring)), shares),
             None => (None, Vec::new()),
         };
-        let began = Instant::now();
+        let start = Instant::now();
         let lock = self
             .first_lock(share_lock, &keyring)
             .await?
             .unlock_with_keyring(&keyring);
         // A slow KMS must not cause an unknown outcome, which would lose the shares.
-        let deadline = deadline + began.elapsed();
+        let deadline = deadline + start.elapsed();
         for _ in 0..Self::WRITE_TRIES {
             let Command { guards, mut steps } =
                 stored_keyring::create_command(&keyring, None, &*lock).await?;
-            steps.extend(also(&keyring));
-            let answer = self.cluster.propose(Command { guards, steps }, deadline).await;
-            match answer.map(|answer| answer.outcome) {
+            steps.extend(extra_steps(&keyring));
+            let response = self.cluster.propose(Command { guards, steps }, deadline).await;
+            match response.map(|response| response.outcome) {
                 Ok(Outcome::Done(_)) => {}
                 Err(ProposeError::OutcomeUnknown) if self.has_stored(&keyring).await => {}
                 Ok(Outcome::Refused {
                     refusal: StepRejection::Precondition { .. },
                     ..
                 }) => return Err(ShareError::AlreadyInitialised),
-                // The steps from `also` were built from stale state on a lagging node.
+                // The steps from `extra_steps` were built from stale state on a lagging node.
                 Ok(Outcome::Refused {
                     refusal: StepRejection::Changed,
                     ..
@@ -144,15 +145,15 @@ impl Sealer {
         shares: Option<ShareLock>,
         keyring: &Keyring,
     ) -> Result<KeyringLock, SealError> {
-        let configured = self.source.slots();
-        if configured.is_empty() {
+        let configured_slots = self.source.slots();
+        if configured_slots.is_empty() {
             let no_key =
                 || SealError::Slot("the node has no seal key, so unseal keys are required".to_owned());
             return shares.map(KeyringLock::Shares).ok_or_else(no_key);
         }
         self.require_slot_support()?;
         let mut list = Vec::new();
-        for key in configured {
+        for key in configured_slots {
             let provider = key
                 .provider
                 .map_err(|reason| slots::unusable_slot_error(&key.name, &reason))?;
@@ -169,10 +170,10 @@ impl Sealer {
             .cluster
             .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
             .await;
-        let place = self.look_up_keyring();
+        let lookup = self.look_up_keyring();
         barrier.is_ok()
-            && place.is_ok_and(|place| match place.found {
-                KeyringSlot::Keyring(stored) => stored.has_same_generation_as(keyring),
+            && lookup.is_ok_and(|lookup| match lookup.found {
+                KeyringSlot::Keyring(stored_keyring) => stored_keyring.has_same_generation_as(keyring),
                 KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
             })
     }
@@ -183,9 +184,9 @@ impl Sealer {
         let read = self.cluster.read("the keyring", |view| {
             Ok((KeyringLookup::read(view)?, view.secrets(None, 1)?.is_empty()))
         });
-        let (place, is_empty) = read.map_err(unreadable_keyring_reason)?;
-        let is_new = place.last_number.is_none() && is_empty;
-        if is_new || !matches!(place.found, KeyringSlot::Nothing) {
+        let (lookup, is_empty) = read.map_err(unreadable_keyring_reason)?;
+        let is_new = lookup.last_number.is_none() && is_empty;
+        if is_new || !matches!(lookup.found, KeyringSlot::Nothing) {
             Ok(())
         } else {
             Err(SealedReason::KeyringGone)

@@ -50,8 +50,8 @@ fn name(namespace: &str) -> FullName {
     }
 }
 
-fn bytes_of(place: &NameKey) -> Vec<u8> {
-    [place.namespace.0, place.store.0, place.name.0].concat()
+fn bytes_of(name_key: &NameKey) -> Vec<u8> {
+    [name_key.namespace.0, name_key.store.0, name_key.name.0].concat()
 }
 
 #[test]
@@ -115,9 +115,9 @@ fn golden_ciphertexts_still_decrypt() {
             kind,
             sealed_revision,
         };
-        let opened = keyring.decrypt(&binding, &golden_ciphertext(line, key_term));
-        assert_eq!(opened.unwrap().as_slice(), b"v", "{line}");
+        let plaintext = keyring.decrypt(&binding, &golden_ciphertext(line, key_term));
+        assert_eq!(plaintext.unwrap().as_slice(), b"v", "{line}");
     }
-    let named = keyring.decrypt_name(SECRET, &golden_ciphertext("sealed_name", 2));
-    assert!(named.unwrap() == name("team"));
+    let full_name = keyring.decrypt_name(SECRET, &golden_ciphertext("sealed_name", 2));
+    assert!(full_name.unwrap() == name("team"));
 }

@@ -49,14 +49,14 @@ impl KeyFile {
 
     /// Reads a key file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
-        let unusable = |error: std::io::Error| io_error(path, &error);
+        let file_error = |error: std::io::Error| io_error(path, &error);
         // Opening a pipe would otherwise wait for its writer.
         let file = OpenOptions::new()
             .read(true)
             .custom_flags(OFlags::NONBLOCK.bits() as i32)
             .open(path)
-            .map_err(unusable)?;
-        let metadata = file.metadata().map_err(unusable)?;
+            .map_err(file_error)?;
+        let metadata = file.metadata().map_err(file_error)?;
         if !metadata.is_file() {
             return Err(KeyFileError::Unusable {
                 path: path.to_owned(),
@@ -69,12 +69,12 @@ impl KeyFile {
                 mode: metadata.mode() & 0o7777,
             });
         }
-        let own = rustix::process::geteuid().as_raw();
-        if metadata.uid() != own && metadata.uid() != 0 {
+        let process_uid = rustix::process::geteuid().as_raw();
+        if metadata.uid() != process_uid && metadata.uid() != 0 {
             return Err(KeyFileError::Foreign {
                 path: path.to_owned(),
                 owner: metadata.uid(),
-                own,
+                own: process_uid,
             });
         }
         // Large enough to recognize a key written as text. A fixed buffer leaves no copies through
@@ -83,7 +83,7 @@ impl KeyFile {
         let mut length = 0;
         let mut reader = file.take(bytes.len() as u64);
         loop {
-            match reader.read(&mut bytes[length..]).map_err(unusable)? {
+            match reader.read(&mut bytes[length..]).map_err(file_error)? {
                 0 => break,
                 count => length += count,
             }
@@ -97,15 +97,15 @@ impl KeyFile {
 
     /// Creates a key file with mode 0600 and returns the key's ID. Never overwrites a file.
     pub fn generate(path: &Path) -> Result<String, KeyFileError> {
-        let unusable = |error: std::io::Error| io_error(path, &error);
+        let file_error = |error: std::io::Error| io_error(path, &error);
         let mut file = OpenOptions::new()
             .write(true)
             .create_new(true)
             .mode(0o600)
             .open(path)
-            .map_err(unusable)?;
-        let id = Self::generate_into(&mut file).map_err(unusable)?;
-        file.sync_all().map_err(unusable)?;
+            .map_err(file_error)?;
+        let id = Self::generate_into(&mut file).map_err(file_error)?;
+        file.sync_all().map_err(file_error)?;
         Ok(id)
     }
 
@@ -137,26 +137,26 @@ impl SealProvider for KeyFile {
 
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
-        let opened = unwrap(&self.key, wrapped, context)
+        let key = unwrap(&self.key, wrapped_key, context)
             .map_err(|_| ProviderError::CannotUnwrap { id: self.id.clone() });
-        std::future::ready(opened).boxed()
+        std::future::ready(key).boxed()
     }
 }
 
 /// Diagnoses a key file of the wrong length, and suggests how to convert it.
 fn diagnose_wrong_length(bytes: &[u8]) -> &'static str {
     let text = bytes.trim_ascii();
-    let all = |allowed: fn(&u8) -> bool| text.iter().all(allowed);
+    let has_only = |is_allowed: fn(&u8) -> bool| text.iter().all(is_allowed);
     match (bytes.len(), text.len()) {
         (0, _) => "it is empty",
         (33 | 34, _) if bytes[KeyFile::BYTES..].trim_ascii().is_empty() => {
             "it has a trailing line break; remove it: head -c 32 FILE > NEW"
         }
-        (_, 64) if all(u8::is_ascii_hexdigit) => "it is in hexadecimal; decode it: xxd -r -p FILE > NEW",
-        (_, 43 | 44) if all(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte)) => {
+        (_, 64) if has_only(u8::is_ascii_hexdigit) => "it is in hexadecimal; decode it: xxd -r -p FILE > NEW",
+        (_, 43 | 44) if has_only(|byte| byte.is_ascii_alphanumeric() || b"+/=".contains(byte)) => {
             "it is in base64; decode it: base64 -d FILE > NEW"
         }
         _ => "it is the wrong file, or corrupt",

@@ -33,9 +33,9 @@ impl KeyFiles {
     const REKEY_FILES_MAX: usize = 8;
 
     /// Starts with only the configured file.
-    pub fn new(configured: Option<PathBuf>) -> Self {
+    pub fn new(configured_path: Option<PathBuf>) -> Self {
         Self(RwLock::new(Paths {
-            configured,
+            configured: configured_path,
             brought: Vec::new(),
         }))
     }
@@ -58,14 +58,14 @@ impl KeyFiles {
         in_use: Option<&str>,
     ) -> Result<Arc<dyn SealProvider>, KeyFileError> {
         let key = KeyFile::load(&path)?;
-        let brought = &mut self.write().brought;
-        brought.retain(|known| known.path != path);
-        if brought.len() >= Self::REKEY_FILES_MAX {
-            let is_needed = |known: &RekeyFile| in_use == Some(known.id.as_str());
-            let oldest = brought.iter().position(|known| !is_needed(known));
-            brought.remove(oldest.unwrap_or(0));
+        let rekey_files = &mut self.write().brought;
+        rekey_files.retain(|file| file.path != path);
+        if rekey_files.len() >= Self::REKEY_FILES_MAX {
+            let is_needed = |file: &RekeyFile| in_use == Some(file.id.as_str());
+            let oldest = rekey_files.iter().position(|file| !is_needed(file));
+            rekey_files.remove(oldest.unwrap_or(0));
         }
-        brought.push(RekeyFile {
+        rekey_files.push(RekeyFile {
             path,
             id: key.id().to_owned(),
         });
@@ -94,19 +94,19 @@ impl Paths {
 
     /// Finds the key with this ID. If no file has it, the error describes the configured file.
     fn with_id(&self, id: &str) -> Result<KeyFile, SealedReason> {
-        let configured = self.configured();
-        if configured.as_ref().is_ok_and(|key| key.id() == id) {
-            return configured;
+        let configured_key = self.configured();
+        if configured_key.as_ref().is_ok_and(|key| key.id() == id) {
+            return configured_key;
         }
-        if let Some(brought) = self.brought.iter().rev().find(|known| known.id == id) {
-            let key = load(&brought.path)?;
+        if let Some(rekey_file) = self.brought.iter().rev().find(|file| file.id == id) {
+            let key = load(&rekey_file.path)?;
             if key.id() == id {
                 return Ok(key);
             }
         }
         Err(SealedReason::WrongSealKey {
             needed: id.to_owned(),
-            configured: configured?.id().to_owned(),
+            configured: configured_key?.id().to_owned(),
         })
     }
 }

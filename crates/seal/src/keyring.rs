@@ -196,8 +196,8 @@ impl Keyring {
     }
 
     /// Computes a lease's ID from the credential that its holder presents.
-    pub fn lease_id(&self, presented: &[u8]) -> [u8; 16] {
-        self.truncated_hmac(HmacDomain::Lease, &[presented]).0
+    pub fn lease_id(&self, credential: &[u8]) -> [u8; 16] {
+        self.truncated_hmac(HmacDomain::Lease, &[credential]).0
     }
 
     /// Computes the store for one kind of lease in a namespace.
@@ -252,11 +252,11 @@ impl Keyring {
     pub fn decrypt(
         &self,
         binding: &impl CipherContext,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        let key = key_by_number(&self.0.data_keys, sealed.key_term)
-            .ok_or(DecryptError::UnknownTerm(sealed.key_term))?;
-        Ok(cipher::decrypt(&self.0.id, key, binding, sealed)?)
+        let key = key_by_number(&self.0.data_keys, ciphertext.key_term)
+            .ok_or(DecryptError::UnknownTerm(ciphertext.key_term))?;
+        Ok(cipher::decrypt(&self.0.id, key, binding, ciphertext)?)
     }
 
     /// Encrypts an ordinary secret value and computes its digest.
@@ -268,10 +268,10 @@ impl Keyring {
     pub fn decrypt_value(
         &self,
         secret: SecretId,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
         digest: &ValueDigest,
     ) -> Result<Plaintext, DecryptError> {
-        let value = self.decrypt_with_digest(&value_binding(secret, None), sealed, digest)?;
+        let value = self.decrypt_with_digest(&value_binding(secret, None), ciphertext, digest)?;
         Ok(value.into())
     }
 
@@ -291,10 +291,10 @@ impl Keyring {
         &self,
         secret: SecretId,
         sealed_revision: u64,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
         digest: &ValueDigest,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        self.decrypt_with_digest(&value_binding(secret, Some(sealed_revision)), sealed, digest)
+        self.decrypt_with_digest(&value_binding(secret, Some(sealed_revision)), ciphertext, digest)
     }
 
     fn encrypt_with_digest(&self, binding: &Binding, value: &[u8]) -> (Ciphertext, ValueDigest) {
@@ -304,10 +304,10 @@ impl Keyring {
     fn decrypt_with_digest(
         &self,
         binding: &Binding,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
         digest: &ValueDigest,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        let value = self.decrypt(binding, sealed)?;
+        let value = self.decrypt(binding, ciphertext)?;
         self.check_digest(binding.secret, &value, digest)?;
         Ok(value)
     }
@@ -322,19 +322,19 @@ impl Keyring {
         &self,
         lease: [u8; 16],
         store: NameHmac,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        self.decrypt(&LeaseBinding { lease, store }, sealed)
+        self.decrypt(&LeaseBinding { lease, store }, ciphertext)
     }
 
     /// Encrypts a secret's path.
     pub fn encrypt_name(&self, secret: SecretId, name: &FullName) -> Ciphertext {
-        let written = SerializedName {
+        let serialized_name = SerializedName {
             namespace: name.namespace.as_str().to_owned(),
             store: name.store.as_str().to_owned(),
             name: name.name.as_str().to_owned(),
         };
-        let bytes = Zeroizing::new(codec::encode(&written));
+        let bytes = Zeroizing::new(codec::encode(&serialized_name));
         self.encrypt(
             &Binding {
                 secret,
@@ -346,21 +346,21 @@ impl Keyring {
     }
 
     /// Decrypts a secret's path.
-    pub fn decrypt_name(&self, secret: SecretId, sealed: &Ciphertext) -> Result<FullName, DecryptError> {
+    pub fn decrypt_name(&self, secret: SecretId, ciphertext: &Ciphertext) -> Result<FullName, DecryptError> {
         let bytes = self.decrypt(
             &Binding {
                 secret,
                 kind: Kind::Name,
                 sealed_revision: None,
             },
-            sealed,
+            ciphertext,
         )?;
-        let written: SerializedName = codec::decode(&bytes).map_err(|_| DecryptError::Malformed)?;
+        let serialized_name: SerializedName = codec::decode(&bytes).map_err(|_| DecryptError::Malformed)?;
         let parse = || {
             Ok(FullName {
-                namespace: NamespacePath::new(written.namespace)?,
-                store: StoreName::new(written.store)?,
-                name: SecretName::new(written.name)?,
+                namespace: NamespacePath::new(serialized_name.namespace)?,
+                store: StoreName::new(serialized_name.store)?,
+                name: SecretName::new(serialized_name.name)?,
             })
         };
         parse().map_err(|_: conclave_types::name::NameError| DecryptError::Malformed)
@@ -437,8 +437,10 @@ impl Keyring {
 
     /// The seed of the key that signs audit checkpoints.
     pub fn checkpoint_seed(&self) -> Key {
-        let replaced = self.replaced_checkpoint_keys().last();
-        replaced.cloned().unwrap_or_else(|| self.first_checkpoint_seed())
+        let newest_key = self.replaced_checkpoint_keys().last();
+        newest_key
+            .cloned()
+            .unwrap_or_else(|| self.first_checkpoint_seed())
     }
 
     /// The seeds of the previous checkpoint signing keys, oldest first. They have leaked and must not sign
@@ -458,7 +460,7 @@ impl Keyring {
     fn replaced_checkpoint_keys(&self) -> impl Iterator<Item = &Key> {
         let keys = self.0.digest_keys.iter();
         keys.filter(|key| key.number >= CHECKPOINT_KEYS)
-            .map(|numbered| &numbered.key)
+            .map(|entry| &entry.key)
     }
 
     /// Hashes a text for audit entries in the format of Vault's audit devices. The hash is the same on every
@@ -476,8 +478,8 @@ impl Keyring {
     /// Serializes the keyring for encryption.
     pub(super) fn encode(&self) -> Zeroizing<Vec<u8>> {
         // Reserve enough up front, because reallocation would leave a copy that is not zeroized.
-        let numbered = self.0.data_keys.len() + self.0.digest_keys.len();
-        let mut bytes = Zeroizing::new(Vec::with_capacity(256 + 64 * numbered));
+        let key_count = self.0.data_keys.len() + self.0.digest_keys.len();
+        let mut bytes = Zeroizing::new(Vec::with_capacity(256 + 64 * key_count));
         codec::encode_into(&self.0, &mut bytes);
         bytes
     }
@@ -547,9 +549,9 @@ impl Keyring {
     pub fn open(
         &self,
         binding: &impl CipherContext,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        self.decrypt(binding, sealed)
+        self.decrypt(binding, ciphertext)
     }
 
     #[doc(hidden)]
@@ -563,10 +565,10 @@ impl Keyring {
     pub fn open_value(
         &self,
         secret: SecretId,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
         digest: &ValueDigest,
     ) -> Result<Plaintext, DecryptError> {
-        self.decrypt_value(secret, sealed, digest)
+        self.decrypt_value(secret, ciphertext, digest)
     }
 
     #[doc(hidden)]
@@ -586,10 +588,10 @@ impl Keyring {
         &self,
         secret: SecretId,
         sealed_revision: u64,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
         digest: &ValueDigest,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        self.decrypt_record(secret, sealed_revision, sealed, digest)
+        self.decrypt_record(secret, sealed_revision, ciphertext, digest)
     }
 
     #[doc(hidden)]
@@ -604,9 +606,9 @@ impl Keyring {
         &self,
         lease: [u8; 16],
         store: NameHmac,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        self.decrypt_lease(lease, store, sealed)
+        self.decrypt_lease(lease, store, ciphertext)
     }
 
     #[doc(hidden)]
@@ -617,8 +619,8 @@ impl Keyring {
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `decrypt_name`")]
-    pub fn open_name(&self, secret: SecretId, sealed: &Ciphertext) -> Result<FullName, DecryptError> {
-        self.decrypt_name(secret, sealed)
+    pub fn open_name(&self, secret: SecretId, ciphertext: &Ciphertext) -> Result<FullName, DecryptError> {
+        self.decrypt_name(secret, ciphertext)
     }
 }
 
@@ -660,13 +662,13 @@ fn proof(NumberedKey { number, key }: &NumberedKey, message: &[u8]) -> ValueDige
 /// Copies `keys` and appends new keys with these numbers. Growing a list in place would leave keys in freed
 /// memory.
 fn with_new_keys(keys: &[NumberedKey], numbers: &[u32]) -> Vec<NumberedKey> {
-    let mut all = Vec::with_capacity(keys.len() + numbers.len());
-    all.extend_from_slice(keys);
-    all.extend(numbers.iter().map(|&number| NumberedKey {
+    let mut all_keys = Vec::with_capacity(keys.len() + numbers.len());
+    all_keys.extend_from_slice(keys);
+    all_keys.extend(numbers.iter().map(|&number| NumberedKey {
         number,
         key: Key::random(),
     }));
-    all
+    all_keys
 }
 
 fn newest(keys: &[NumberedKey]) -> &NumberedKey {
@@ -677,7 +679,7 @@ fn newest(keys: &[NumberedKey]) -> &NumberedKey {
 fn key_by_number(keys: &[NumberedKey], number: u32) -> Option<&Key> {
     keys.iter()
         .find(|candidate| candidate.number == number)
-        .map(|found| &found.key)
+        .map(|entry| &entry.key)
 }
 
 #[cfg(test)]

@@ -49,10 +49,10 @@ impl KeyringLock {
 
     /// Unlocks with the key that was reconstructed from unseal keys. `None` if it does not fit.
     pub fn unlock(&self, key: &Key) -> Option<Arc<dyn SealProvider>> {
-        let unlocked = self.share_lock()?.unlock(key).ok()?;
+        let provider = self.share_lock()?.unlock(key).ok()?;
         Some(match self {
-            Self::Shares(_) => Arc::new(unlocked),
-            Self::Slots(slots) => slots.clone().unlock(unlocked.into_holders_key()),
+            Self::Shares(_) => Arc::new(provider),
+            Self::Slots(slots) => slots.clone().unlock(provider.into_holders_key()),
         })
     }
 }

@@ -27,7 +27,7 @@ impl EncryptedKeyring {
     /// Reads the keyring of a state. `None` if it has none.
     pub fn read(view: &StateView) -> io::Result<Option<Self>> {
         Ok(match KeyringLookup::read(view)?.found {
-            KeyringSlot::Keyring(stored) => Some(Self(stored)),
+            KeyringSlot::Keyring(stored_keyring) => Some(Self(stored_keyring)),
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
         })
     }
@@ -62,8 +62,8 @@ impl EncryptedKeyring {
     /// # Errors
     /// No slot opens.
     pub async fn decrypt_with_slots(&self, source: &dyn SealSource) -> Result<Keyring, NoSlotOpens> {
-        let opened = slots::open_any(source, &self.0, &self.0.slots()).await;
-        opened.map_err(|failures| NoSlotOpens {
+        let keyring = slots::open_any(source, &self.0, &self.0.slots()).await;
+        keyring.map_err(|failures| NoSlotOpens {
             is_any_configured: failures
                 .iter()
                 .any(|check| check.outcome != CheckOutcome::NotConfigured),
@@ -85,9 +85,10 @@ impl EncryptedKeyring {
     /// An unseal key belongs to a different seal key, there are too few, or the keyring is corrupt.
     pub fn decrypt_with_shares(&self, mut shares: Vec<Share>) -> Result<Keyring, String> {
         let id = self.seal_key_id();
-        let whole = self.0.lock();
-        let whole = whole.ok_or_else(|| format!("seal key {id} is a key file, and has no unseal keys"))?;
-        let lock = whole.share_lock();
+        let keyring_lock = self.0.lock();
+        let keyring_lock =
+            keyring_lock.ok_or_else(|| format!("seal key {id} is a key file, and has no unseal keys"))?;
+        let lock = keyring_lock.share_lock();
         let lock = lock.ok_or_else(|| format!("seal key {id} has no slot for unseal keys"))?;
         if let Some(foreign) = shares.iter().position(|share| !lock.key_info().contains(share)) {
             return Err(format!(
@@ -97,11 +98,12 @@ impl EncryptedKeyring {
         }
         shares.sort_by_key(|share| share.as_bytes()[Share::BYTES - 1]);
         shares.dedup_by_key(|share| share.as_bytes()[Share::BYTES - 1]);
-        let (given, threshold) = (shares.len(), lock.key_info().sharing().threshold());
-        let too_few = || format!("seal key {id} needs {threshold} different unseal keys; given: {given}");
+        let (share_count, threshold) = (shares.len(), lock.key_info().sharing().threshold());
+        let too_few =
+            || format!("seal key {id} needs {threshold} different unseal keys; given: {share_count}");
         let key = lock.key_info().combine(&shares).ok_or_else(too_few)?;
-        let unlocked = whole.unlock(&key);
-        self.decrypt(&*unlocked.ok_or_else(|| "the stored keyring is corrupt".to_owned())?)
+        let provider = keyring_lock.unlock(&key);
+        self.decrypt(&*provider.ok_or_else(|| "the stored keyring is corrupt".to_owned())?)
     }
 
     /// Key files and shares unwrap without I/O, so the future is ready at once.
@@ -116,11 +118,11 @@ pub fn describe_seal(id: &str, slots: &[Slot]) -> String {
         return describe_seal_key(id);
     }
     let describe = |slot: &Slot| match slot.sharing() {
-        Some(sharing) => format!(
+        Some(parameters) => format!(
             "{}: {} of {} unseal keys {}",
             slot.name,
-            sharing.threshold(),
-            sharing.shares(),
+            parameters.threshold(),
+            parameters.shares(),
             slot.key_id
         ),
         None => format!("{}: {} key {}", slot.name, slot.kind.as_str(), slot.key_id),
@@ -135,10 +137,10 @@ pub fn describe_seal_key(id: &str) -> String {
         return format!("{id} (any one of these slots)");
     }
     match parameters_from_id(id) {
-        Some(sharing) => format!(
+        Some(parameters) => format!(
             "{id} ({} of {} unseal keys)",
-            sharing.threshold(),
-            sharing.shares()
+            parameters.threshold(),
+            parameters.shares()
         ),
         None => format!("{id} (a key file)"),
     }

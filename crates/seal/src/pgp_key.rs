@@ -100,17 +100,19 @@ impl PgpKey {
         let mut subkeys = key.public_subkeys;
         subkeys.retain(|subkey| is_usable_subkey(subkey, primary, now));
         subkeys.sort_by_key(|subkey| std::cmp::Reverse(subkey.key.created_at()));
-        let unusable = subkeys
+        let algorithm_error = subkeys
             .iter()
             .find_map(|subkey| unsupported_algorithm_error(&subkey.key));
         let fingerprint = primary.fingerprint().to_string();
         let parts = subkeys
             .into_iter()
             .map(|subkey| EncryptionTarget::Subkey(subkey.key));
-        let itself = is_for_all.then_some(EncryptionTarget::Primary(key.primary_key));
+        let primary_target = is_for_all.then_some(EncryptionTarget::Primary(key.primary_key));
         // Try encrypting now, so that it cannot fail after the new keys have taken effect.
-        let part = parts.chain(itself).find(|part| part.encrypt(b"").is_some());
-        let part = part.ok_or(unusable.unwrap_or(PgpKeyError::Unfit))?;
+        let part = parts
+            .chain(primary_target)
+            .find(|part| part.encrypt(b"").is_some());
+        let part = part.ok_or(algorithm_error.unwrap_or(PgpKeyError::Unfit))?;
         Ok(Self { fingerprint, part })
     }
 
@@ -140,18 +142,18 @@ impl EncryptionTarget {
 /// Removes the trust packets that `gpg --export-options backup` adds. They describe the exporter's keyring, and
 /// readers should ignore them (RFC 9580, section 5.10). All other bytes are kept.
 fn without_trust_packets(bytes: &[u8]) -> Vec<u8> {
-    let (mut kept, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
+    let (mut output, mut rest) = (Vec::with_capacity(bytes.len()), bytes);
     loop {
         let before = rest;
         let packet = PacketParser::new(&mut rest).next();
         let read = &before[..before.len() - rest.len()];
         // Stop at the first error: the input is unauthenticated, and each further byte could be another error.
         if !matches!(packet, Some(Ok(_))) || read.is_empty() {
-            kept.extend_from_slice(before);
-            return kept;
+            output.extend_from_slice(before);
+            return output;
         }
         if !matches!(packet, Some(Ok(Packet::Trust(_)))) {
-            kept.extend_from_slice(read);
+            output.extend_from_slice(read);
         }
     }
 }
@@ -191,7 +193,7 @@ fn encrypt(key: &impl EncryptionKey, plaintext: &[u8]) -> Option<Vec<u8>> {
 /// Returns the newest valid self-signature. Third-party signatures are ignored.
 fn newest_self_signature(key: &SignedPublicKey) -> Option<&Signature> {
     let primary = &key.primary_key;
-    let of_names = key.details.users.iter().filter_map(|name| {
+    let user_signatures = key.details.users.iter().filter_map(|name| {
         let is_own = |signature: &&Signature| {
             signature
                 .verify_certification(primary, Tag::UserId, &name.id)
@@ -201,21 +203,21 @@ fn newest_self_signature(key: &SignedPublicKey) -> Option<&Signature> {
         last.filter(|last| last.typ() != Some(SignatureType::CertRevocation))
     });
     let is_own = |signature: &&Signature| signature.verify_key(primary).is_ok();
-    let of_itself = newest(key.details.direct_signatures.iter().filter(is_own));
+    let direct_signature = newest(key.details.direct_signatures.iter().filter(is_own));
     match primary.version() {
-        KeyVersion::V6 => of_itself,
-        _ => newest(of_names).or(of_itself),
+        KeyVersion::V6 => direct_signature,
+        _ => newest(user_signatures).or(direct_signature),
     }
 }
 
 fn is_usable_subkey(subkey: &SignedPublicSubKey, primary: &PublicKey, now: Timestamp) -> bool {
     let is_own = |signature: &&Signature| signature.verify_subkey_binding(primary, &subkey.key).is_ok();
-    let (revoked, bound): (Vec<&Signature>, Vec<_>) = subkey
+    let (revocations, bound): (Vec<&Signature>, Vec<_>) = subkey
         .signatures
         .iter()
         .filter(is_own)
         .partition(|signature| signature.typ() == Some(SignatureType::SubkeyRevocation));
-    revoked.is_empty()
+    revocations.is_empty()
         && newest(bound.into_iter())
             .is_some_and(|last| allows_encryption(last) && !has_expired(&subkey.key, last, now))
 }
@@ -231,16 +233,16 @@ fn allows_encryption(signature: &Signature) -> bool {
 
 /// Whether the key or its self-signature has expired. A validity period of 0 means no expiry.
 fn has_expired(key: &impl KeyDetails, signature: &Signature, now: Timestamp) -> bool {
-    let ends = [
+    let validity_periods = [
         (Some(key.created_at()), signature.key_expiration_time()),
         (signature.created(), signature.signature_expiration_time()),
     ];
-    ends.into_iter().any(|(from, lasting)| {
-        let (from, lasting) = (
+    validity_periods.into_iter().any(|(from, lifetime)| {
+        let (from, lifetime_s) = (
             from.map_or(0, Timestamp::as_secs),
-            lasting.map_or(0, |lasting| lasting.as_secs()),
+            lifetime.map_or(0, |lifetime| lifetime.as_secs()),
         );
-        lasting > 0 && u64::from(from) + u64::from(lasting) <= u64::from(now.as_secs())
+        lifetime_s > 0 && u64::from(from) + u64::from(lifetime_s) <= u64::from(now.as_secs())
     })
 }
 
@@ -257,8 +259,8 @@ mod tests {
 
     /// Generates a signing key with an encryption subkey of each given type.
     fn key(parts: &[KeyType]) -> SignedSecretKey {
-        let mut wanted = SecretKeyParamsBuilder::default();
-        wanted
+        let mut builder = SecretKeyParamsBuilder::default();
+        builder
             .key_type(KeyType::Ed25519Legacy)
             .can_certify(true)
             .can_sign(true)
@@ -268,9 +270,9 @@ mod tests {
                 .key_type(part.clone())
                 .can_encrypt(EncryptionCaps::All)
                 .build();
-            wanted.subkey(part.unwrap());
+            builder.subkey(part.unwrap());
         }
-        wanted.build().unwrap().generate(OsRng).unwrap()
+        builder.build().unwrap().generate(OsRng).unwrap()
     }
 
     fn exported(key: &SignedPublicKey) -> Vec<u8> {

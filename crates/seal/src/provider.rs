@@ -87,7 +87,7 @@ pub trait SealProvider: Send + Sync {
     /// The inverse of [`Self::wrap`] for the same context.
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>>;
 }

@@ -59,10 +59,10 @@ pub async fn run(sealer: Weak<Sealer>) {
     });
     let mut runner = JobRunner::new(sealer, JOB).triggered_by(requests);
     runner.run_next_in(Duration::ZERO);
-    let mut asked = false;
+    let mut is_requested = false;
     let mut schedule: Option<Schedule> = None;
     while let Some(run) = runner.next_run().await {
-        asked |= run.was_triggered;
+        is_requested |= run.was_triggered;
         let sealer = &run.owner;
         let Ok(keyring) = sealer.keyring() else { continue };
         let replaces_digests = sealer.cluster.state_machine_version() >= FETCH;
@@ -84,22 +84,22 @@ pub async fn run(sealer: Weak<Sealer>) {
         };
         match schedule.due() {
             None => {
-                asked = false;
+                is_requested = false;
                 continue;
             }
-            Some(_) if !(asked || run.is_due(schedule.noticed)) => continue,
-            Some(at) if at > now => {
-                runner.run_next_in(JOB.interval.min(at - now));
+            Some(_) if !(is_requested || run.is_due(schedule.noticed)) => continue,
+            Some(due_at) if due_at > now => {
+                runner.run_next_in(JOB.interval.min(due_at - now));
                 continue;
             }
             Some(_) => {}
         }
-        let found = run_pass(sealer, &keyring, newest).await;
-        if let Err(error) = &found {
+        let stats = run_pass(sealer, &keyring, newest).await;
+        if let Err(error) = &stats {
             tracing::warn!(target: LOG_TARGET, %error, "re-encryption was interrupted and will resume later");
         }
         let was_finished = schedule.is_finished();
-        schedule.record_pass(found.ok(), Instant::now());
+        schedule.record_pass(stats.ok(), Instant::now());
         let is_finished = schedule.is_finished();
         if is_finished != was_finished {
             update_progress(sealer, term, |progress| progress.finished = is_finished);
@@ -171,8 +171,8 @@ impl Schedule {
     }
 
     /// Records the result of a pass that just ended; `None` if it was interrupted.
-    fn record_pass(&mut self, found: Option<PassStats>, now: Instant) {
-        self.phase = match (found, &self.phase) {
+    fn record_pass(&mut self, stats: Option<PassStats>, now: Instant) {
+        self.phase = match (stats, &self.phase) {
             (None, Phase::Working { .. }) => Phase::Working {
                 from: now + JOB.interval,
             },
@@ -205,16 +205,16 @@ impl Schedule {
 async fn run_pass(sealer: &Sealer, keyring: &Keyring, newest: TargetKeys) -> io::Result<PassStats> {
     let term = newest.term;
     update_progress(sealer, term, |progress| progress.secrets_seen = 0);
-    let (mut after, mut found) = (None, PassStats::default());
+    let (mut after, mut stats) = (None, PassStats::default());
     loop {
         let page = sealer.cluster.view().secrets(after, PAGE_SIZE)?;
         let Some((last, _)) = page.last() else {
-            reencrypt_leases::run_pass(sealer, keyring, term, &mut found).await?;
-            return Ok(found);
+            reencrypt_leases::run_pass(sealer, keyring, term, &mut stats).await?;
+            return Ok(stats);
         };
         after = Some(*last);
         for (secret, _) in &page {
-            reencrypt_secret(sealer, keyring, newest, *secret, &mut found).await?;
+            reencrypt_secret(sealer, keyring, newest, *secret, &mut stats).await?;
         }
         update_progress(sealer, term, |progress| {
             progress.secrets_seen += page.len() as u64
@@ -243,41 +243,41 @@ async fn reencrypt_secret(
     keyring: &Keyring,
     newest: TargetKeys,
     secret: SecretId,
-    found: &mut PassStats,
+    stats: &mut PassStats,
 ) -> io::Result<()> {
     let mut unopenable = Vec::new();
     for _ in 0..COMMANDS_PER_SECRET_MAX {
         check_unsealed(sealer)?;
-        let Some(outdated) = outdated_parts(&sealer.cluster.view(), newest, secret)? else {
+        let Some(outdated_secret) = outdated_parts(&sealer.cluster.view(), newest, secret)? else {
             return Ok(());
         };
         let OutdatedSecret {
             revision,
             sealed_revision,
             mut parts,
-        } = outdated;
-        parts.retain(|outdated| !unopenable.contains(&outdated.part));
+        } = outdated_secret;
+        parts.retain(|outdated_part| !unopenable.contains(&outdated_part.part));
         let (mut steps, mut bytes) = (Vec::new(), 0);
-        for outdated in parts {
-            let size_bytes = outdated.sealed.ciphertext.len();
+        for outdated_part in parts {
+            let size_bytes = outdated_part.sealed.ciphertext.len();
             if bytes > 0 && bytes + size_bytes > COMMAND_BYTES {
                 break;
             }
-            let operation = match reencrypt_part(keyring, newest, (secret, sealed_revision), &outdated) {
+            let operation = match reencrypt_part(keyring, newest, (secret, sealed_revision), &outdated_part) {
                 Ok(operation) => operation,
                 Err(error) => {
                     tracing::error!(target: LOG_TARGET, %secret, %error, "failed to re-encrypt a stored ciphertext");
-                    unopenable.push(outdated.part);
-                    found.unopenable += 1;
+                    unopenable.push(outdated_part.part);
+                    stats.unopenable += 1;
                     continue;
                 }
             };
             bytes += size_bytes;
             // Only the first step checks the revision, because the command applies atomically.
-            let unchanged = Precondition::AtRevision { secret, revision };
+            let precondition = Precondition::AtRevision { secret, revision };
             steps.push(Step {
                 preconditions: if steps.is_empty() {
-                    vec![unchanged]
+                    vec![precondition]
                 } else {
                     Vec::new()
                 },
@@ -290,14 +290,14 @@ async fn reencrypt_secret(
         }
         let count = steps.len() as u64;
         if let Outcome::Done(_) = propose(sealer, steps).await? {
-            found.resealed += count;
+            stats.resealed += count;
             update_progress(sealer, keyring.key_term(), |progress| {
                 progress.parts_resealed += count
             });
         }
         tokio::time::sleep(rate_limit_delay(bytes, sealer.reseal_bytes_per_s)).await;
     }
-    found.left += 1;
+    stats.left += 1;
     Ok(())
 }
 
@@ -306,23 +306,23 @@ fn reencrypt_part(
     keyring: &Keyring,
     newest: TargetKeys,
     (secret, sealed_revision): (SecretId, Option<u64>),
-    outdated: &OutdatedPart,
+    outdated_part: &OutdatedPart,
 ) -> Result<Operation, DecryptError> {
     let binding = Binding {
         secret,
-        kind: kind(outdated.part),
+        kind: kind(outdated_part.part),
         sealed_revision,
     };
-    let plaintext = keyring.decrypt(&binding, &outdated.sealed)?;
-    if let Some(digest) = &outdated.digest {
+    let plaintext = keyring.decrypt(&binding, &outdated_part.sealed)?;
+    if let Some(digest) = &outdated_part.digest {
         keyring.check_digest(secret, &plaintext, digest)?;
     }
-    let resulting = Binding {
+    let new_binding = Binding {
         sealed_revision: sealed_revision.map(|revision| revision + 1),
         ..binding
     };
-    let replacement = keyring.encrypt(&resulting, &plaintext);
-    Ok(match (outdated.part, &outdated.digest) {
+    let replacement = keyring.encrypt(&new_binding, &plaintext);
+    Ok(match (outdated_part.part, &outdated_part.digest) {
         (CiphertextPart::Value(version), Some(digest)) if newest.replaces(digest) => Operation::ResealValue {
             secret,
             version,
@@ -343,25 +343,34 @@ fn outdated_parts(
     newest: TargetKeys,
     secret: SecretId,
 ) -> io::Result<Option<OutdatedSecret>> {
-    let Some(found) = view.secret_view(&secret)? else {
+    let Some(secret_view) = view.secret_view(&secret)? else {
         return Ok(None);
     };
     let mut parts = Vec::new();
-    let mut look = |part: CiphertextPart, sealed: Option<Ciphertext>, digest: Option<ValueDigest>| {
+    let mut add_if_outdated = |part: CiphertextPart,
+                               ciphertext: Option<Ciphertext>,
+                               digest: Option<ValueDigest>| {
         let has_old_digest = digest.is_some_and(|digest| newest.replaces(&digest));
-        let outdated = sealed.filter(|sealed| has_old_digest || sealed.key_term < newest.term);
-        parts.extend(outdated.map(|sealed| OutdatedPart { part, sealed, digest }));
+        let ciphertext = ciphertext.filter(|ciphertext| has_old_digest || ciphertext.key_term < newest.term);
+        parts.extend(ciphertext.map(|ciphertext| OutdatedPart {
+            part,
+            sealed: ciphertext,
+            digest,
+        }));
     };
-    let value_of = |number: Version| -> io::Result<_> {
+    let read_value = |number: Version| -> io::Result<_> {
         let digest = view.version(&secret, number)?.and_then(|version| version.digest);
         Ok((view.encrypted_value(&secret, number)?, digest))
     };
-    if let Some(place) = found.place.filter(|place| place.namespace == SYSTEM_NAMESPACE) {
+    if let Some(name_key) = secret_view
+        .place
+        .filter(|name_key| name_key.namespace == SYSTEM_NAMESPACE)
+    {
         // In the system namespace only the value is encrypted, and often not even that. The keyring is
         // handled separately.
-        if let Some(active) = found.active.filter(|_| place != KEYRING_NAME_KEY) {
-            let (value, digest) = value_of(active)?;
-            look(
+        if let Some(active) = secret_view.active.filter(|_| name_key != KEYRING_NAME_KEY) {
+            let (value, digest) = read_value(active)?;
+            add_if_outdated(
                 CiphertextPart::Value(active),
                 value.filter(|value| value.key_term != Ciphertext::nothing().key_term),
                 digest,
@@ -369,23 +378,23 @@ fn outdated_parts(
         }
         // Checkpoint signatures and slot reports, which share a store, are the only records here that are not
         // bound to a revision.
-        let decides_rights = place.store != NameHmac::AUDIT_SIGNATURES;
+        let is_revision_bound = name_key.store != NameHmac::AUDIT_SIGNATURES;
         return Ok((!parts.is_empty()).then_some(OutdatedSecret {
-            revision: found.revision,
-            sealed_revision: decides_rights.then_some(found.sealed_revision),
+            revision: secret_view.revision,
+            sealed_revision: is_revision_bound.then_some(secret_view.sealed_revision),
             parts,
         }));
     }
-    look(CiphertextPart::Name, Some(found.name), None);
-    look(CiphertextPart::Metadata, found.metadata, None);
-    for version in found.versions {
+    add_if_outdated(CiphertextPart::Name, Some(secret_view.name), None);
+    add_if_outdated(CiphertextPart::Metadata, secret_view.metadata, None);
+    for version in secret_view.versions {
         let number = version.version;
-        look(CiphertextPart::VersionMetadata(number), version.metadata, None);
-        let (value, digest) = value_of(number)?;
-        look(CiphertextPart::Value(number), value, digest);
+        add_if_outdated(CiphertextPart::VersionMetadata(number), version.metadata, None);
+        let (value, digest) = read_value(number)?;
+        add_if_outdated(CiphertextPart::Value(number), value, digest);
     }
     Ok((!parts.is_empty()).then_some(OutdatedSecret {
-        revision: found.revision,
+        revision: secret_view.revision,
         sealed_revision: None,
         parts,
     }))

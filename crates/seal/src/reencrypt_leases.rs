@@ -18,7 +18,7 @@ pub(super) async fn run_pass(
     sealer: &Sealer,
     keyring: &Keyring,
     term: u32,
-    found: &mut PassStats,
+    stats: &mut PassStats,
 ) -> io::Result<()> {
     let mut after = None;
     loop {
@@ -32,23 +32,23 @@ pub(super) async fn run_pass(
         for lease in page.iter().filter(|lease| is_outdated(lease, term)) {
             match reencrypt_operation(keyring, lease) {
                 Some(operation) => refills.push(propose(sealer, vec![step(operation)])),
-                None => found.unopenable += 1,
+                None => stats.unopenable += 1,
             }
             bytes += lease.content.ciphertext.len();
         }
-        let mut resealed = 0;
+        let mut replaced_count = 0;
         for outcome in try_join_all(refills).await? {
             match outcome {
-                Outcome::Done(_) => resealed += 1,
+                Outcome::Done(_) => replaced_count += 1,
                 Outcome::Refused {
                     refusal: StepRejection::LeaseEnded { .. },
                     ..
                 } => {}
-                Outcome::Refused { .. } => found.left += 1,
+                Outcome::Refused { .. } => stats.left += 1,
             }
         }
-        found.resealed += resealed;
-        update_progress(sealer, term, |progress| progress.parts_resealed += resealed);
+        stats.resealed += replaced_count;
+        update_progress(sealer, term, |progress| progress.parts_resealed += replaced_count);
         tokio::time::sleep(rate_limit_delay(bytes, sealer.reseal_bytes_per_s)).await;
     }
 }

@@ -34,14 +34,14 @@ pub(super) async fn propose(sealer: &Sealer, steps: Vec<Step>) -> io::Result<Out
         steps,
     };
     let deadline = Instant::now() + COMMAND_TIMEOUT;
-    let answer = sealer.cluster.propose(command, deadline).await;
-    let answer = answer.map_err(io::Error::other)?;
-    if !sealer.cluster.wait_applied(answer.index, deadline).await {
+    let response = sealer.cluster.propose(command, deadline).await;
+    let response = response.map_err(io::Error::other)?;
+    if !sealer.cluster.wait_applied(response.index, deadline).await {
         return Err(io::Error::other(
             "timed out waiting for this node to apply the command",
         ));
     }
-    Ok(answer.outcome)
+    Ok(response.outcome)
 }
 
 pub(super) fn rate_limit_delay(bytes: usize, bytes_per_s: u64) -> Duration {

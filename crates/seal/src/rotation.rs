@@ -75,26 +75,30 @@ impl Sealer {
     /// new shares.
     pub(super) async fn rekey_to_shares(
         &self,
-        (dealt, key): (&ShamirKeyInfo, &Key),
+        (key_info, key): (&ShamirKeyInfo, &Key),
         replaces: &str,
         after_leak: bool,
         deadline: Instant,
     ) -> Result<(), SealError> {
         self.cluster.read_barrier(deadline).await?;
-        if self.is_wrapped_by(dealt, key).await? {
+        if self.is_wrapped_by(key_info, key).await? {
             return Ok(());
         }
-        let wrapping = Wrapping::Dealt { dealt, key, replaces };
-        let written = if after_leak {
+        let wrapping = Wrapping::Dealt {
+            dealt: key_info,
+            key,
+            replaces,
+        };
+        let write_result = if after_leak {
             self.write(deadline, wrapping, Keyring::with_keys_replaced).await
         } else {
             self.write(deadline, wrapping, Keyring::duplicate).await
         };
-        match written {
+        match write_result {
             Ok(keyring) if after_leak => self.start_reencryption(&keyring),
             Ok(_) => {}
             // An earlier attempt that was still in flight has stored this key.
-            Err(SealError::KeyReplaced) if self.is_wrapped_by(dealt, key).await? => {}
+            Err(SealError::KeyReplaced) if self.is_wrapped_by(key_info, key).await? => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -102,15 +106,15 @@ impl Sealer {
 
     /// Whether an earlier attempt with an unknown outcome has stored this key. If so, this node loads that
     /// keyring.
-    async fn is_wrapped_by(&self, dealt: &ShamirKeyInfo, key: &Key) -> Result<bool, SealError> {
-        let KeyringSlot::Keyring(stored) = self.look_up_keyring()?.found else {
+    async fn is_wrapped_by(&self, key_info: &ShamirKeyInfo, key: &Key) -> Result<bool, SealError> {
+        let KeyringSlot::Keyring(stored_keyring) = self.look_up_keyring()?.found else {
             return Ok(false);
         };
-        if !has_share_key(&stored.slots(), dealt.id()) {
+        if !has_share_key(&stored_keyring.slots(), key_info.id()) {
             return Ok(false);
         }
-        if let Some(unlocked) = stored.lock().and_then(|lock| lock.unlock(key)) {
-            self.attempt_unseal(Some(&*unlocked)).await;
+        if let Some(provider) = stored_keyring.lock().and_then(|lock| lock.unlock(key)) {
+            self.attempt_unseal(Some(&*provider)).await;
         }
         Ok(true)
     }
@@ -131,49 +135,56 @@ impl Sealer {
         self.keyring()?;
         for _ in 0..Self::WRITE_TRIES {
             self.cluster.read_barrier(deadline).await?;
-            let KeyringSlot::Keyring(stored) = self.look_up_keyring()?.found else {
+            let KeyringSlot::Keyring(stored_keyring) = self.look_up_keyring()?.found else {
                 return Err(SealedReason::KeyringGone.into());
             };
             // Use the keys in memory if they are current, so that a node can rekey even if it has lost the
             // old seal key.
-            let mut held = self.loaded_keyring()?;
-            if !stored.has_same_generation_as(&held.keyring) {
-                held = self
-                    .decrypt_stored(&stored, Some(&held), None)
+            let mut loaded_keyring = self.loaded_keyring()?;
+            if !stored_keyring.has_same_generation_as(&loaded_keyring.keyring) {
+                loaded_keyring = self
+                    .decrypt_stored(&stored_keyring, Some(&loaded_keyring), None)
                     .await
                     .map_err(|failure| failure.reason().clone())?;
             }
-            let keyring = change(&held.keyring);
+            let keyring = change(&loaded_keyring.keyring);
             // Trust the stored lock only if a holder of the keys wrote it.
-            let lock = match stored.verify_writer(&held.keyring) {
-                true => stored.lock(),
-                false => held.lock.clone(),
+            let lock = match stored_keyring.verify_writer(&loaded_keyring.keyring) {
+                true => stored_keyring.lock(),
+                false => loaded_keyring.lock.clone(),
             };
-            let made;
+            let new_provider;
             let provider = match (&wrapping, &lock) {
                 (Wrapping::By(provider), None | Some(KeyringLock::Shares(_))) => *provider,
                 _ => {
-                    made = self
-                        .next_provider(&stored, lock.as_ref(), &wrapping, &held, &keyring)
+                    new_provider = self
+                        .next_provider(
+                            &stored_keyring,
+                            lock.as_ref(),
+                            &wrapping,
+                            &loaded_keyring,
+                            &keyring,
+                        )
                         .await?;
-                    &*made
+                    &*new_provider
                 }
             };
             // Rewrapping changes no key, so the data key's creation time is retained.
-            let has_same_keys = keyring.is_same_as(&held.keyring);
-            let data_key_made_ms = has_same_keys.then_some(held.data_key_made_ms);
-            let (occupant, before) = (&stored.occupant, &*held.keyring);
+            let has_same_keys = keyring.is_same_as(&loaded_keyring.keyring);
+            let data_key_made_ms = has_same_keys.then_some(loaded_keyring.data_key_made_ms);
+            let (occupant, before) = (&stored_keyring.occupant, &*loaded_keyring.keyring);
             let command =
                 stored_keyring::replace_command(occupant, before, &keyring, data_key_made_ms, provider)
                     .await?;
-            let answer = self.cluster.propose(command, deadline).await?;
-            match answer.outcome {
+            let response = self.cluster.propose(command, deadline).await?;
+            match response.outcome {
                 Outcome::Done(_) => {
-                    if !self.cluster.wait_applied(answer.index, deadline).await {
+                    if !self.cluster.wait_applied(response.index, deadline).await {
                         return Err(ProposeError::OutcomeUnknown.into());
                     }
                     // After a leak rotation, the keys in memory cannot decrypt the new keyring.
-                    let is_needed = lock.is_some() && keyring.holders_key() != held.keyring.holders_key();
+                    let is_needed =
+                        lock.is_some() && keyring.holders_key() != loaded_keyring.keyring.holders_key();
                     self.attempt_unseal(is_needed.then_some(provider)).await;
                     return Ok(keyring);
                 }
@@ -187,20 +198,21 @@ impl Sealer {
         Err(SealError::Contended)
     }
 
-    /// Returns the provider that wraps `keyring`, which was derived from `held`. `lock` is the current one.
+    /// Returns the provider that wraps `keyring`, which was derived from `loaded_keyring`. `lock` is the
+    /// current one.
     async fn next_provider(
         &self,
-        stored: &StoredKeyring,
+        stored_keyring: &StoredKeyring,
         lock: Option<&KeyringLock>,
         wrapping: &Wrapping<'_>,
-        held: &LoadedKeyring,
+        loaded_keyring: &LoadedKeyring,
         keyring: &Keyring,
     ) -> Result<Arc<dyn SealProvider>, SealError> {
-        let current = KeyringLock::to_slots(lock, stored.seal_key_id());
+        let current = KeyringLock::to_slots(lock, stored_keyring.seal_key_id());
         let has_shares = current.share_lock().is_some();
-        let has_new_holders_key = keyring.holders_key() != held.keyring.holders_key();
+        let has_new_holders_key = keyring.holders_key() != loaded_keyring.keyring.holders_key();
         let slots = match (wrapping, lock) {
-            (Wrapping::Kept, None) => return Ok(self.source.with_id(stored.seal_key_id())?),
+            (Wrapping::Kept, None) => return Ok(self.source.with_id(stored_keyring.seal_key_id())?),
             (Wrapping::Kept, Some(_)) if has_new_holders_key && has_shares => {
                 return Err(SealError::NeedsNewShares);
             }

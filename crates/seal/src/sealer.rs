@@ -174,7 +174,7 @@ impl Sealer {
     /// Returns the keyring, or why the node is sealed.
     pub fn keyring(&self) -> Result<Arc<Keyring>, SealedReason> {
         match &*self.keys() {
-            Ok(held) => Ok(held.keyring.clone()),
+            Ok(loaded_keyring) => Ok(loaded_keyring.keyring.clone()),
             Err(reason) => Err(reason.clone()),
         }
     }
@@ -184,9 +184,9 @@ impl Sealer {
     pub async fn keyring_by(&self, deadline: Instant) -> Result<Arc<Keyring>, SealedReason> {
         let is_awaited = |status: &SealStatus| status.sealed.as_ref().is_some_and(SealedReason::is_awaited);
         let mut status = self.status();
-        let settled = status.wait_for(|status| !is_awaited(status));
+        let status_change = status.wait_for(|status| !is_awaited(status));
         // After a timeout, the returned reason says what the node is waiting for.
-        let _ = timeout_at(deadline, settled).await.is_ok();
+        let _ = timeout_at(deadline, status_change).await.is_ok();
         self.keyring()
     }
 
@@ -196,7 +196,7 @@ impl Sealer {
     }
 
     fn keys(&self) -> RwLockReadGuard<'_, Result<LoadedKeyring, SealedReason>> {
-        self.keys.read().unwrap_or_else(|poisoned| poisoned.into_inner())
+        self.keys.read().unwrap_or_else(|error| error.into_inner())
     }
 
     /// Returns the keyring as committed up to `index`. Use it for a ciphertext with an unknown key term: the
@@ -212,7 +212,7 @@ impl Sealer {
     /// too.
     pub fn data_key_made_ms(&self) -> Option<u64> {
         match self.look_up_keyring().ok()?.found {
-            KeyringSlot::Keyring(stored) => Some(stored.data_key_made_ms),
+            KeyringSlot::Keyring(stored_keyring) => Some(stored_keyring.data_key_made_ms),
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
         }
     }
@@ -256,8 +256,8 @@ impl Sealer {
             self.loaded_keyring(),
             self.look_up_keyring().map(|lookup| lookup.found),
         ) {
-            (Ok(held), _) => held.lock,
-            (Err(_), Ok(KeyringSlot::Keyring(stored))) => stored.lock(),
+            (Ok(loaded_keyring), _) => loaded_keyring.lock,
+            (Err(_), Ok(KeyringSlot::Keyring(stored_keyring))) => stored_keyring.lock(),
             (Err(_), _) => None,
         };
         let reason = self.record_closed(lock.as_ref());
@@ -353,17 +353,17 @@ impl Sealer {
         }
         let slot_warning = || self.slot_state.as_ref()?.latest().warning.clone();
         let warning = warning.or_else(|| slot_warning().filter(|_| keys.is_ok()));
-        let told = keys.as_ref().ok().map(|LoadedKeyring { keyring, .. }| {
+        let id_and_term = keys.as_ref().ok().map(|LoadedKeyring { keyring, .. }| {
             let id = hex::encode(keyring.id());
             (id, keyring.key_term())
         });
         // Install the keys first, because subscribers use them as soon as they see "unsealed".
-        *self.keys.write().unwrap_or_else(|poisoned| poisoned.into_inner()) = keys;
+        *self.keys.write().unwrap_or_else(|error| error.into_inner()) = keys;
         self.status.send_modify(|status| {
             status.sealed = after;
             status.warning = warning;
-            status.key_term = told.as_ref().map(|(_, key_term)| *key_term);
-            status.keyring_id = told.map(|(id, _)| id).or(status.keyring_id.take());
+            status.key_term = id_and_term.as_ref().map(|(_, key_term)| *key_term);
+            status.keyring_id = id_and_term.map(|(id, _)| id).or(status.keyring_id.take());
         });
     }
 

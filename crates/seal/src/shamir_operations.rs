@@ -32,9 +32,9 @@ impl Sealer {
     /// Returns the state of the Shamir seal, or `None` if no unseal keys open the keyring or are expected to.
     pub fn shared_seal(&self) -> Option<ShamirSealState> {
         let reason = match self.loaded_keyring() {
-            Ok(held) => {
+            Ok(loaded_keyring) => {
                 return Some(ShamirSealState::Open(
-                    held.lock?.share_lock()?.key_info().sharing(),
+                    loaded_keyring.lock?.share_lock()?.key_info().sharing(),
                 ));
             }
             Err(SealedReason::NotInitialised) => return Some(ShamirSealState::NotInitialised),
@@ -49,8 +49,8 @@ impl Sealer {
                     self.in_hand.unseal_progress(&self.operators_key(&key).0),
                 ))
             }
-            stored => {
-                let may_have_shares = stored.is_ok() || self.data_key_made_ms().is_none();
+            stored_lock => {
+                let may_have_shares = stored_lock.is_ok() || self.data_key_made_ms().is_none();
                 let is_expected =
                     self.source.is_held_by_people() || self.source.awaits_init() && may_have_shares;
                 is_expected.then_some(ShamirSealState::Unknown)
@@ -60,27 +60,27 @@ impl Sealer {
 
     /// Submits an unseal key. It is ignored if the node is already unsealed.
     pub async fn enter_share(&self, share: Share, from: IpAddr) -> Result<ShamirSealState, ShareError> {
-        let standing = || self.shared_seal().ok_or(ShareError::NotShared);
-        if matches!(standing()?, ShamirSealState::Open(_)) {
-            return standing();
+        let seal_state = || self.shared_seal().ok_or(ShareError::NotShared);
+        if matches!(seal_state()?, ShamirSealState::Open(_)) {
+            return seal_state();
         }
         // Catch up first, or shares of a replaced seal key could unseal this node's stale state.
         self.catch_up().await;
         let (mut current, mut lock) = self.stored_lock()?;
-        let (mut dealt, mut undelivered) = self.operators_key(&current);
-        if !dealt.contains(&share) {
+        let (mut key_info, mut undelivered_key) = self.operators_key(&current);
+        if !key_info.contains(&share) {
             // Another node may have replaced the seal key just now.
             let _ = self
                 .cluster
                 .read_barrier(Instant::now() + Self::QUORUM_TIMEOUT)
                 .await;
             (current, lock) = self.stored_lock()?;
-            (dealt, undelivered) = self.operators_key(&current);
+            (key_info, undelivered_key) = self.operators_key(&current);
         }
-        let Some(key) = self.in_hand.submit_unseal_share(&dealt, share, from)? else {
-            return standing();
+        let Some(key) = self.in_hand.submit_unseal_share(&key_info, share, from)? else {
+            return seal_state();
         };
-        let lock = match undelivered {
+        let lock = match undelivered_key {
             Some(new) => lock.unlock(&new.key),
             None => lock.unlock(&key),
         };
@@ -93,23 +93,23 @@ impl Sealer {
             // The seal key was replaced after the lock was read. If the new shares were never delivered, the
             // old ones still unseal the node.
             let (current, lock) = self.stored_lock()?;
-            let (former, undelivered) = self.operators_key(&current);
-            let undelivered = undelivered.filter(|_| former == dealt);
-            if let Some(lock) = undelivered.and_then(|new| lock.unlock(&new.key)) {
+            let (operators_key, undelivered_key) = self.operators_key(&current);
+            let undelivered_key = undelivered_key.filter(|_| operators_key == key_info);
+            if let Some(lock) = undelivered_key.and_then(|new| lock.unlock(&new.key)) {
                 self.unseal_with_key(&*lock).await;
             } else {
                 self.unseal().await;
             }
         }
         self.keyring()?;
-        standing()
+        seal_state()
     }
 
     /// Returns the key whose shares the operators have. Normally that is `current`. If its shares
     /// were never delivered, it is the previous key, and the new key is returned too.
     fn operators_key(&self, current: &ShamirKeyInfo) -> (ShamirKeyInfo, Option<Arc<NewKey>>) {
         match self.in_hand.undelivered(current) {
-            Some((former, new)) => (former, Some(new)),
+            Some((old_key_info, new)) => (old_key_info, Some(new)),
             None => (current.clone(), None),
         }
     }
@@ -117,7 +117,7 @@ impl Sealer {
     /// Reads the Shamir key and the lock of the locally stored keyring.
     fn stored_lock(&self) -> Result<(ShamirKeyInfo, KeyringLock), ShareError> {
         match self.look_up_keyring()?.found {
-            KeyringSlot::Keyring(stored) => Ok(lock_of(&stored)?),
+            KeyringSlot::Keyring(stored_keyring) => Ok(lock_of(&stored_keyring)?),
             // The keyring may also just not have been replicated here yet.
             KeyringSlot::Nothing => {
                 let reason = self.keyring().err();
@@ -138,8 +138,8 @@ impl Sealer {
         to: RootTokenRequest,
         deadline: Instant,
     ) -> Result<ShareProgress, ShareError> {
-        let present = self.current_shamir_key(deadline).await?;
-        self.in_hand.begin_root_generation(present, to)
+        let current_key = self.current_shamir_key(deadline).await?;
+        self.in_hand.begin_root_generation(current_key, to)
     }
 
     /// Returns the progress of the root token generation, if one was started.
@@ -174,7 +174,7 @@ impl Sealer {
 
     /// Starts a rekey.
     pub async fn begin_rekey(&self, new: RekeyRequest, deadline: Instant) -> Result<RekeyStatus, ShareError> {
-        let present = self.current_shamir_key(deadline).await?;
+        let current_key = self.current_shamir_key(deadline).await?;
         if new.replacing == RekeyMode::AfterLeak {
             // Fail before the key holders are asked.
             self.require_every_slot().await?;
@@ -183,7 +183,7 @@ impl Sealer {
         if rekey.as_ref().is_some_and(|rekey| !rekey.is_over()) {
             return Err(ShareError::AlreadyBegun);
         }
-        Ok(rekey.insert(Rekey::new(new, present)).standing())
+        Ok(rekey.insert(Rekey::new(new, current_key)).standing())
     }
 
     /// Returns the progress of the rekey, if one is in progress.
@@ -207,13 +207,13 @@ impl Sealer {
             let is_meant = |rekey: &&mut Rekey| !rekey.is_over() || rekey.nonce() == nonce;
             let rekey = rekey.as_mut().filter(is_meant).ok_or(ShareError::NotBegun)?;
             match rekey.enter(nonce, share, from)? {
-                RekeyStep::Tell(rekeyed) => return Ok(rekeyed),
+                RekeyStep::Tell(rekey_result) => return Ok(rekey_result),
                 RekeyStep::Store(new) => (new, rekey.replaces().to_owned()),
             }
         };
         let key = (&new.dealt, &new.key);
-        let stored = self.rekey_to_shares(key, &replaces, false, deadline).await;
-        self.end_rekey_if_superseded(nonce, stored)?;
+        let store_result = self.rekey_to_shares(key, &replaces, false, deadline).await;
+        self.end_rekey_if_superseded(nonce, store_result)?;
         self.in_hand.complete_rekey(nonce);
         Ok(new.to_result())
     }
@@ -227,52 +227,52 @@ impl Sealer {
         from: IpAddr,
         deadline: Instant,
     ) -> Result<VerificationResult, ShareError> {
-        let (dealt, key, replaces, after_leak, begun) = {
+        let (key_info, key, replaces, after_leak, rekey_nonce) = {
             let mut rekey = self.in_hand.rekey();
             let rekey = rekey.as_mut().ok_or(ShareError::NotBegun)?;
             let (replaces, after_leak) = (rekey.replaces().to_owned(), rekey.is_after_leak());
-            let begun = rekey.nonce().to_owned();
-            let verifying = rekey.verifying()?;
-            verifying.check_nonce(nonce)?;
-            let Some(key) = verifying.submit(share, from)? else {
-                return Ok(VerificationResult::Progress(verifying.progress()));
+            let rekey_nonce = rekey.nonce().to_owned();
+            let collector = rekey.verifying()?;
+            collector.check_nonce(nonce)?;
+            let Some(key) = collector.submit(share, from)? else {
+                return Ok(VerificationResult::Progress(collector.progress()));
             };
-            let dealt = verifying.key().clone();
+            let key_info = collector.key().clone();
             rekey.try_verified();
-            (dealt, key, replaces, after_leak, begun)
+            (key_info, key, replaces, after_leak, rekey_nonce)
         };
-        let stored = self
-            .rekey_to_shares((&dealt, &key), &replaces, after_leak, deadline)
+        let store_result = self
+            .rekey_to_shares((&key_info, &key), &replaces, after_leak, deadline)
             .await;
         // Only a failed proposal can still take effect.
-        if stored
+        if store_result
             .as_ref()
             .is_err_and(|error| !matches!(error, SealError::Propose(_)))
         {
-            self.in_hand.record_rekey_not_stored(&begun);
+            self.in_hand.record_rekey_not_stored(&rekey_nonce);
         }
-        self.end_rekey_if_superseded(&begun, stored)?;
-        self.in_hand.record_entered(&dealt);
-        self.in_hand.end_rekey(&begun);
+        self.end_rekey_if_superseded(&rekey_nonce, store_result)?;
+        self.in_hand.record_entered(&key_info);
+        self.in_hand.end_rekey(&rekey_nonce);
         Ok(VerificationResult::InForce)
     }
 
     /// Restarts the verification with a new nonce.
     pub fn restart_verification(&self) -> Result<ShareProgress, ShareError> {
         let mut rekey = self.in_hand.rekey();
-        let verifying = rekey.as_mut().ok_or(ShareError::NotBegun)?.verifying()?;
-        verifying.restart();
-        Ok(verifying.progress())
+        let collector = rekey.as_mut().ok_or(ShareError::NotBegun)?.verifying()?;
+        collector.restart();
+        Ok(collector.progress())
     }
 
     /// Cancels the rekey. Fails if the new key may already have been stored.
     pub async fn cancel_rekey(&self, deadline: Instant) -> Result<(), ShareError> {
-        let present = self.current_shamir_key(deadline).await?;
+        let current_key = self.current_shamir_key(deadline).await?;
         let mut rekey = self.in_hand.rekey();
         // If another node has installed a third key, this rekey can never take effect.
         let may_count = |rekey: &Rekey| {
             let new = rekey.uncertain();
-            new.is_some_and(|new| [new, rekey.replaces()].contains(&present.id()))
+            new.is_some_and(|new| [new, rekey.replaces()].contains(&current_key.id()))
         };
         if rekey.as_ref().is_some_and(may_count) {
             return Err(ShareError::Uncertain);
@@ -282,8 +282,12 @@ impl Sealer {
     }
 
     /// Ends the rekey if another node replaced the seal key first, because it can then never succeed.
-    fn end_rekey_if_superseded(&self, nonce: &str, stored: Result<(), SealError>) -> Result<(), ShareError> {
-        stored.map_err(|error| match error {
+    fn end_rekey_if_superseded(
+        &self,
+        nonce: &str,
+        store_result: Result<(), SealError>,
+    ) -> Result<(), ShareError> {
+        store_result.map_err(|error| match error {
             SealError::KeyReplaced => {
                 self.in_hand.end_rekey(nonce);
                 ShareError::KeyReplaced
@@ -303,7 +307,9 @@ impl Sealer {
             .await
             .map_err(SealError::from)?;
         match self.look_up_keyring()?.found {
-            KeyringSlot::Keyring(stored) if stored.verify_writer(&keyring) => Ok(lock_of(&stored)?.0),
+            KeyringSlot::Keyring(stored_keyring) if stored_keyring.verify_writer(&keyring) => {
+                Ok(lock_of(&stored_keyring)?.0)
+            }
             // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended.into()),
         }
@@ -344,12 +350,12 @@ impl Sealer {
     }
 }
 
-fn lock_of(stored: &StoredKeyring) -> Result<(ShamirKeyInfo, KeyringLock), SealedReason> {
+fn lock_of(stored_keyring: &StoredKeyring) -> Result<(ShamirKeyInfo, KeyringLock), SealedReason> {
     let another = || SealedReason::WrongSealKey {
-        needed: stored.seal_key_id().to_owned(),
+        needed: stored_keyring.seal_key_id().to_owned(),
         configured: "a Shamir seal".to_owned(),
     };
-    let lock = stored.lock().ok_or_else(another)?;
+    let lock = stored_keyring.lock().ok_or_else(another)?;
     let shares = lock.share_lock().ok_or_else(another)?;
     Ok((shares.key_info().clone(), lock))
 }

@@ -148,11 +148,14 @@ impl Envelope {
 impl KeyringLookup {
     /// Reads the local state. An error means local corruption.
     pub fn read(view: &StateView) -> io::Result<Self> {
-        let place = view.name_key_secrets(&KEYRING_NAME_KEY)?.unwrap_or_default();
-        let buried = place.tombstones.iter().filter_map(|buried| buried.used.highest());
-        let Some(secret) = place.secret else {
+        let secrets = view.name_key_secrets(&KEYRING_NAME_KEY)?.unwrap_or_default();
+        let deleted_versions = secrets
+            .tombstones
+            .iter()
+            .filter_map(|tombstone| tombstone.used.highest());
+        let Some(secret) = secrets.secret else {
             return Ok(Self {
-                last_number: buried.max(),
+                last_number: deleted_versions.max(),
                 found: KeyringSlot::Nothing,
             });
         };
@@ -164,7 +167,7 @@ impl KeyringLookup {
             sealed_revision: record.sealed_revision,
         };
         Ok(Self {
-            last_number: buried.chain(record.used.highest()).max(),
+            last_number: deleted_versions.chain(record.used.highest()).max(),
             found: match StoredKeyring::read(view, occupant, &record)? {
                 Some(keyring) => KeyringSlot::Keyring(Box::new(keyring)),
                 None => KeyringSlot::NoKeyring(occupant),
@@ -186,7 +189,7 @@ impl Keyring {
     /// Whether `view` stores this keyring at this generation.
     pub fn is_stored(&self, view: &StateView) -> io::Result<bool> {
         Ok(match KeyringLookup::read(view)?.found {
-            KeyringSlot::Keyring(stored) => stored.has_same_generation_as(self),
+            KeyringSlot::Keyring(stored_keyring) => stored_keyring.has_same_generation_as(self),
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
         })
     }
@@ -259,15 +262,15 @@ impl StoredKeyring {
             .proof
             .iter()
             .map(|proof| (proof.key_term, &*proof.ciphertext));
-        let all = self.proofs.iter().map(|proof| (proof.key, &proof.mac[..]));
+        let proofs = self.proofs.iter().map(|proof| (proof.key, &proof.mac[..]));
         first
-            .chain(all)
+            .chain(proofs)
             .any(|(key, mac)| keyring.verify_proof(&message, key, mac))
     }
 
     /// Decrypts and verifies the keyring.
     pub async fn decrypt(&self, provider: &dyn SealProvider) -> Result<Keyring, SealedReason> {
-        let damaged = |error: &dyn std::fmt::Display| SealedReason::Damaged(error.to_string());
+        let corruption_reason = |error: &dyn std::fmt::Display| SealedReason::Damaged(error.to_string());
         if provider.id() != self.seal_key_id() {
             return Err(SealedReason::WrongSealKey {
                 needed: self.seal_key_id().to_owned(),
@@ -281,22 +284,24 @@ impl StoredKeyring {
             )
             .await
             .map_err(|error| match error {
-                ProviderError::CannotUnwrap { .. } => damaged(&error),
+                ProviderError::CannotUnwrap { .. } => corruption_reason(&error),
                 ProviderError::Unavailable(reason) => SealedReason::SealKey(reason),
             })?;
-        let sealed = Ciphertext {
+        let ciphertext = Ciphertext {
             ciphertext: self.envelope.ciphertext.clone(),
             ..self.value.clone()
         };
         let binding = binding(self.occupant.secret, self.occupant.sealed_revision);
-        let bytes = cipher::decrypt(&self.envelope.keyring, &key, &binding, &sealed)
-            .map_err(|error| damaged(&error))?;
-        let keyring = Keyring::decode(&bytes).map_err(|error| damaged(&error))?;
+        let bytes = cipher::decrypt(&self.envelope.keyring, &key, &binding, &ciphertext)
+            .map_err(|error| corruption_reason(&error))?;
+        let keyring = Keyring::decode(&bytes).map_err(|error| corruption_reason(&error))?;
         keyring
             .check_digest(self.occupant.secret, &bytes, &self.digest)
-            .map_err(|error| damaged(&error))?;
+            .map_err(|error| corruption_reason(&error))?;
         if !self.has_same_generation_as(&keyring) {
-            return Err(damaged(&"its ID or generation does not match its envelope"));
+            return Err(corruption_reason(
+                &"its ID or generation does not match its envelope",
+            ));
         }
         Ok(keyring)
     }
@@ -314,9 +319,9 @@ struct DataKeyCreationTime {
 
 impl DataKeyCreationTime {
     fn read(keyring: &SecretRecord, generation: u64) -> Option<u64> {
-        let stored = keyring.metadata.as_ref()?;
-        let stored: Self = codec::decode(&stored.ciphertext).ok()?;
-        (stored.generation == generation).then_some(stored.made_ms)
+        let metadata = keyring.metadata.as_ref()?;
+        let creation_time: Self = codec::decode(&metadata.ciphertext).ok()?;
+        (creation_time.generation == generation).then_some(creation_time.made_ms)
     }
 }
 
@@ -337,11 +342,11 @@ pub async fn create_command(
     data_key_made_ms: Option<u64>,
     provider: &dyn SealProvider,
 ) -> Result<Command, SealedReason> {
-    let resulting = SlotOccupant {
+    let new_occupant = SlotOccupant {
         secret: SecretId(conclave_types::random::random_bytes()),
         sealed_revision: 1,
     };
-    let (mut put, proofs) = put(keyring, keyring, provider, resulting).await?;
+    let (mut put, proofs) = put(keyring, keyring, provider, new_occupant).await?;
     put.create = Some(Create {
         name: proofs,
         metadata: metadata(keyring, data_key_made_ms),
@@ -370,13 +375,13 @@ pub async fn replace_command(
         sealed_revision,
     } = *occupant;
     let metadata = metadata(keyring, data_key_made_ms);
-    let resulting = SlotOccupant {
+    let new_occupant = SlotOccupant {
         secret,
         // Writing the proofs and the metadata also increments the revision.
         sealed_revision: sealed_revision + 2 + u64::from(metadata.is_some()),
     };
-    let (put, proofs) = put(before, keyring, provider, resulting).await?;
-    let unchanged = Precondition::AtSealedRevision {
+    let (put, proofs) = put(before, keyring, provider, new_occupant).await?;
+    let precondition = Precondition::AtSealedRevision {
         secret,
         sealed_revision,
     };
@@ -391,15 +396,15 @@ pub async fn replace_command(
         part: CiphertextPart::Name,
         replacement: proofs,
     };
-    Ok(command(unchanged, vec![configure, prove, Operation::Put(put)]))
+    Ok(command(precondition, vec![configure, prove, Operation::Put(put)]))
 }
 
 fn metadata(keyring: &Keyring, data_key_made_ms: Option<u64>) -> Option<Ciphertext> {
-    let made = DataKeyCreationTime {
+    let creation_time = DataKeyCreationTime {
         generation: keyring.generation(),
         made_ms: data_key_made_ms?,
     };
-    Some(unencrypted_field(codec::encode(&made).into()))
+    Some(unencrypted_field(codec::encode(&creation_time).into()))
 }
 
 fn settings() -> SecretSettings {
@@ -416,20 +421,20 @@ async fn put(
     before: &Keyring,
     keyring: &Keyring,
     provider: &dyn SealProvider,
-    resulting: SlotOccupant,
+    new_occupant: SlotOccupant,
 ) -> Result<(Put, Ciphertext), SealedReason> {
-    let secret = resulting.secret;
+    let secret = new_occupant.secret;
     let key = Key::random();
     let wrapped_key = provider
         .wrap(&key, &wrapping_context(keyring.id()))
         .await
         .map_err(|error| SealedReason::SealKey(error.to_string()))?;
     let bytes = keyring.encode();
-    let sealed = cipher::encrypt(
+    let encrypted_keyring = cipher::encrypt(
         keyring.id(),
         0,
         &key,
-        &binding(secret, resulting.sealed_revision),
+        &binding(secret, new_occupant.sealed_revision),
         &bytes,
     );
     let envelope = Envelope {
@@ -437,14 +442,14 @@ async fn put(
         seal_key: provider.id().to_owned(),
         generation: keyring.generation(),
         wrapped_key,
-        ciphertext: sealed.ciphertext,
+        ciphertext: encrypted_keyring.ciphertext,
     };
     let value = Ciphertext {
         ciphertext: codec::encode(&envelope).into(),
-        ..sealed
+        ..encrypted_keyring
     };
     let digest = keyring.digest(secret, &bytes);
-    let message = proof_message(&resulting, &value, &digest);
+    let message = proof_message(&new_occupant, &value, &digest);
     let proof = before.prove(&message);
     let proofs = unencrypted_field(codec::encode(&keyring.prove_with_all_keys(&message)).into());
     let put = Put {
@@ -604,9 +609,9 @@ mod tests {
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         let envelope: Envelope = codec::decode(&golden("envelope")).unwrap();
         assert_eq!(codec::encode(&envelope), golden("envelope"));
-        let made: DataKeyCreationTime = codec::decode(&golden("data_key_made")).unwrap();
-        assert_eq!((made.generation, made.made_ms), (2, 1000));
-        assert_eq!(codec::encode(&made), golden("data_key_made"));
+        let creation_time: DataKeyCreationTime = codec::decode(&golden("data_key_made")).unwrap();
+        assert_eq!((creation_time.generation, creation_time.made_ms), (2, 1000));
+        assert_eq!(codec::encode(&creation_time), golden("data_key_made"));
         let stored = StoredKeyring {
             occupant: SlotOccupant {
                 secret: SECRET,

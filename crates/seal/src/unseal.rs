@@ -24,15 +24,15 @@ impl Sealer {
         &self,
         key: Option<&dyn SealProvider>,
     ) -> Result<LoadedKeyring, UnsealError> {
-        let tried = self.load_stored(key).await;
+        let outcome = self.load_stored(key).await;
         let is_outdated = self.keyring().is_err()
             && !self.has_caught_up.load(Ordering::Acquire)
-            && (tried.as_ref()).is_err_and(|failure| failure.reason().depends_on_local_state());
+            && (outcome.as_ref()).is_err_and(|failure| failure.reason().depends_on_local_state());
         if !is_outdated {
-            return tried;
+            return outcome;
         }
         if !self.catch_up().await {
-            return tried;
+            return outcome;
         }
         self.load_stored(key).await
     }
@@ -51,78 +51,101 @@ impl Sealer {
     }
 
     async fn load_stored(&self, key: Option<&dyn SealProvider>) -> Result<LoadedKeyring, UnsealError> {
-        let held = self.loaded_keyring().ok();
-        let mut place = self.look_up_keyring()?;
-        if held.is_none() && matches!(place.found, KeyringSlot::Nothing) {
-            place = self.create_keyring().await?;
+        let loaded_keyring = self.loaded_keyring().ok();
+        let mut lookup = self.look_up_keyring()?;
+        if loaded_keyring.is_none() && matches!(lookup.found, KeyringSlot::Nothing) {
+            lookup = self.create_keyring().await?;
         }
-        let KeyringSlot::Keyring(stored) = place.found else {
+        let KeyringSlot::Keyring(stored_keyring) = lookup.found else {
             return Err(UnsealError::Lost(SealedReason::KeyringGone));
         };
         self.status.send_if_modified(|status| {
-            let id = Some(stored.seal_key_id().to_owned());
-            let modified = status.seal_key_id != id;
+            let id = Some(stored_keyring.seal_key_id().to_owned());
+            let has_changed = status.seal_key_id != id;
             status.seal_key_id = id;
-            modified
+            has_changed
         });
-        self.decrypt_stored(&stored, held.as_ref(), key).await
+        self.decrypt_stored(&stored_keyring, loaded_keyring.as_ref(), key)
+            .await
     }
 
     /// Decrypts the stored keyring, which must not be older than `held`. `key` overrides the seal source.
     pub(super) async fn decrypt_stored(
         &self,
-        stored: &StoredKeyring,
-        held: Option<&LoadedKeyring>,
+        stored_keyring: &StoredKeyring,
+        loaded_keyring: Option<&LoadedKeyring>,
         key: Option<&dyn SealProvider>,
     ) -> Result<LoadedKeyring, UnsealError> {
         // With a Shamir seal or slots, an unsealed node needs no seal key to reload the keyring, except after a
         // leak rotation.
-        let lock = stored.lock();
-        if let (Some(held), Some(lock)) = (held, &lock)
-            && stored.verify_writer(&held.keyring)
-            && let Ok(keyring) = stored.decrypt(&*lock.unlock_with_keyring(&held.keyring)).await
+        let lock = stored_keyring.lock();
+        if let (Some(loaded_keyring), Some(lock)) = (loaded_keyring, &lock)
+            && stored_keyring.verify_writer(&loaded_keyring.keyring)
+            && let Ok(keyring) = stored_keyring
+                .decrypt(&*lock.unlock_with_keyring(&loaded_keyring.keyring))
+                .await
         {
-            return accept(stored, Some(held), keyring);
+            return accept(stored_keyring, Some(loaded_keyring), keyring);
         }
-        let without_key = |reason| match held.map(|held| &*held.keyring) {
+        let without_key = |reason| match loaded_keyring.map(|loaded_keyring| &*loaded_keyring.keyring) {
             // Without a valid proof, the envelope's claims cannot be trusted: the writer did not have the
             // keys.
-            Some(held) if !stored.verify_writer(held) => UnsealError::Lost(forged_keyring_reason()),
-            Some(held) if stored.is_older_than(held) => UnsealError::Lost(older_keyring_reason()),
-            Some(held) if stored.has_same_generation_as(held) => UnsealError::HoldsAllKeys(reason),
+            Some(keyring) if !stored_keyring.verify_writer(keyring) => {
+                UnsealError::Lost(forged_keyring_reason())
+            }
+            Some(keyring) if stored_keyring.is_older_than(keyring) => {
+                UnsealError::Lost(older_keyring_reason())
+            }
+            Some(keyring) if stored_keyring.has_same_generation_as(keyring) => {
+                UnsealError::HoldsAllKeys(reason)
+            }
             _ => UnsealError::Sealed(reason),
         };
-        let found;
+        let source_provider;
         let provider = match (key, &lock) {
             (Some(key), _) => key,
             (None, _) if self.is_closed() => return Err(self.record_closed(lock.as_ref()).into()),
             // Do not send a forgery to a KMS.
             (None, Some(KeyringLock::Slots(_)))
-                if held.is_some_and(|held| !stored.verify_writer(&held.keyring)) =>
+                if loaded_keyring
+                    .is_some_and(|loaded_keyring| !stored_keyring.verify_writer(&loaded_keyring.keyring)) =>
             {
                 return Err(UnsealError::Lost(forged_keyring_reason()));
             }
             (None, Some(KeyringLock::Slots(slots))) => {
-                let keyring = self.open_slots(stored, slots).await.map_err(without_key)?;
-                return accept(stored, held, keyring);
+                let keyring = self
+                    .open_slots(stored_keyring, slots)
+                    .await
+                    .map_err(without_key)?;
+                return accept(stored_keyring, loaded_keyring, keyring);
             }
             (None, _) => {
-                found = self.source.with_id(stored.seal_key_id()).map_err(without_key)?;
-                &*found
+                source_provider = self
+                    .source
+                    .with_id(stored_keyring.seal_key_id())
+                    .map_err(without_key)?;
+                &*source_provider
             }
         };
-        let keyring = stored.decrypt(provider).await.map_err(|reason| match reason {
-            // It names the right seal key but does not decrypt, so the writer did not have that key.
-            SealedReason::Damaged(_) => UnsealError::Lost(reason),
-            other => without_key(other),
-        })?;
-        accept(stored, held, keyring)
+        let keyring = stored_keyring
+            .decrypt(provider)
+            .await
+            .map_err(|reason| match reason {
+                // It names the right seal key but does not decrypt, so the writer did not have that key.
+                SealedReason::Damaged(_) => UnsealError::Lost(reason),
+                other => without_key(other),
+            })?;
+        accept(stored_keyring, loaded_keyring, keyring)
     }
 
     /// Decrypts the keyring with any slot whose key this node has.
-    async fn open_slots(&self, stored: &StoredKeyring, slots: &SlotList) -> Result<Keyring, SealedReason> {
+    async fn open_slots(
+        &self,
+        stored_keyring: &StoredKeyring,
+        slots: &SlotList,
+    ) -> Result<Keyring, SealedReason> {
         let failures = tokio::select! {
-            opened = slots::open_any(&*self.source, stored, slots) => match opened {
+            outcome = slots::open_any(&*self.source, stored_keyring, slots) => match outcome {
                 Ok(keyring) => return Ok(keyring),
                 Err(failures) => failures,
             },
@@ -131,14 +154,14 @@ impl Sealer {
                 return Err(SealedReason::SealKey("no seal slot has opened yet".to_owned()));
             }
         };
-        let sharing = slots.iter().find_map(|slot| slot.sharing());
+        let parameters = slots.iter().find_map(|slot| slot.sharing());
         let is_configured = |check: &SlotCheck| check.outcome != CheckOutcome::NotConfigured;
-        let reason = match sharing {
-            Some(sharing) if !failures.iter().any(is_configured) => SealedReason::AwaitsShares(sharing),
+        let reason = match parameters {
+            Some(parameters) if !failures.iter().any(is_configured) => SealedReason::AwaitsShares(parameters),
             _ => SealedReason::SealKey(format!(
                 "no seal slot opens ({}); the node keeps trying{}",
                 SlotCheck::describe_failures(&failures),
-                sharing.map_or("", |_| ", and `conclave seal unseal` accepts the recovery keys")
+                parameters.map_or("", |_| ", and `conclave seal unseal` accepts the recovery keys")
             )),
         };
         if let Some(state) = &self.slot_state {
@@ -155,25 +178,28 @@ impl Sealer {
 
 /// Checks that a decrypted keyring may replace the one in memory.
 fn accept(
-    stored: &StoredKeyring,
-    held: Option<&LoadedKeyring>,
+    stored_keyring: &StoredKeyring,
+    loaded_keyring: Option<&LoadedKeyring>,
     keyring: Keyring,
 ) -> Result<LoadedKeyring, UnsealError> {
-    match held {
-        Some(LoadedKeyring { keyring: held, .. })
-            if held.id() == keyring.id() && held.generation() > keyring.generation() =>
-        {
+    match loaded_keyring {
+        Some(LoadedKeyring {
+            keyring: current_keyring,
+            ..
+        }) if current_keyring.id() == keyring.id() && current_keyring.generation() > keyring.generation() => {
             Err(UnsealError::Lost(older_keyring_reason()))
         }
         // This node may still have a leaked seal key, so decrypting with it does not prove that the keyring
         // is genuine.
-        Some(held) if !keyring.derives_from(&held.keyring) => Err(UnsealError::Lost(forged_keyring_reason())),
+        Some(loaded_keyring) if !keyring.derives_from(&loaded_keyring.keyring) => {
+            Err(UnsealError::Lost(forged_keyring_reason()))
+        }
         _ => Ok(LoadedKeyring {
             keyring: Arc::new(keyring),
-            number: stored.number,
-            seal_key_id: stored.seal_key_id().to_owned(),
-            data_key_made_ms: stored.data_key_made_ms,
-            lock: stored.lock(),
+            number: stored_keyring.number,
+            seal_key_id: stored_keyring.seal_key_id().to_owned(),
+            data_key_made_ms: stored_keyring.data_key_made_ms,
+            lock: stored_keyring.lock(),
         }),
     }
 }

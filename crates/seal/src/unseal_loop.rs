@@ -59,14 +59,14 @@ async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::R
     let mut backoff = Backoff::new(RETRY_INTERVAL, BACKOFF_MAX);
     loop {
         let Some(sealer) = sealer.upgrade() else { return };
-        let standing = sealer.unseal().await;
-        if standing != NextAction::HoldsLost {
+        let next_action = sealer.unseal().await;
+        if next_action != NextAction::HoldsLost {
             lost_since = None;
         }
-        if standing != NextAction::Hindered {
+        if next_action != NextAction::Hindered {
             backoff.reset();
         }
-        let pause = match standing {
+        let pause = match next_action {
             NextAction::Settled => None,
             NextAction::AwaitsKeyring => Some(RETRY_INTERVAL),
             NextAction::HoldsLost => {
@@ -82,9 +82,9 @@ async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::R
             NextAction::Hindered => Some(backoff.pause()),
         };
         // If the state is unreadable, retry after a pause instead of on every unrelated write.
-        let keyring_secret = sealer.look_up_keyring().map(|place| place.secret());
+        let keyring_secret = sealer.look_up_keyring().map(|lookup| lookup.secret());
         let concerns_the_keyring = |secret| match keyring_secret {
-            Ok(stored) => stored.is_none_or(|stored| stored == secret),
+            Ok(stored_id) => stored_id.is_none_or(|stored_id| stored_id == secret),
             Err(_) => false,
         };
         let pause = pause.or_else(|| keyring_secret.is_err().then_some(RETRY_INTERVAL));
@@ -107,32 +107,44 @@ async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::R
 
 /// Stores this node's keyring again, unless another node has done so or has priority.
 async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), SealError> {
-    let held = sealer.loaded_keyring()?;
-    let is_due = |last_number| last_number == Some(held.number) || lost_since.elapsed() >= RESTORE_DELAY;
+    let loaded_keyring = sealer.loaded_keyring()?;
+    let is_due =
+        |last_number| last_number == Some(loaded_keyring.number) || lost_since.elapsed() >= RESTORE_DELAY;
     if !is_due(sealer.look_up_keyring()?.last_number) {
         return Ok(());
     }
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
     sealer.cluster.read_barrier(deadline).await?;
-    let place = sealer.look_up_keyring()?;
-    if !is_due(place.last_number) {
+    let lookup = sealer.look_up_keyring()?;
+    if !is_due(lookup.last_number) {
         return Ok(());
     }
-    let provider = provider_for_restore(sealer, &held)?;
-    let made_ms = Some(held.data_key_made_ms);
-    let command = match place.found {
-        KeyringSlot::Nothing => stored_keyring::create_command(&held.keyring, made_ms, &*provider).await?,
-        KeyringSlot::NoKeyring(occupant) => {
-            stored_keyring::replace_command(&occupant, &held.keyring, &held.keyring, made_ms, &*provider)
-                .await?
+    let provider = provider_for_restore(sealer, &loaded_keyring)?;
+    let created_ms = Some(loaded_keyring.data_key_made_ms);
+    let command = match lookup.found {
+        KeyringSlot::Nothing => {
+            stored_keyring::create_command(&loaded_keyring.keyring, created_ms, &*provider).await?
         }
-        KeyringSlot::Keyring(stored) => match sealer.decrypt_stored(&stored, Some(&held), None).await {
+        KeyringSlot::NoKeyring(occupant) => {
+            stored_keyring::replace_command(
+                &occupant,
+                &loaded_keyring.keyring,
+                &loaded_keyring.keyring,
+                created_ms,
+                &*provider,
+            )
+            .await?
+        }
+        KeyringSlot::Keyring(stored_keyring) => match sealer
+            .decrypt_stored(&stored_keyring, Some(&loaded_keyring), None)
+            .await
+        {
             Err(UnsealError::Lost(_)) => {
                 stored_keyring::replace_command(
-                    &stored.occupant,
-                    &held.keyring,
-                    &held.keyring,
-                    made_ms,
+                    &stored_keyring.occupant,
+                    &loaded_keyring.keyring,
+                    &loaded_keyring.keyring,
+                    created_ms,
                     &*provider,
                 )
                 .await?
@@ -141,20 +153,20 @@ async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), Sea
             _ => return Ok(()),
         },
     };
-    let answer = sealer.cluster.propose(command, deadline).await?;
-    match answer.outcome {
+    let response = sealer.cluster.propose(command, deadline).await?;
+    match response.outcome {
         Outcome::Done(_) => {
             tracing::warn!(target: LOG_TARGET, "the stored keyring was lost, and this node restored it")
         }
         Outcome::Refused {
-            refusal: refusal @ StepRejection::Precondition { .. },
+            refusal: rejection @ StepRejection::Precondition { .. },
             ..
         } => {
-            tracing::info!(target: LOG_TARGET, %refusal, "another node restored the keyring first")
+            tracing::info!(target: LOG_TARGET, refusal = %rejection, "another node restored the keyring first")
         }
         Outcome::Refused { refusal, .. } => return Err(SealError::Damaged(refusal.to_string())),
     }
-    sealer.cluster.wait_applied(answer.index, deadline).await;
+    sealer.cluster.wait_applied(response.index, deadline).await;
     Ok(())
 }
 
@@ -162,13 +174,13 @@ async fn restore_keyring(sealer: &Sealer, lost_since: Instant) -> Result<(), Sea
 /// the other nodes then report which key they need.
 fn provider_for_restore(
     sealer: &Sealer,
-    held: &LoadedKeyring,
+    loaded_keyring: &LoadedKeyring,
 ) -> Result<Arc<dyn SealProvider>, SealedReason> {
-    match &held.lock {
-        Some(lock) => Ok(lock.unlock_with_keyring(&held.keyring)),
+    match &loaded_keyring.lock {
+        Some(lock) => Ok(lock.unlock_with_keyring(&loaded_keyring.keyring)),
         None => {
-            let found = sealer.source.with_id(&held.seal_key_id);
-            found.or_else(|_| sealer.source.configured())
+            let provider = sealer.source.with_id(&loaded_keyring.seal_key_id);
+            provider.or_else(|_| sealer.source.configured())
         }
     }
 }

@@ -14,8 +14,8 @@ pub fn wrap(outer: &Key, key: &Key, context: &[u8]) -> Vec<u8> {
 }
 
 /// The inverse of [`wrap`] for the same context.
-pub fn unwrap(outer: &Key, wrapped: &[u8], context: &[u8]) -> Result<Key, AeadError> {
-    let (nonce, ciphertext) = wrapped.split_first_chunk().ok_or(AeadError)?;
+pub fn unwrap(outer: &Key, wrapped_key: &[u8], context: &[u8]) -> Result<Key, AeadError> {
+    let (nonce, ciphertext) = wrapped_key.split_first_chunk().ok_or(AeadError)?;
     let key = xchacha::decrypt(outer, nonce, context, ciphertext)?;
     Key::from_slice(&key).ok_or(AeadError)
 }

@@ -13,11 +13,11 @@ use std::hint::black_box;
 use zeroize::{Zeroize, Zeroizing};
 
 /// Returns the ciphertext followed by the tag.
-pub(super) fn encrypt(key: &Key, nonce: &[u8; 24], associated: &[u8], plaintext: &[u8]) -> Vec<u8> {
+pub(super) fn encrypt(key: &Key, nonce: &[u8; 24], associated_data: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(plaintext.len() + CHACHA20_POLY1305.tag_len());
     bytes.extend_from_slice(plaintext);
     with_subkey(key, nonce, |cipher, nonce| {
-        cipher.seal_in_place_append_tag(nonce, Aad::from(associated), &mut bytes)
+        cipher.seal_in_place_append_tag(nonce, Aad::from(associated_data), &mut bytes)
     })
     .expect("plaintexts are far below the cipher's limit of 256 GiB");
     bytes
@@ -27,27 +27,27 @@ pub(super) fn encrypt(key: &Key, nonce: &[u8; 24], associated: &[u8], plaintext:
 pub(super) fn decrypt(
     key: &Key,
     nonce: &[u8; 24],
-    associated: &[u8],
+    associated_data: &[u8],
     ciphertext: &[u8],
 ) -> Result<Zeroizing<Vec<u8>>, AeadError> {
     let mut bytes = Zeroizing::new(ciphertext.to_vec());
-    let opened = with_subkey(key, nonce, |cipher, nonce| {
-        let opened = cipher.open_in_place(nonce, Aad::from(associated), &mut bytes);
-        opened.map(|plaintext| plaintext.len())
+    let plaintext_length = with_subkey(key, nonce, |cipher, nonce| {
+        let plaintext = cipher.open_in_place(nonce, Aad::from(associated_data), &mut bytes);
+        plaintext.map(|plaintext| plaintext.len())
     });
-    bytes.truncate(opened.map_err(|_| AeadError)?);
+    bytes.truncate(plaintext_length.map_err(|_| AeadError)?);
     Ok(bytes)
 }
 
 /// Runs `work` with the subkey for this nonce, then erases the subkey.
 fn with_subkey<T>(key: &Key, nonce: &[u8; 24], work: impl FnOnce(&LessSafeKey, Nonce) -> T) -> T {
-    let (for_key, for_nonce) = nonce.split_at(16);
-    let mut derived = hchacha::<U10>(key.as_bytes().into(), GenericArray::from_slice(for_key));
+    let (nonce_prefix, nonce_suffix) = nonce.split_at(16);
+    let mut derived_key = hchacha::<U10>(key.as_bytes().into(), GenericArray::from_slice(nonce_prefix));
     let mut subkey = Zeroizing::new([0; 32]);
-    subkey.copy_from_slice(&derived);
-    derived.as_mut_slice().zeroize();
+    subkey.copy_from_slice(&derived_key);
+    derived_key.as_mut_slice().zeroize();
     let mut short_nonce = [0; 12];
-    short_nonce[4..].copy_from_slice(for_nonce);
+    short_nonce[4..].copy_from_slice(nonce_suffix);
     let mut cipher = aead_key(&subkey);
     let result = work(&cipher, Nonce::assume_unique_for_key(short_nonce));
     // Repeat the key setup with a zero key, to overwrite the same memory locations.

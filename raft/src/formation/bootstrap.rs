@@ -18,12 +18,12 @@ use std::{collections::BTreeMap, io, sync::Arc};
 
 /// Creates the proposal for a new cluster and accepts it durably on this node. Only the first configured node
 /// does so, and only after all others have reported that they are empty.
-pub(super) async fn propose(own: &OwnIdentity) -> io::Result<()> {
-    let configured = &own.configured;
-    let members = (1..).map(RaftId).zip(&configured.nodes);
+pub(super) async fn propose(identity: &OwnIdentity) -> io::Result<()> {
+    let config = &identity.configured;
+    let members = (1..).map(RaftId).zip(&config.nodes);
     let proposal = Proposal {
         cluster_id: ClusterId(Runtime::random_16_bytes()),
-        cluster_name: configured.cluster_name.clone(),
+        cluster_name: config.cluster_name.clone(),
         members: members
             .map(|(raft_id, (name, address))| {
                 let record = NodeRecord {
@@ -33,17 +33,17 @@ pub(super) async fn propose(own: &OwnIdentity) -> io::Result<()> {
                 (raft_id, record)
             })
             .collect(),
-        dev: configured.dev,
+        dev: config.dev,
     };
-    let formation = formation_of(configured, &proposal, true)
+    let formation = formation_of(config, &proposal, true)
         .ok_or_else(|| io::Error::other("this node is not among the configured nodes"))?;
     tracing::info!(cluster_id = %proposal.cluster_id, "proposing a new cluster");
-    own.advance(Identity::Accepted(formation)).await
+    identity.advance(Identity::Accepted(formation)).await
 }
 
 /// Sends this node's proposal until every other node has accepted it.
 pub(crate) async fn collect_acceptances(
-    own: &OwnIdentity,
+    identity: &OwnIdentity,
     transport: &Arc<Transport>,
     formation: &Formation,
 ) {
@@ -53,10 +53,10 @@ pub(crate) async fn collect_acceptances(
         members: member_records(formation),
         dev: formation.dev,
     };
-    let asked = other_nodes(&own.configured).map(|node| {
+    let requests = other_nodes(&identity.configured).map(|node| {
         let proposal = &proposal;
         async move {
-            let mut said = String::new();
+            let mut last_reason = String::new();
             loop {
                 let request = FormationRequest::Propose(proposal.clone());
                 let reason = match send_to_configured(transport, node, request, STEP_TIMEOUT).await {
@@ -64,67 +64,70 @@ pub(crate) async fn collect_acceptances(
                     Ok(FormationResponse::Refused(reason)) | Err(reason) => reason,
                     Ok(_) => "unexpected response to a bootstrap proposal".into(),
                 };
-                if reason != said {
+                if reason != last_reason {
                     tracing::warn!(node = %node.0, %reason, "a node has not accepted the cluster yet");
-                    said = reason;
+                    last_reason = reason;
                 }
                 tokio::time::sleep(jittered(RETRY_INTERVAL)).await;
             }
         }
     });
-    join_all(asked).await;
+    join_all(requests).await;
 }
 
 /// Accepts or rejects another node's proposal. An acceptance is durable when this returns.
 pub(crate) async fn handle_proposal(
-    own: &OwnIdentity,
+    identity: &OwnIdentity,
     from: &Peer,
     proposal: Proposal,
 ) -> Result<(), String> {
-    let configured = &own.configured;
-    let first = configured.nodes.first().map(|(name, _)| name);
+    let config = &identity.configured;
+    let first = config.nodes.first().map(|(name, _)| name);
     if first != Some(&from.name) {
         return Err(format!(
             "node {:?} proposed a cluster, but only the first node in this node's `cluster.nodes` may do so",
             from.name
         ));
     }
-    if proposal.cluster_name != configured.cluster_name {
+    if proposal.cluster_name != config.cluster_name {
         return Err(format!(
             "this node is configured for cluster {:?}, not for {:?}",
-            configured.cluster_name, proposal.cluster_name
+            config.cluster_name, proposal.cluster_name
         ));
     }
-    let proposed: Vec<&String> = proposal.members.values().map(|record| &record.name).collect();
-    let known: Vec<&String> = configured.nodes.iter().map(|(name, _)| name).collect();
-    if proposed != known {
+    let proposed_names: Vec<&String> = proposal.members.values().map(|record| &record.name).collect();
+    let configured_names: Vec<&String> = config.nodes.iter().map(|(name, _)| name).collect();
+    if proposed_names != configured_names {
         return Err(format!(
-            "the proposed members are {proposed:?}, and the configured nodes here are {known:?}"
+            "the proposed members are {proposed_names:?}, and the configured nodes here are \
+             {configured_names:?}"
         ));
     }
-    let formation = formation_of(configured, &proposal, false)
+    let formation = formation_of(config, &proposal, false)
         .ok_or_else(|| "this node is not among the proposed members".to_owned())?;
-    let _one_step_at_a_time = own.forming.lock().await;
-    match own.current() {
+    let _one_step_at_a_time = identity.forming.lock().await;
+    match identity.current() {
         Identity::Empty => {
-            if let Some(cluster_id) = own.set_aside_from {
+            if let Some(cluster_id) = identity.set_aside_from {
                 return Err(format!(
                     "this node's data was set aside; it can only rejoin cluster {cluster_id}"
                 ));
             }
             tracing::info!(cluster_id = %proposal.cluster_id, raft_id = %formation.raft_id, "accepting a new cluster");
-            own.advance(Identity::Accepted(formation))
+            identity
+                .advance(Identity::Accepted(formation))
                 .await
                 .map_err(|error| error.to_string())
         }
-        Identity::Accepted(known) | Identity::Member(known)
-            if known.cluster_id == proposal.cluster_id && known.raft_id == formation.raft_id =>
+        Identity::Accepted(stored_formation) | Identity::Member(stored_formation)
+            if stored_formation.cluster_id == proposal.cluster_id
+                && stored_formation.raft_id == formation.raft_id =>
         {
             Ok(())
         }
-        Identity::Accepted(known) | Identity::Member(known) => Err(format!(
+        Identity::Accepted(stored_formation) | Identity::Member(stored_formation) => Err(format!(
             "this node's disk already belongs to cluster {}",
-            known.cluster_id
+            stored_formation.cluster_id
         )),
         Identity::Reverted { .. } => Err("this node's disk was reverted to an older copy".into()),
         Identity::Disproved { .. } => Err("this node's data is marked as corrupt or diverged".into()),
@@ -146,13 +149,16 @@ pub(crate) fn member_records(formation: &Formation) -> BTreeMap<RaftId, NodeReco
         .collect()
 }
 
-fn formation_of(configured: &ClusterConfig, proposal: &Proposal, proposer: bool) -> Option<Formation> {
-    let own = &configured.node_name;
-    let (raft_id, _) = proposal.members.iter().find(|(_, record)| &record.name == own)?;
+fn formation_of(config: &ClusterConfig, proposal: &Proposal, proposer: bool) -> Option<Formation> {
+    let node_name = &config.node_name;
+    let (raft_id, _) = proposal
+        .members
+        .iter()
+        .find(|(_, record)| &record.name == node_name)?;
     Some(Formation {
         cluster_id: proposal.cluster_id,
         cluster_name: proposal.cluster_name.clone(),
-        node_name: own.clone(),
+        node_name: node_name.clone(),
         raft_id: *raft_id,
         members: proposal
             .members

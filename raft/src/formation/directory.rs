@@ -63,21 +63,21 @@ pub fn set_aside_if_reverted(data_dir: &Path, disk: &dyn LogDisk) -> io::Result<
         return Ok(None);
     }
     let identity = IdentityStore::new(disk.open()?, OnFatal::exit()).load()?;
-    let (was, reason) = match identity {
+    let (formation, reason) = match identity {
         Identity::Reverted { was, reason } => (was, reason),
         Identity::Disproved { was, reason, by } => {
-            let refused = corrupt_directory_error(&was, &reason, by);
+            let error = corrupt_directory_error(&was, &reason, by);
             return Err(io::Error::new(
-                refused.kind(),
-                format!("{}: {refused}", data_dir.display()),
+                error.kind(),
+                format!("{}: {error}", data_dir.display()),
             ));
         }
         Identity::Empty | Identity::Accepted(_) | Identity::Member(_) => return Ok(None),
     };
-    let aside = data_dir.join(format!("reverted-{}", was.raft_id));
+    let aside = data_dir.join(format!("reverted-{}", formation.raft_id));
     tracing::warn!(%reason, aside = %aside.display(), "setting the reverted disk's data aside");
     let mark = MarkerRecord {
-        cluster_id: was.cluster_id,
+        cluster_id: formation.cluster_id,
     };
     replace_file(data_dir, MARKER_FILE, &record::encode_checksummed(&mark))?;
     fs::create_dir_all(&aside)?;
@@ -109,9 +109,9 @@ pub fn clear_corruption_marker(disk: &dyn LogDisk) -> io::Result<bool> {
 }
 
 /// The startup error for a disproved directory, with recovery instructions.
-pub(crate) fn corrupt_directory_error(was: &Formation, reason: &str, by: Evidence) -> io::Error {
-    let raft_id = was.raft_id;
-    let or = match by {
+pub(crate) fn corrupt_directory_error(formation: &Formation, reason: &str, evidence: Evidence) -> io::Error {
+    let raft_id = formation.raft_id;
+    let or = match evidence {
         Evidence::Majority => "",
         Evidence::OwnLook => {
             ". If the cause is fixed, `conclave server --rescan` verifies the data and starts the node if \

@@ -22,36 +22,36 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The pause after a rejected join request.
 const JOIN_PAUSE: Duration = Duration::from_secs(2);
 
-/// Returns once the directory has an identity. `say` is called with what the node is waiting for.
+/// Returns once the directory has an identity. `report_waiting` is called with what the node is waiting for.
 pub(crate) async fn find_cluster(
-    own: &OwnIdentity,
+    local_identity: &OwnIdentity,
     transport: &Arc<Transport>,
-    say: &(dyn Fn(String) + Sync),
+    report_waiting: &(dyn Fn(String) + Sync),
 ) -> io::Result<()> {
-    let mut identity = own.watch();
-    let mut refusals: usize = 0;
+    let mut identity = local_identity.watch();
+    let mut failed_joins: usize = 0;
     loop {
-        let prospect = discover(own, transport).await;
+        let discovery = discover(local_identity, transport).await;
         // The cluster that peers report may be one that this node has accepted in the meantime. It then has
         // an ID there, and asking for another would leave an orphaned member.
-        if own.current() != Identity::Empty {
+        if local_identity.current() != Identity::Empty {
             return Ok(());
         }
-        let pause = match prospect {
+        let pause = match discovery {
             Discovery::Formable => {
-                let _one_step_at_a_time = own.forming.lock().await;
-                if own.current() == Identity::Empty {
-                    bootstrap::propose(own).await?;
+                let _one_step_at_a_time = local_identity.forming.lock().await;
+                if local_identity.current() == Identity::Empty {
+                    bootstrap::propose(local_identity).await?;
                 }
                 RETRY_INTERVAL
             }
             Discovery::Members(nodes) => {
-                let node = &nodes[refusals % nodes.len()];
-                match join(own, transport, node).await {
+                let node = &nodes[failed_joins % nodes.len()];
+                match join(local_identity, transport, node).await {
                     Ok(()) => RETRY_INTERVAL,
                     Err(reason) => {
-                        refusals = refusals.wrapping_add(1);
-                        say(format!(
+                        failed_joins = failed_joins.wrapping_add(1);
+                        report_waiting(format!(
                             "the request to join through node {} failed: {reason}",
                             node.0
                         ));
@@ -60,12 +60,12 @@ pub(crate) async fn find_cluster(
                 }
             }
             Discovery::Wait(reason) => {
-                say(reason);
+                report_waiting(reason);
                 RETRY_INTERVAL
             }
         };
-        let changed = identity.wait_for(|identity| *identity != Identity::Empty);
-        match tokio::time::timeout(jittered(pause), changed).await {
+        let identity_change = identity.wait_for(|identity| *identity != Identity::Empty);
+        match tokio::time::timeout(jittered(pause), identity_change).await {
             Ok(_) => return Ok(()),
             Err(_) => continue,
         }
@@ -81,27 +81,27 @@ enum Discovery {
     Wait(String),
 }
 
-async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
-    let configured = &own.configured;
-    let asked = other_nodes(configured).map(|node| async move {
+async fn discover(identity: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
+    let config = &identity.configured;
+    let inquiries = other_nodes(config).map(|node| async move {
         (
             node,
             send_to_configured(transport, node, FormationRequest::Inquire, STEP_TIMEOUT).await,
         )
     });
     let mut unreachable = Vec::new();
-    let mut accepted = Vec::new();
-    let mut formed: Vec<(&(String, String), ClusterId)> = Vec::new();
+    let mut accepted_clusters = Vec::new();
+    let mut members: Vec<(&(String, String), ClusterId)> = Vec::new();
     let mut set_aside: Vec<(&String, ClusterId)> = Vec::new();
-    set_aside.extend(own.set_aside_from.map(|from| (&configured.node_name, from)));
-    for (node, answer) in join_all(asked).await {
-        match answer {
+    set_aside.extend(identity.set_aside_from.map(|from| (&config.node_name, from)));
+    for (node, response) in join_all(inquiries).await {
+        match response {
             Ok(FormationResponse::Standing(FormationState::Empty)) => {}
             Ok(FormationResponse::Standing(FormationState::Accepted(cluster_id))) => {
-                accepted.push(cluster_id)
+                accepted_clusters.push(cluster_id)
             }
             Ok(FormationResponse::Standing(FormationState::Formed(cluster_id))) => {
-                formed.push((node, cluster_id))
+                members.push((node, cluster_id))
             }
             Ok(FormationResponse::Standing(FormationState::SetAside(cluster_id))) => {
                 set_aside.push((&node.0, cluster_id));
@@ -109,14 +109,14 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
             _ => unreachable.push(node.0.as_str()),
         }
     }
-    if let Some((node, cluster_id)) = formed.first() {
-        if let Some((other, other_id)) = formed.iter().find(|(_, id)| id != cluster_id) {
+    if let Some((node, cluster_id)) = members.first() {
+        if let Some((other, other_id)) = members.iter().find(|(_, id)| id != cluster_id) {
             return Discovery::Wait(format!(
                 "the configured nodes belong to different clusters: {} to {cluster_id}, {} to {other_id}",
                 node.0, other.0
             ));
         }
-        if let Some(from) = own.set_aside_from
+        if let Some(from) = identity.set_aside_from
             && from != *cluster_id
         {
             return Discovery::Wait(format!(
@@ -126,9 +126,9 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
         }
         #[cfg(feature = "planted-faults")]
         if crate::planted::is_planted("votes-under-old-id") {
-            return reuse_first_id(own, *cluster_id).await;
+            return reuse_first_id(identity, *cluster_id).await;
         }
-        return Discovery::Members(formed.into_iter().map(|(node, _)| node.clone()).collect());
+        return Discovery::Members(members.into_iter().map(|(node, _)| node.clone()).collect());
     }
     if let Some((name, cluster_id)) = set_aside.first() {
         return Discovery::Wait(format!(
@@ -137,13 +137,13 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
              every data directory"
         ));
     }
-    let first = configured.nodes.first();
-    let is_first = first.is_some_and(|(name, _)| *name == configured.node_name);
+    let first = config.nodes.first();
+    let is_first = first.is_some_and(|(name, _)| *name == config.node_name);
     if !unreachable.is_empty() {
         Discovery::Wait(format!("waiting for nodes {}", unreachable.join(", ")))
     } else if !is_first {
         Discovery::Wait("waiting for the first configured node to propose a cluster".into())
-    } else if let Some(cluster_id) = accepted.first() {
+    } else if let Some(cluster_id) = accepted_clusters.first() {
         Discovery::Wait(format!(
             "other nodes have accepted cluster {cluster_id}, but this node proposed it and its disk is \
              now empty; if that cluster never finished bootstrapping, empty their data directories as \
@@ -156,51 +156,59 @@ async fn discover(own: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
 
 /// A planted fault: reuses this node's first Raft ID although its disk is empty.
 #[cfg(feature = "planted-faults")]
-async fn reuse_first_id(own: &OwnIdentity, cluster_id: ClusterId) -> Discovery {
-    let configured = &own.configured;
+async fn reuse_first_id(identity: &OwnIdentity, cluster_id: ClusterId) -> Discovery {
+    let config = &identity.configured;
     let members: std::collections::BTreeMap<_, _> = (1..)
         .map(crate::identity::RaftId)
-        .zip(&configured.nodes)
+        .zip(&config.nodes)
         .map(|(raft_id, (name, address))| (name.clone(), (raft_id, address.clone())))
         .collect();
-    let Some((raft_id, _)) = members.get(&configured.node_name) else {
+    let Some((raft_id, _)) = members.get(&config.node_name) else {
         return Discovery::Wait("this node is not among the configured nodes".into());
     };
     let formation = Formation {
         cluster_id,
-        cluster_name: configured.cluster_name.clone(),
-        node_name: configured.node_name.clone(),
+        cluster_name: config.cluster_name.clone(),
+        node_name: config.node_name.clone(),
         raft_id: *raft_id,
         members,
-        dev: configured.dev,
+        dev: config.dev,
         proposer: false,
         initialised: true,
     };
-    match own.advance(Identity::Member(formation)).await {
+    match identity.advance(Identity::Member(formation)).await {
         Ok(()) => Discovery::Wait("planted fault: reused the first Raft ID".into()),
         Err(error) => Discovery::Wait(error.to_string()),
     }
 }
 
-async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, String)) -> Result<(), String> {
-    let mut answer = send_to_configured(transport, node, FormationRequest::Join, JOIN_TIMEOUT).await?;
-    if let FormationResponse::AskLeader(NodeRecord { name, address }) = answer {
+async fn join(
+    identity: &OwnIdentity,
+    transport: &Arc<Transport>,
+    node: &(String, String),
+) -> Result<(), String> {
+    let mut response = send_to_configured(transport, node, FormationRequest::Join, JOIN_TIMEOUT).await?;
+    if let FormationResponse::AskLeader(NodeRecord { name, address }) = response {
         let leader = (name, address);
-        answer = send_to_configured(transport, &leader, FormationRequest::Join, JOIN_TIMEOUT)
+        response = send_to_configured(transport, &leader, FormationRequest::Join, JOIN_TIMEOUT)
             .await
             .map_err(|reason| format!("it redirected to the leader, {}: {reason}", leader.0))?;
     }
-    match answer {
+    match response {
         FormationResponse::Granted(grant) => {
-            let _one_step_at_a_time = own.forming.lock().await;
-            if own.current() != Identity::Empty {
+            let _one_step_at_a_time = identity.forming.lock().await;
+            if identity.current() != Identity::Empty {
                 return Ok(());
             }
-            if own.set_aside_from.is_some_and(|from| from != grant.cluster_id) {
+            if identity
+                .set_aside_from
+                .is_some_and(|from| from != grant.cluster_id)
+            {
                 return Err(format!("it belongs to a different cluster, {}", grant.cluster_id));
             }
             tracing::info!(cluster_id = %grant.cluster_id, raft_id = %grant.raft_id, "joining a cluster");
-            own.advance(Identity::Member(formation_of(&own.configured, grant)))
+            identity
+                .advance(Identity::Member(formation_of(&identity.configured, grant)))
                 .await
                 .map_err(|error| error.to_string())
         }
@@ -210,11 +218,11 @@ async fn join(own: &OwnIdentity, transport: &Arc<Transport>, node: &(String, Str
     }
 }
 
-fn formation_of(configured: &ClusterConfig, grant: JoinGrant) -> Formation {
+fn formation_of(config: &ClusterConfig, grant: JoinGrant) -> Formation {
     Formation {
         cluster_id: grant.cluster_id,
-        cluster_name: configured.cluster_name.clone(),
-        node_name: configured.node_name.clone(),
+        cluster_name: config.cluster_name.clone(),
+        node_name: config.node_name.clone(),
         raft_id: grant.raft_id,
         // A predecessor of the same name may still be a member. The newest incarnation wins.
         members: grant

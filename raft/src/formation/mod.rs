@@ -72,17 +72,17 @@ pub(crate) async fn send_to_target(
         )
         .await
     {
-        Ok((ResponseMessage::Formation(answer), _)) => Ok(answer),
-        Ok((ResponseMessage::Refused(refusal), _)) => Err(refusal.to_string()),
+        Ok((ResponseMessage::Formation(response), _)) => Ok(response),
+        Ok((ResponseMessage::Refused(rejection), _)) => Err(rejection.to_string()),
         Ok(_) => Err("unexpected response to a formation request".into()),
-        Err(fault) => Err(fault.to_string()),
+        Err(error) => Err(error.to_string()),
     }
 }
 
 /// Every configured node but this one.
-fn other_nodes(configured: &ClusterConfig) -> impl Iterator<Item = &(String, String)> {
-    let own = &configured.node_name;
-    configured.nodes.iter().filter(move |(name, _)| name != own)
+fn other_nodes(config: &ClusterConfig) -> impl Iterator<Item = &(String, String)> {
+    let node_name = &config.node_name;
+    config.nodes.iter().filter(move |(name, _)| name != node_name)
 }
 
 // The released names of renamed items.

@@ -45,18 +45,18 @@ pub(crate) struct ClusterConfig {
 impl OwnIdentity {
     /// Loads the identity, and rejects the disk of another cluster or node. Does blocking I/O.
     pub fn open(
-        configured: ClusterConfig,
+        config: ClusterConfig,
         data_dir: &Path,
         engine: Arc<dyn LogEngine>,
         on_fatal: OnFatal,
     ) -> io::Result<Self> {
         let store = IdentityStore::new(engine, on_fatal);
-        let present = store.load_for(&configured.cluster_name, &configured.node_name)?;
+        let identity = store.load_for(&config.cluster_name, &config.node_name)?;
         Ok(Self {
-            configured,
+            configured: config,
             set_aside_from: previous_cluster_id(data_dir)?,
             forming: tokio::sync::Mutex::default(),
-            present: watch::Sender::new(present),
+            present: watch::Sender::new(identity),
             store: Mutex::new(Some(store)),
         })
     }
@@ -89,8 +89,8 @@ impl OwnIdentity {
         let store = self.locked_store().clone();
         let store =
             store.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))?;
-        let saved = next.clone();
-        run_blocking(move || store.save(&saved)).await?;
+        let identity = next.clone();
+        run_blocking(move || store.save(&identity)).await?;
         self.present.send_replace(next);
         Ok(())
     }

@@ -52,9 +52,12 @@ impl<'d> StagedCluster<'d> {
     /// # Errors
     /// An I/O error, which names the path.
     pub fn begin(directory: &'d DirectoryLock) -> io::Result<Self> {
-        let folder = directory.path().join(STAGING_DIRECTORY);
-        fs::create_dir(&folder).map_err(with_path(&folder))?;
-        Ok(Self { directory, folder })
+        let staging_dir = directory.path().join(STAGING_DIRECTORY);
+        fs::create_dir(&staging_dir).map_err(with_path(&staging_dir))?;
+        Ok(Self {
+            directory,
+            folder: staging_dir,
+        })
     }
 
     /// The staging directory, whose contents will move to the data directory. This module creates the log and
@@ -74,10 +77,10 @@ impl<'d> StagedCluster<'d> {
         fs::create_dir(self.folder.join(SNAPSHOT_DIRECTORY))?;
         sync(&self.folder)?;
         let data_dir = self.directory.path();
-        let prepared = data_dir.join(format!("{COMMITTED_PREFIX}{cluster_id}"));
-        fs::rename(&self.folder, &prepared).map_err(with_path(&prepared))?;
+        let committed_dir = data_dir.join(format!("{COMMITTED_PREFIX}{cluster_id}"));
+        fs::rename(&self.folder, &committed_dir).map_err(with_path(&committed_dir))?;
         sync(data_dir)?;
-        let set_aside = finish_staged_cluster(self.directory)?.and_then(|founded| founded.set_aside);
+        let set_aside = finish_staged_cluster(self.directory)?.and_then(|cluster| cluster.set_aside);
         Ok(RestoredCluster {
             cluster_id,
             set_aside,
@@ -116,34 +119,34 @@ impl Drop for StagedCluster<'_> {
 /// An I/O error, which names the path.
 pub fn finish_staged_cluster(directory: &DirectoryLock) -> io::Result<Option<RestoredCluster>> {
     let data_dir = directory.path();
-    let mut prepared = None;
+    let mut committed_cluster = None;
     for name in names_in(data_dir)? {
         if name == STAGING_DIRECTORY {
-            let begun = data_dir.join(name);
-            fs::remove_dir_all(&begun).map_err(with_path(&begun))?;
+            let staging_dir = data_dir.join(name);
+            fs::remove_dir_all(&staging_dir).map_err(with_path(&staging_dir))?;
         } else if let Some(id) = name.to_str().and_then(|name| name.strip_prefix(COMMITTED_PREFIX)) {
-            let found = cluster_id_of(id).map(|cluster_id| (data_dir.join(&name), cluster_id));
-            prepared = found.or(prepared);
+            let candidate = cluster_id_of(id).map(|cluster_id| (data_dir.join(&name), cluster_id));
+            committed_cluster = candidate.or(committed_cluster);
         }
     }
-    let Some((prepared, cluster_id)) = prepared else {
+    let Some((committed_dir, cluster_id)) = committed_cluster else {
         return Ok(None);
     };
     let aside = data_dir.join(format!("{OLD_DATA_PREFIX}{cluster_id}"));
     fs::create_dir_all(&aside).map_err(with_path(&aside))?;
-    for name in names_in(&prepared)? {
-        let place = data_dir.join(&name);
-        if place.try_exists()? {
-            fs::rename(&place, aside.join(&name)).map_err(with_path(&place))?;
+    for name in names_in(&committed_dir)? {
+        let destination = data_dir.join(&name);
+        if destination.try_exists()? {
+            fs::rename(&destination, aside.join(&name)).map_err(with_path(&destination))?;
             // Sync the destination first, so that a power cut cannot lose both directory entries.
             sync(&aside)?;
             sync(data_dir)?;
         }
-        fs::rename(prepared.join(&name), &place).map_err(with_path(&place))?;
+        fs::rename(committed_dir.join(&name), &destination).map_err(with_path(&destination))?;
         sync(data_dir)?;
-        sync(&prepared)?;
+        sync(&committed_dir)?;
     }
-    fs::remove_dir(&prepared).map_err(with_path(&prepared))?;
+    fs::remove_dir(&committed_dir).map_err(with_path(&committed_dir))?;
     // This succeeds only if the directory is empty.
     let was_empty = fs::remove_dir(&aside).is_ok();
     sync(data_dir)?;

@@ -98,7 +98,7 @@ impl Core {
     pub fn new(
         options: RaftOptions,
         identity: OwnIdentity,
-        opened: Resources,
+        resources: Resources,
         space: SpaceGate,
         probe: Arc<dyn SpaceProbe>,
     ) -> Arc<Self> {
@@ -107,7 +107,7 @@ impl Core {
             identity,
             changing: tokio::sync::Mutex::default(),
             status: watch::Sender::default(),
-            applied_index: opened.machine.applied_index(),
+            applied_index: resources.machine.applied_index(),
             may_lead: AtomicBool::new(true),
             space,
             doubts: watch::Sender::default(),
@@ -119,7 +119,7 @@ impl Core {
             leaving: AtomicBool::new(false),
             stopping: AtomicBool::new(false),
             withdrawn: AtomicBool::new(false),
-            opened: Mutex::new(Some(opened)),
+            opened: Mutex::new(Some(resources)),
             peer_space: PeerSpace::new(),
         })
     }
@@ -132,7 +132,10 @@ impl Core {
 
     /// Whether the cluster was bootstrapped as a development cluster.
     pub fn dev(&self) -> bool {
-        self.identity.current().formation().is_some_and(|of| of.dev)
+        self.identity
+            .current()
+            .formation()
+            .is_some_and(|formation| formation.dev)
     }
 
     /// Returns the openraft handle, if Raft is running.
@@ -148,8 +151,8 @@ impl Core {
         self.raft.send_replace(Some(raft.clone()));
         // Check only after publishing: code that halts or stops the node sets its flag first, and then looks
         // for the handle.
-        let halted = self.status.borrow().halted.is_some();
-        if halted || self.is_withdrawn() || self.is_stopping() {
+        let is_halted = self.status.borrow().halted.is_some();
+        if is_halted || self.is_withdrawn() || self.is_stopping() {
             return Err(io::Error::other("the node has halted or is stopping"));
         }
         Ok(())
@@ -185,7 +188,7 @@ impl Core {
     /// engine is dropped.
     pub fn close(&self) -> Option<Arc<dyn LogEngine>> {
         self.identity.close();
-        self.lock_resources().take().map(|opened| opened.engine)
+        self.lock_resources().take().map(|resources| resources.engine)
     }
 
     /// Stops standing for election, because the node is about to shut down.
@@ -222,9 +225,9 @@ impl Core {
     }
 
     /// Runs a background task. A panic halts the node, which would otherwise keep running without the task.
-    pub async fn supervise(self: Arc<Self>, what: &'static str, task: impl Future<Output = ()>) {
+    pub async fn supervise(self: Arc<Self>, description: &'static str, task: impl Future<Output = ()>) {
         if AssertUnwindSafe(task).catch_unwind().await.is_err() {
-            self.halt(format!("the task that {what} panicked"));
+            self.halt(format!("the task that {description} panicked"));
         }
     }
 
@@ -265,21 +268,21 @@ impl Core {
         self.peer_space.last_heard(peer)
     }
 
-    /// Whether a voter reported within `within` that its disk has space.
-    pub fn peer_has_space(&self, peer: RaftId, within: Duration) -> bool {
-        self.peer_space.has_space(peer, within, Instant::now())
+    /// Whether a voter reported within `max_age` that its disk has space.
+    pub fn peer_has_space(&self, peer: RaftId, max_age: Duration) -> bool {
+        self.peer_space.has_space(peer, max_age, Instant::now())
     }
 
     /// Whether ordinary proposals are accepted, and not just those that free space.
     pub fn takes_ordinary_entries(&self) -> bool {
         let has_space = self.space.level() == SpaceLevel::Enough;
         let status = self.status.borrow();
-        let (true, Role::Leader, Some(own)) = (has_space, status.role, status.raft_id) else {
+        let (true, Role::Leader, Some(local_id)) = (has_space, status.role, status.raft_id) else {
             return has_space;
         };
         let leader = LeaderState {
             term: status.term,
-            own,
+            own: local_id,
             has_space,
             voter_sets: &status.voter_sets,
         };
@@ -321,7 +324,7 @@ impl Core {
         let is_member = if status.members.is_empty() {
             identity
                 .formation()
-                .is_some_and(|of| of.members.contains_key(name))
+                .is_some_and(|formation| formation.members.contains_key(name))
         } else {
             status.members.values().any(|member| member.record.name == name)
         };
@@ -365,8 +368,8 @@ impl Host for Core {
     }
 
     fn configured_address(&self, node_name: &str) -> Option<&str> {
-        let mut configured = self.options.nodes.iter();
-        configured
+        let mut nodes = self.options.nodes.iter();
+        nodes
             .find(|(name, _)| name == node_name)
             .map(|(_, address)| address.as_str())
     }
@@ -435,20 +438,20 @@ impl Host for Core {
         })
     }
 
-    fn reverted(self: Arc<Self>, by: &Peer, acknowledged: AcknowledgedState) -> Result<(), String> {
+    fn reverted(self: Arc<Self>, peer: &Peer, acknowledged_state: AcknowledgedState) -> Result<(), String> {
         let durable = self.durable().map_err(|error| error.to_string())?;
-        if by.raft_id.is_none() || !self.is_known_node(&by.name) {
-            return Err(format!("node {} is not a known member", by.name));
+        if peer.raft_id.is_none() || !self.is_known_node(&peer.name) {
+            return Err(format!("node {} is not a known member", peer.name));
         }
-        if !acknowledged.is_plausible(&durable) {
+        if !acknowledged_state.is_plausible(&durable) {
             return Err(format!(
-                "its claim has an implausible term (it claims {acknowledged}; this disk has {durable})"
+                "its claim has an implausible term (it claims {acknowledged_state}; this disk has {durable})"
             ));
         }
         let reason = format!(
-            "this disk is older than what node {} saw it acknowledge ({acknowledged}); at the next start \
-             its data is set aside, and the node rejoins under a new Raft ID",
-            by.name
+            "this disk is older than what node {} saw it acknowledge ({acknowledged_state}); at the next \
+             start its data is set aside, and the node rejoins under a new Raft ID",
+            peer.name
         );
         // Withdraw first, so that this disk casts no vote while it is being marked.
         if self.incarnation().is_none() || !self.withdraw() {
@@ -456,12 +459,12 @@ impl Host for Core {
         }
         Runtime::spawn(async move {
             let _one_step_at_a_time = self.identity.forming.lock().await;
-            if let Identity::Accepted(was) | Identity::Member(was) = self.identity.current() {
-                let marked = Identity::Reverted {
-                    was,
+            if let Identity::Accepted(formation) | Identity::Member(formation) = self.identity.current() {
+                let new_identity = Identity::Reverted {
+                    was: formation,
                     reason: reason.clone(),
                 };
-                match self.identity.advance(marked).await {
+                match self.identity.advance(new_identity).await {
                     Ok(()) => self.status.send_modify(|status| status.reverted = true),
                     Err(error) => tracing::error!(%error, "failed to mark the disk as reverted"),
                 }
@@ -494,20 +497,20 @@ impl Host for Core {
         !self.takes_ordinary_entries()
     }
 
-    fn admits(&self, append: &AppendEntriesRequest<LogTypes>, draining: bool) -> bool {
+    fn admits(&self, append: &AppendEntriesRequest<LogTypes>, is_draining: bool) -> bool {
         if self.space.level() == SpaceLevel::Enough {
             return true;
         }
         // A new leader probes with entries that are already in the log, and those need no space.
-        let Ok(opened) = self.resources() else {
+        let Ok(resources) = self.resources() else {
             return false;
         };
         let new = append
             .entries
             .iter()
-            .filter(|entry| !opened.log.holds(entry.log_id));
+            .filter(|entry| !resources.log.holds(entry.log_id));
         let classes = new.map(|entry| space::class_of(&entry.payload, &self.options.classify));
-        self.space.admits_append(classes, draining)
+        self.space.admits_append(classes, is_draining)
     }
 
     fn may_lead(&self) -> bool {
@@ -537,8 +540,8 @@ impl Host for Core {
     }
 
     fn verify_snapshot(&self, meta: SnapshotMeta, data: SnapshotData) -> BoxFuture<'static, io::Result<()>> {
-        let opened = self.resources();
-        async move { opened?.machine.verify(&meta, &data).await }.boxed()
+        let resources = self.resources();
+        async move { resources?.machine.verify(&meta, &data).await }.boxed()
     }
 
     fn verify_own_snapshot(
@@ -546,11 +549,11 @@ impl Host for Core {
         meta: SnapshotMeta,
         data: SnapshotData,
     ) -> BoxFuture<'static, io::Result<()>> {
-        let opened = self.resources();
+        let resources = self.resources();
         async move {
             let Resources {
                 snapshots, machine, ..
-            } = opened?;
+            } = resources?;
             let original = data.clone();
             let copy = run_blocking(move || snapshots.copy_for_verification(&original)).await?;
             machine.verify(&meta, &copy).await?;
@@ -561,7 +564,7 @@ impl Host for Core {
     }
 
     fn snapshot_disproved(&self) {
-        self.doubts.send_modify(|doubts| *doubts += 1);
+        self.doubts.send_modify(|count| *count += 1);
     }
 
     fn disk_failed(&self, reason: &str) {

@@ -37,11 +37,11 @@ impl NodeDependencies {
     /// # Errors
     /// The certificates or the listener are unusable.
     pub fn system(options: &RaftOptions, listener: TcpListener) -> Result<Self, StartError> {
-        let own = CertifiedName {
+        let local_name = CertifiedName {
             cluster: options.cluster_name.clone(),
             node: options.node_name.clone(),
         };
-        let tls = NodeTls::load(options.tls.clone(), own)?;
+        let tls = NodeTls::load(options.tls.clone(), local_name)?;
         let (network, listener) = tls_network::over_tcp(tls, listener)?;
         Ok(Self {
             disk: Arc::new(SegmentDisk::within(&options.data_dir)),

@@ -35,37 +35,41 @@ pub(super) fn halt_and_mark(
     reason: String,
     evidence: Evidence,
 ) -> impl Future<Output = ()> + Send + use<> {
-    let halting = core.withdraw().then(|| {
+    let halt_task = core.withdraw().then(|| {
         let (core, transport) = (Arc::clone(core), Arc::clone(transport));
         Runtime::spawn(async move {
-            let missed = match evidence {
+            let exemption = match evidence {
                 Evidence::Majority => None,
                 Evidence::OwnLook => indispensable_reason(&core, &transport).await,
             };
             transport.close_connections();
-            core.halt(match missed {
+            core.halt(match exemption {
                 None => {
                     mark_directory(&core, reason.clone(), evidence).await;
                     reason
                 }
-                Some(missed) => format!("{reason}; {missed}"),
+                Some(exemption) => format!("{reason}; {exemption}"),
             });
         })
     });
     async move {
-        if let Some(halting) = halting
-            && halting.await.is_err()
+        if let Some(halt_task) = halt_task
+            && halt_task.await.is_err()
         {
             tracing::error!("the task that halts the node for corrupt or diverged data failed");
         }
     }
 }
 
-async fn mark_directory(core: &Core, reason: String, by: Evidence) {
+async fn mark_directory(core: &Core, reason: String, evidence: Evidence) {
     let _one_step_at_a_time = core.identity.forming.lock().await;
-    if let Identity::Accepted(was) | Identity::Member(was) = core.identity.current() {
-        let marked = Identity::Disproved { was, reason, by };
-        if let Err(error) = core.identity.advance(marked).await {
+    if let Identity::Accepted(formation) | Identity::Member(formation) = core.identity.current() {
+        let new_identity = Identity::Disproved {
+            was: formation,
+            reason,
+            by: evidence,
+        };
+        if let Err(error) = core.identity.advance(new_identity).await {
             tracing::error!(%error, "failed to mark the data as corrupt or diverged");
         }
     }
@@ -74,9 +78,9 @@ async fn mark_directory(core: &Core, reason: String, by: Evidence) {
 /// If the cluster cannot do without this node, returns the reason and advice for the operator.
 async fn indispensable_reason(core: &Arc<Core>, transport: &Arc<Transport>) -> Option<&'static str> {
     let status = core.status.borrow().clone();
-    let own = status.raft_id?;
+    let local_id = status.raft_id?;
     let voters: BTreeSet<RaftId> = status.voter_sets.iter().flatten().copied().collect();
-    if voters.iter().all(|voter| *voter == own) {
+    if voters.iter().all(|voter| *voter == local_id) {
         return Some(
             "this is the only voter, so its directory is not marked: after a restart, the node serves \
              until it encounters the corruption again. Find the cause (memory, disk or a bug). `conclave \
@@ -84,9 +88,9 @@ async fn indispensable_reason(core: &Arc<Core>, transport: &Arc<Transport>) -> O
              directory with a copy",
         );
     }
-    let asked = voters.iter().filter(|voter| **voter != own);
-    let answers = join_all(asked.map(|voter| probe_voter(core, transport, &status, *voter))).await;
-    let others: BTreeSet<RaftId> = answers.into_iter().flatten().collect();
+    let other_voters = voters.iter().filter(|voter| **voter != local_id);
+    let responses = join_all(other_voters.map(|voter| probe_voter(core, transport, &status, *voter))).await;
+    let others: BTreeSet<RaftId> = responses.into_iter().flatten().collect();
     (!form_quorum(&status.voter_sets, &others)).then_some(
         "too few other voters respond to form a quorum without this one, so its directory is not marked: \
          after a restart, the node serves until it encounters the corruption again. Find the cause \
@@ -115,12 +119,12 @@ async fn probe_voter(
         name: record.name,
         raft_id: Some(voter),
     };
-    let formed = FormationState::Formed(core.identity.current().formation()?.cluster_id);
+    let expected_state = FormationState::Formed(core.identity.current().formation()?.cluster_id);
     let deadline = Instant::now() + RESPONSE_TIMEOUT;
     loop {
-        let left = deadline.saturating_duration_since(Instant::now());
-        match formation::send_to_target(transport, &target, FormationRequest::Inquire, left).await {
-            Ok(FormationResponse::Standing(standing)) => return (standing == formed).then_some(voter),
+        let time_left = deadline.saturating_duration_since(Instant::now());
+        match formation::send_to_target(transport, &target, FormationRequest::Inquire, time_left).await {
+            Ok(FormationResponse::Standing(state)) => return (state == expected_state).then_some(voter),
             Err(_) if Instant::now() + RETRY_INTERVAL < deadline => sleep(RETRY_INTERVAL).await,
             _ => return None,
         }
@@ -161,7 +165,8 @@ mod tests {
 
     #[tokio::test]
     async fn corruption_found_by_apply_is_handled_like_any_other() {
-        for (kind, told) in [(io::ErrorKind::InvalidData, true), (io::ErrorKind::Other, false)] {
+        for (kind, mentions_only_voter) in [(io::ErrorKind::InvalidData, true), (io::ErrorKind::Other, false)]
+        {
             let node = LoneNode::start().await;
             wait_until_leader(&node).await;
             *node.state.fails.lock().unwrap() = Some(kind);
@@ -172,7 +177,7 @@ mod tests {
             let mut status = node.core.status.subscribe();
             let halted = status.wait_for(|status| status.halted.is_some()).await;
             let halted = halted.expect("it halts").halted.clone().unwrap_or_default();
-            assert_eq!(halted.contains("the only voter"), told, "{halted}");
+            assert_eq!(halted.contains("the only voter"), mentions_only_voter, "{halted}");
         }
     }
 

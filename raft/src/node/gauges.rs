@@ -30,17 +30,20 @@ impl NodeGauges {
             status.applied_index,
         );
         let followers = followers(status);
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        for name in shown.iter().filter(|name| !followers.contains_key(name.as_str())) {
+        let mut reported_names = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        for name in reported_names
+            .iter()
+            .filter(|name| !followers.contains_key(name.as_str()))
+        {
             metric::follower(name, f64::NAN, f64::NAN);
         }
         for (name, follower) in followers {
-            let matched = follower.matched_index.unwrap_or(0);
-            let lag_entries = status.last_log_index.unwrap_or(0).saturating_sub(matched);
+            let matched_index = follower.matched_index.unwrap_or(0);
+            let lag_entries = status.last_log_index.unwrap_or(0).saturating_sub(matched_index);
             let silence_ms = follower.last_acknowledged_ms;
             let silence_s = silence_ms.map_or(f64::INFINITY, |silence_ms| silence_ms as f64 / 1000.0);
             metric::follower(name, lag_entries as f64, silence_s);
-            shown.insert(name.to_owned());
+            reported_names.insert(name.to_owned());
         }
     }
 
@@ -53,9 +56,10 @@ impl NodeGauges {
     }
 }
 
-/// Sets a gauge in seconds for each member that has a duration, and to NaN for the other members in `shown`.
+/// Sets a gauge in seconds for each member that has a duration, and to NaN for the other members in
+/// `reported_names`.
 fn update_by_member(
-    shown: &Mutex<BTreeSet<String>>,
+    reported_names: &Mutex<BTreeSet<String>>,
     status: &RaftStatus,
     durations: &BTreeMap<RaftId, Duration>,
     set_gauge: fn(&str, f64),
@@ -67,20 +71,23 @@ fn update_by_member(
             Some((member.record.name.as_str(), *duration))
         })
         .collect();
-    let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
-    for name in shown.iter().filter(|name| !by_name.contains_key(name.as_str())) {
+    let mut reported_names = reported_names.lock().unwrap_or_else(PoisonError::into_inner);
+    for name in reported_names
+        .iter()
+        .filter(|name| !by_name.contains_key(name.as_str()))
+    {
         set_gauge(name, f64::NAN);
     }
     for (name, duration) in by_name {
         set_gauge(name, duration.as_secs_f64());
-        shown.insert(name.to_owned());
+        reported_names.insert(name.to_owned());
     }
 }
 
 /// The leader's followers by name. If a node has two incarnations, the newer one is used.
 fn followers(status: &RaftStatus) -> BTreeMap<&str, &Member> {
-    let leads = status.role == Role::Leader;
-    let members = status.members.iter().filter(|_| leads);
+    let is_leader = status.role == Role::Leader;
+    let members = status.members.iter().filter(|_| is_leader);
     members
         .filter(|(raft_id, _)| Some(**raft_id) != status.raft_id)
         .map(|(_, member)| (member.record.name.as_str(), member))

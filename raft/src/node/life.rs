@@ -73,25 +73,25 @@ pub(super) async fn start(
         space: probe,
     } = parts;
     let space = SpaceGate::new(Arc::clone(&probe), options.reserves)?;
-    let opening = options.clone();
-    let (identity, applied, opened) =
-        run_blocking(move || open(&opening, &*disk, state_machine, service)).await?;
-    check_consistency(&identity.current(), applied, opened.log.clone())
+    let open_options = options.clone();
+    let (identity, applied, resources) =
+        run_blocking(move || open(&open_options, &*disk, state_machine, service)).await?;
+    check_consistency(&identity.current(), applied, resources.log.clone())
         .await
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", options.data_dir.display())))?;
-    finish_snapshot_install(applied, opened.log.clone()).await?;
-    let core = Core::new(options, identity, opened, space.clone(), probe);
+    finish_snapshot_install(applied, resources.log.clone()).await?;
+    let core = Core::new(options, identity, resources, space.clone(), probe);
     let transport = Transport::new(network, Arc::clone(&core) as _);
     status::publish_identity(&core);
-    let spawn = |what, task| transport.spawn(Arc::clone(&core).supervise(what, task));
-    let serving = server::serve(Arc::clone(&transport), listener);
-    spawn("accepts connections from other nodes", serving.boxed());
+    let spawn = |description, task| transport.spawn(Arc::clone(&core).supervise(description, task));
+    let server_task = server::serve(Arc::clone(&transport), listener);
+    spawn("accepts connections from other nodes", server_task.boxed());
     spawn(
         "measures free space",
         space.keep_measuring(SPACE_CHECK_INTERVAL).boxed(),
     );
-    let living = run_or_halt(Arc::clone(&core), Arc::clone(&transport));
-    spawn("takes part in the cluster", living.boxed());
+    let cluster_task = run_or_halt(Arc::clone(&core), Arc::clone(&transport));
+    spawn("takes part in the cluster", cluster_task.boxed());
     Ok((core, transport))
 }
 
@@ -99,22 +99,22 @@ pub(super) async fn start(
 /// stopping. Otherwise, or if the transfer fails, the others hold an election as after a crash.
 pub(super) async fn transfer_before_shutdown(core: &Arc<Core>, transport: &Arc<Transport>, grace: Duration) {
     core.prepare_to_leave();
-    let leads = {
+    let is_leader = {
         let status = core.status.borrow();
         status.role == Role::Leader && status.halted.is_none()
     };
-    if grace.is_zero() || !leads {
+    if grace.is_zero() || !is_leader {
         return;
     }
     let deadline = Instant::now() + grace.min(core.election_timeout() * TRANSFER_ELECTION_TIMEOUTS);
     loop {
-        let staying = remaining_voters(core, transport).await;
-        if staying.is_empty() {
+        let candidates = remaining_voters(core, transport).await;
+        if candidates.is_empty() {
             tracing::info!("not transferring leadership: no other voter stays running");
             return;
         }
         let attempt = deadline.min(Instant::now() + core.election_timeout() * ATTEMPT_ELECTION_TIMEOUTS);
-        match membership::transfer(core, membership::Successor::OneOf(staying), attempt).await {
+        match membership::transfer(core, membership::Successor::OneOf(candidates), attempt).await {
             Ok(leader) => return tracing::info!(%leader, "transferred leadership before stopping"),
             Err(MembershipError::Unfinished(_)) if Instant::now() < deadline => {}
             Err(error) => return tracing::warn!(%error, "failed to transfer leadership before stopping"),
@@ -129,7 +129,7 @@ async fn remaining_voters(core: &Arc<Core>, transport: &Arc<Transport>) -> BTree
         .members
         .iter()
         .filter(|(raft_id, _)| Some(**raft_id) != status.raft_id);
-    let asked = others
+    let inquiries = others
         .filter(|(_, member)| member.voter)
         .map(|(raft_id, member)| async move {
             let target = Target {
@@ -137,15 +137,15 @@ async fn remaining_voters(core: &Arc<Core>, transport: &Arc<Transport>) -> BTree
                 address: member.record.host_and_port().to_owned(),
                 raft_id: Some(*raft_id),
             };
-            let answer = formation::send_to_target(
+            let response = formation::send_to_target(
                 transport,
                 &target,
                 FormationRequest::Inquire,
                 core.election_timeout(),
             );
-            matches!(answer.await, Ok(FormationResponse::Standing(_))).then_some(*raft_id)
+            matches!(response.await, Ok(FormationResponse::Standing(_))).then_some(*raft_id)
         });
-    join_all(asked).await.into_iter().flatten().collect()
+    join_all(inquiries).await.into_iter().flatten().collect()
 }
 
 /// Stops the tasks and closes the storage.
@@ -160,19 +160,19 @@ pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
             tracing::warn!(%error, "Raft shut down with an error");
         }
     }
-    if let Ok(opened) = core.resources() {
-        opened.machine.write_out_before_the_end().await;
+    if let Ok(resources) = core.resources() {
+        resources.machine.write_out_before_the_end().await;
     }
     let Some(engine) = core.close() else { return };
     engine.stop_reclaiming();
     // openraft's tasks end shortly after its shutdown returns. Wait to drop the last handle here, so that the
     // log is closed when this returns.
-    let closed = async {
+    let handles_dropped = async {
         while Arc::strong_count(&engine) > 1 {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
     };
-    if timeout(CLOSE_TIMEOUT, closed).await.is_err() {
+    if timeout(CLOSE_TIMEOUT, handles_dropped).await.is_err() {
         tracing::warn!("the log is still in use after the node has stopped");
     }
 }
@@ -184,20 +184,20 @@ fn open(
     service: Arc<dyn PeerService>,
 ) -> io::Result<(OwnIdentity, Option<LogPosition>, Resources)> {
     let engine = disk.open()?;
-    let configured = ClusterConfig {
+    let config = ClusterConfig {
         cluster_name: options.cluster_name.clone(),
         node_name: options.node_name.clone(),
         nodes: options.nodes.clone(),
         dev: options.dev,
     };
     let on_fatal = options.on_fatal.clone();
-    let identity = OwnIdentity::open(configured, &options.data_dir, engine.clone(), on_fatal)?;
+    let identity = OwnIdentity::open(config, &options.data_dir, engine.clone(), on_fatal)?;
     let applied = state_machine.applied()?.position;
-    let machine = StateMachineThread::start(state_machine, options.on_fatal.clone())?;
-    let flushed = machine.clone();
+    let state_machine = StateMachineThread::start(state_machine, options.on_fatal.clone())?;
+    let purge_handle = state_machine.clone();
     let before_purge: BeforePurge = Arc::new(move |position| {
-        let machine = flushed.clone();
-        Box::pin(async move { machine.flush_to(position.index).await })
+        let state_machine = purge_handle.clone();
+        Box::pin(async move { state_machine.flush_to(position.index).await })
     });
     let log = LogStore::open(
         engine.clone(),
@@ -209,14 +209,14 @@ fn open(
         },
     )?;
     let snapshots = SnapshotStore::open(&options.data_dir.join(SNAPSHOT_DIRECTORY))?;
-    let opened = Resources {
+    let resources = Resources {
         engine,
         log,
         snapshots,
-        machine,
+        machine: state_machine,
         service,
     };
-    Ok((identity, applied, opened))
+    Ok((identity, applied, resources))
 }
 
 /// Rejects a data directory whose identity, log and state are inconsistent.
@@ -280,74 +280,77 @@ async fn run_or_halt(core: Arc<Core>, transport: Arc<Transport>) {
 async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Result<()> {
     let identity = &core.identity;
     if identity.current() == Identity::Empty {
-        let say = |reason| status::publish_waiting(core, reason);
-        formation::find_cluster(identity, transport, &say).await?;
+        let report_waiting = |reason| status::publish_waiting(core, reason);
+        formation::find_cluster(identity, transport, &report_waiting).await?;
     }
-    if let Identity::Accepted(accepted) = identity.current()
-        && accepted.proposer
+    if let Identity::Accepted(formation) = identity.current()
+        && formation.proposer
     {
-        formation::collect_acceptances(identity, transport, &accepted).await;
+        formation::collect_acceptances(identity, transport, &formation).await;
         // From here on, a node that loses its disk joins as a new incarnation, and the proposal is never
         // repeated.
-        let formed = Formation {
+        let initialised_formation = Formation {
             initialised: true,
-            ..accepted
+            ..formation
         };
-        identity.advance(Identity::Member(formed)).await?;
+        identity.advance(Identity::Member(initialised_formation)).await?;
     }
     let Some(formation) = identity.current().formation().cloned() else {
         return Err(io::Error::other("the directory has no identity"));
     };
     status::publish_identity(core);
-    let spawn = |what, task| transport.spawn(Arc::clone(core).supervise(what, task));
-    let measuring = peer_rtt::monitor(Arc::clone(core), Arc::clone(transport));
-    spawn("measures round-trip times to the other nodes", measuring.boxed());
+    let spawn = |description, task| transport.spawn(Arc::clone(core).supervise(description, task));
+    let rtt_task = peer_rtt::monitor(Arc::clone(core), Arc::clone(transport));
+    spawn("measures round-trip times to the other nodes", rtt_task.boxed());
     let raft = run(core, transport, &formation).await?;
     if formation.proposer || matches!(identity.current(), Identity::Member(_)) {
         initialise(&raft, &formation).await?;
     }
-    let following = status::publish_changes(Arc::clone(core), Arc::clone(transport), raft.clone());
-    spawn("publishes the status", following.boxed());
-    let finishing = membership::finish_changes(Arc::clone(core));
-    spawn("finishes membership changes", finishing.boxed());
-    let leaving = membership::transfer_when_disk_is_full(Arc::clone(core));
-    spawn("transfers leadership when the disk is full", leaving.boxed());
-    let opened = core.resources()?;
-    let erasing = purged_entries::keep_erasing(opened.engine, core.space.clone());
-    spawn("erases purged entries", erasing.boxed());
+    let status_task = status::publish_changes(Arc::clone(core), Arc::clone(transport), raft.clone());
+    spawn("publishes the status", status_task.boxed());
+    let membership_task = membership::finish_changes(Arc::clone(core));
+    spawn("finishes membership changes", membership_task.boxed());
+    let transfer_task = membership::transfer_when_disk_is_full(Arc::clone(core));
+    spawn(
+        "transfers leadership when the disk is full",
+        transfer_task.boxed(),
+    );
+    let resources = core.resources()?;
+    let erase_task = purged_entries::keep_erasing(resources.engine, core.space.clone());
+    spawn("erases purged entries", erase_task.boxed());
     let policy = snapshot_policy::run(
         raft,
-        opened.log,
-        opened.snapshots,
-        opened.machine,
+        resources.log,
+        resources.snapshots,
+        resources.machine,
         core.space.clone(),
         core.options.snapshots,
         transport.purging.clone(),
     );
     spawn("takes snapshots", policy.boxed());
-    if let Identity::Accepted(accepted) = identity.current() {
+    if let Identity::Accepted(formation) = identity.current() {
         // The cluster is formed once its membership arrives.
         let mut status = core.status.subscribe();
-        let formed = status.wait_for(|status| !status.members.is_empty()).await.is_ok();
-        if formed {
-            identity.advance(Identity::Member(accepted)).await?;
+        let is_formed = status.wait_for(|status| !status.members.is_empty()).await.is_ok();
+        if is_formed {
+            identity.advance(Identity::Member(formation)).await?;
         }
     }
     Ok(())
 }
 
 async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation) -> io::Result<Raft> {
-    let opened = core.resources()?;
+    let resources = core.resources()?;
     let config = raft_config(&core.options).map_err(io::Error::other)?;
     let network = NetworkFactory {
         transport: Arc::clone(transport),
-        log_end: opened.log.end(),
+        log_end: resources.log.end(),
     };
-    let (log, thread) = (opened.log.clone(), opened.machine.clone());
-    let machine = StateMachineAdapter::new(opened.machine, opened.snapshots);
-    let starting = Raft::new(formation.raft_id.0, config, network, opened.log, machine);
-    let starting = Runtime::paced(core.pace.clone(), starting);
-    let raft = with_progress_log(starting, &log, &thread)
+    let (log, thread) = (resources.log.clone(), resources.machine.clone());
+    let adapter = StateMachineAdapter::new(resources.machine, resources.snapshots);
+    let startup = Raft::new(formation.raft_id.0, config, network, resources.log, adapter);
+    let startup = Runtime::paced(core.pace.clone(), startup);
+    let raft = with_progress_log(startup, &log, &thread)
         .await
         .map_err(io::Error::other)?;
     raft.runtime_config().elect(core.may_lead());
@@ -362,16 +365,20 @@ async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation
 /// Waits for openraft's startup and logs its progress. Startup replays committed entries into the state,
 /// which can take seconds after a crash.
 async fn with_progress_log<T>(
-    starting: impl Future<Output = T>,
+    startup: impl Future<Output = T>,
     log: &LogStore,
-    machine: &StateMachineThread,
+    state_machine: &StateMachineThread,
 ) -> T {
-    let mut starting = pin!(starting);
+    let mut startup = pin!(startup);
     loop {
-        if let Ok(started) = timeout(PROGRESS_LOG_INTERVAL, starting.as_mut()).await {
-            return started;
+        if let Ok(output) = timeout(PROGRESS_LOG_INTERVAL, startup.as_mut()).await {
+            return output;
         }
-        let applied = machine.applied().await.ok().and_then(|state| state.position);
+        let applied = state_machine
+            .applied()
+            .await
+            .ok()
+            .and_then(|state| state.position);
         tracing::info!(
             applied = applied.map(|position| position.index),
             last = log.last_log_id().map(|last| last.index),

@@ -65,9 +65,9 @@ impl LoneNode {
             space: Arc::clone(&free_bytes) as _,
         };
         let options = options(directory.path().to_owned());
-        let started: Result<_, StartError> =
+        let start_result: Result<_, StartError> =
             life::start(options, parts, Arc::clone(&state) as _, Arc::new(NoService)).await;
-        let (core, transport) = started.expect("it starts");
+        let (core, transport) = start_result.expect("it starts");
         Self {
             core,
             transport,
@@ -175,11 +175,11 @@ impl StateMachine for State {
         if let Some(kind) = *self.fails.lock().expect("no holder panics") {
             return Err(io::Error::new(kind, "a row is not what was written"));
         }
-        let mut applied = self.applied.lock().expect("no holder panics");
+        let mut applied_state = self.applied.lock().expect("no holder panics");
         for entry in &entries {
-            applied.position = Some(entry.position);
+            applied_state.position = Some(entry.position);
             if let CommittedPayload::Membership(bytes) = &entry.payload {
-                applied.membership = Some((entry.position, bytes.clone()));
+                applied_state.membership = Some((entry.position, bytes.clone()));
             }
         }
         Ok(entries.iter().map(|_| Bytes::new()).collect())
@@ -193,11 +193,11 @@ impl StateMachine for State {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    fn verify(&self, _checkpoint: &Checkpoint, go_on: &dyn Fn() -> bool) -> io::Result<()> {
-        let verifying = self.verifying.fetch_add(1, Ordering::SeqCst) + 1;
-        self.most_verifying.fetch_max(verifying, Ordering::SeqCst);
+    fn verify(&self, _checkpoint: &Checkpoint, should_continue: &dyn Fn() -> bool) -> io::Result<()> {
+        let running_count = self.verifying.fetch_add(1, Ordering::SeqCst) + 1;
+        self.most_verifying.fetch_max(running_count, Ordering::SeqCst);
         self.verifications.fetch_add(1, Ordering::SeqCst);
-        while go_on() {
+        while should_continue() {
             std::thread::sleep(Duration::from_millis(1));
         }
         self.verifying.fetch_sub(1, Ordering::SeqCst);

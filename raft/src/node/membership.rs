@@ -46,12 +46,12 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
         let view = MembershipView::of(core, &metrics)?;
-        let tried = if view.is_joint() {
+        let decision = if view.is_joint() {
             finish(core, &raft, &metrics, &view).await.map(|()| None)
         } else {
             view.decide(change.clone()).map(Some)
         };
-        match tried {
+        match decision {
             Ok(Some(Some(changes))) => {
                 if matches!(change, MembershipChange::AddLearner { .. }) {
                     renew_old_snapshot(core, &metrics);
@@ -85,13 +85,16 @@ pub(super) async fn change(core: &Arc<Core>, change: MembershipChange) -> Result
 /// Requests a new snapshot for a learner, if it would have to apply many entries after the current one. Applying
 /// them takes several times longer than receiving their effect in a snapshot.
 fn renew_old_snapshot(core: &Core, metrics: &Metrics) {
-    let Ok(opened) = core.resources() else { return };
-    let Some((meta, snapshot)) = opened.snapshots.current() else {
+    let Ok(resources) = core.resources() else { return };
+    let Some((meta, snapshot)) = resources.snapshots.current() else {
         return;
     };
-    let [taken, applied] = [meta.last_log_id, metrics.last_applied].map(|log_id| Some(log_id?.index));
+    let [snapshot_index, applied_index] =
+        [meta.last_log_id, metrics.last_applied].map(|log_id| Some(log_id?.index));
     // Only applied entries count, so a more recent snapshot can be taken even without a quorum.
-    if applied > taken && opened.log.bytes_between(taken, applied) >= OLD_SNAPSHOT_LOG_BYTES {
+    if applied_index > snapshot_index
+        && resources.log.bytes_between(snapshot_index, applied_index) >= OLD_SNAPSHOT_LOG_BYTES
+    {
         snapshot.mark_outdated();
     }
 }
@@ -100,18 +103,18 @@ fn renew_old_snapshot(core: &Core, metrics: &Metrics) {
 pub(super) async fn finish_changes(core: Arc<Core>) {
     let mut status = core.status.subscribe();
     loop {
-        let left = status.wait_for(|status| status.role == Role::Leader && status.joint());
-        if left.await.is_err() {
+        let joint_consensus = status.wait_for(|status| status.role == Role::Leader && status.joint());
+        if joint_consensus.await.is_err() {
             return;
         }
         // A change in progress on this node is finished by the holder of this lock.
-        let changing = core.changing.lock().await;
+        let guard = core.changing.lock().await;
         match finish_if_joint(&core).await {
             Ok(true) => tracing::info!("finished a membership change that was left in joint consensus"),
             Ok(false) => {}
             Err(error) => tracing::debug!(%error, "a membership change cannot be finished yet"),
         }
-        drop(changing);
+        drop(guard);
         sleep(core.election_timeout()).await;
     }
 }
@@ -162,9 +165,8 @@ async fn propose(
     ];
     let raft = raft.clone();
     // Spawned, so that the change reaches its second step even if the caller is canceled.
-    let proposing =
-        Runtime::spawn(async move { raft.change_membership_if(changes, false, preconditions).await });
-    match proposing.await {
+    let task = Runtime::spawn(async move { raft.change_membership_if(changes, false, preconditions).await });
+    match task.await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {
             Err(MembershipError::NotLeader {
@@ -201,12 +203,12 @@ pub(super) async fn transfer(
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
         let view = MembershipView::of(core, &metrics)?;
-        let own = view.own;
-        if to == Successor::This(own) {
-            return Ok(own);
+        let local_id = view.own;
+        if to == Successor::This(local_id) {
+            return Ok(local_id);
         }
-        let chosen = match view.successor(core, &to) {
-            Ok(chosen) => chosen,
+        let successor = match view.successor(core, &to) {
+            Ok(successor) => successor,
             // A newly elected leader has not heard from its followers yet.
             Err(error @ (MembershipError::NotCaughtUp { .. } | MembershipError::Unfinished(_))) => {
                 if timeout_at(deadline, status.changed()).await.is_err() {
@@ -217,13 +219,13 @@ pub(super) async fn transfer(
             Err(error) => return Err(error),
         };
         raft.trigger()
-            .transfer_leader(chosen.0)
+            .transfer_leader(successor.0)
             .await
             .map_err(|error| MembershipError::Unfinished(error.to_string()))?;
-        let other_leads = |status: &RaftStatus| status.leader.is_some_and(|leader| leader != own);
+        let other_leads = |status: &RaftStatus| status.leader.is_some_and(|leader| leader != local_id);
         let attempt = (Instant::now() + core.election_timeout() * 4).min(deadline);
         match timeout_at(attempt, status.wait_for(other_leads)).await {
-            Ok(Ok(status)) => return Ok(status.leader.unwrap_or(chosen)),
+            Ok(Ok(status)) => return Ok(status.leader.unwrap_or(successor)),
             Ok(Err(_)) => return Err(MembershipError::Unfinished("the node is stopping".into())),
             Err(_) if Instant::now() >= deadline => {
                 return Err(MembershipError::Unfinished(
@@ -243,8 +245,8 @@ pub(super) async fn transfer_when_disk_is_full(core: Arc<Core>) {
         if space.wait_for(|level| *level < SpaceLevel::Enough).await.is_err() {
             return;
         }
-        let leads = core.status.borrow().role == Role::Leader;
-        if leads {
+        let is_leader = core.status.borrow().role == Role::Leader;
+        if is_leader {
             let deadline = Instant::now() + core.election_timeout() * 8;
             match transfer(&core, Successor::AnyWithSpace, deadline).await {
                 Ok(leader) => {
@@ -278,14 +280,14 @@ impl MembershipView {
                 leader: metrics.current_leader.map(RaftId),
             });
         }
-        let own = RaftId(metrics.id);
+        let local_id = RaftId(metrics.id);
         let members = super::status::members(core, metrics);
-        let is_full = |raft_id: &RaftId| match *raft_id == own {
+        let is_full = |raft_id: &RaftId| match *raft_id == local_id {
             true => core.space.level() < SpaceLevel::Enough,
             false => core.peer_is_below_reserve(*raft_id) == Some(true),
         };
         Ok(Self {
-            own,
+            own: local_id,
             last_log_index: metrics.last_log_index.unwrap_or(0),
             full: members.keys().copied().filter(is_full).collect(),
             members,
@@ -351,11 +353,11 @@ impl MembershipView {
 
     fn successor(&self, core: &Core, to: &Successor) -> Result<RaftId, MembershipError> {
         if let &Successor::This(to) = to {
-            let wanted = self.member(to)?;
-            if wanted.record.is_standby() {
+            let member = self.member(to)?;
+            if member.record.is_standby() {
                 return Err(MembershipError::Standby(to));
             }
-            if !wanted.voter {
+            if !member.voter {
                 return Err(MembershipError::Unfinished(format!(
                     "member {to} is a learner, not a voter"
                 )));
@@ -369,7 +371,7 @@ impl MembershipView {
                 Successor::AnyWithSpace => {
                     core.peer_has_space(*voter, Duration::from_millis(self.answering_ms))
                 }
-                Successor::OneOf(these) if !these.contains(voter) => false,
+                Successor::OneOf(candidates) if !candidates.contains(voter) => false,
                 _ => core.peer_is_below_reserve(*voter) != Some(true),
             })
             .max_by_key(|voter| self.members[voter].matched_index)
@@ -406,9 +408,9 @@ impl MembershipView {
     }
 
     fn require_caught_up(&self, raft_id: RaftId) -> Result<(), MembershipError> {
-        let matched = self.member(raft_id)?.matched_index;
-        let behind_entries = self.last_log_index - matched.unwrap_or(0).min(self.last_log_index);
-        if matched.is_none() || behind_entries > CAUGHT_UP_ENTRIES || !self.is_responding(raft_id) {
+        let matched_index = self.member(raft_id)?.matched_index;
+        let behind_entries = self.last_log_index - matched_index.unwrap_or(0).min(self.last_log_index);
+        if matched_index.is_none() || behind_entries > CAUGHT_UP_ENTRIES || !self.is_responding(raft_id) {
             return Err(MembershipError::NotCaughtUp { behind_entries });
         }
         Ok(())
@@ -431,18 +433,18 @@ impl MembershipView {
     }
 
     fn has_space(&self, voters: &BTreeSet<RaftId>) -> bool {
-        let writing = voters
+        let writable_voters = voters
             .difference(&self.full)
             .filter(|voter| self.is_responding(**voter));
-        writing.count() * 2 > voters.len()
+        writable_voters.count() * 2 > voters.len()
     }
 
     fn require_quorum(&self, voters: &BTreeSet<RaftId>) -> Result<(), MembershipError> {
-        let answering = voters.iter().filter(|voter| self.is_responding(**voter)).count();
-        if answering * 2 <= voters.len() {
+        let responsive_count = voters.iter().filter(|voter| self.is_responding(**voter)).count();
+        if responsive_count * 2 <= voters.len() {
             return Err(MembershipError::WouldLoseQuorum(format!(
-                "only {answering} of the {} voters that must agree are responding, so there would be no \
-                 quorum",
+                "only {responsive_count} of the {} voters that must agree are responding, so there would be \
+                 no quorum",
                 voters.len()
             )));
         }
@@ -457,7 +459,7 @@ mod tests {
 
     /// Builds a view from (ID, is a voter, responds). The first member is the leader.
     fn view(members: &[(u64, bool, bool)]) -> MembershipView {
-        let member = |&(raft_id, voter, answers): &(u64, bool, bool)| {
+        let member = |&(raft_id, voter, is_responding): &(u64, bool, bool)| {
             let record = NodeRecord {
                 name: format!("n{raft_id}"),
                 address: "127.0.0.1:1".into(),
@@ -465,8 +467,8 @@ mod tests {
             let member = Member {
                 record,
                 voter,
-                matched_index: answers.then_some(9),
-                last_acknowledged_ms: Some(if answers { 10 } else { 10_000 }),
+                matched_index: is_responding.then_some(9),
+                last_acknowledged_ms: Some(if is_responding { 10 } else { 10_000 }),
             };
             (RaftId(raft_id), member)
         };

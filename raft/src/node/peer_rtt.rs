@@ -59,32 +59,32 @@ struct RoundTripSamples {
 impl PeerRoundTrips {
     /// The median round-trip time to each member that responds.
     pub fn round_trips(&self) -> BTreeMap<RaftId, Duration> {
-        let measured = self.lock();
-        measured
+        let peers = self.lock();
+        peers
             .iter()
-            .filter_map(|(member, measured)| Some((*member, measured.round_trip()?)))
+            .filter_map(|(member, samples)| Some((*member, samples.round_trip()?)))
             .collect()
     }
 
     /// The members that responded recently.
     fn responding(&self) -> BTreeSet<RaftId> {
-        let measured = self.lock();
-        let answering = measured
+        let peers = self.lock();
+        let responsive_peers = peers
             .iter()
-            .filter(|(_, measured)| measured.heard.elapsed() < SILENT_AFTER);
-        answering.map(|(member, _)| *member).collect()
+            .filter(|(_, samples)| samples.heard.elapsed() < SILENT_AFTER);
+        responsive_peers.map(|(member, _)| *member).collect()
     }
 
     fn record(&self, member: RaftId, round_trip: Duration) {
-        let mut measured = self.lock();
-        let measured = measured.entry(member).or_insert_with(|| RoundTripSamples {
+        let mut peers = self.lock();
+        let samples = peers.entry(member).or_insert_with(|| RoundTripSamples {
             round_trips: VecDeque::new(),
             heard: Instant::now(),
         });
-        measured.heard = Instant::now();
-        measured.round_trips.push_back(round_trip);
-        if measured.round_trips.len() > SAMPLE_COUNT {
-            measured.round_trips.pop_front();
+        samples.heard = Instant::now();
+        samples.round_trips.push_back(round_trip);
+        if samples.round_trips.len() > SAMPLE_COUNT {
+            samples.round_trips.pop_front();
         }
     }
 
@@ -119,8 +119,8 @@ pub(super) fn farthest_voter_round_trip(core: &Core) -> Duration {
         voter_sets.push(formation::member_records(formation).into_keys().collect());
     }
     let distances = &core.distances;
-    let (round_trips, answering) = (distances.round_trips(), distances.responding());
-    farthest(&voter_sets, formation.raft_id, &round_trips, &answering)
+    let (round_trips, responsive_peers) = (distances.round_trips(), distances.responding());
+    farthest(&voter_sets, formation.raft_id, &round_trips, &responsive_peers)
 }
 
 /// Overloaded voters are ignored if the others, including this node, are a majority of each voter set.
@@ -128,16 +128,17 @@ fn farthest(
     voter_sets: &[BTreeSet<RaftId>],
     this: RaftId,
     round_trips: &BTreeMap<RaftId, Duration>,
-    answering: &BTreeSet<RaftId>,
+    responsive_peers: &BTreeSet<RaftId>,
 ) -> Duration {
     let is_near = |voter: &RaftId| {
         let round_trip = round_trips.get(voter);
         *voter == this || round_trip.is_some_and(|round_trip| *round_trip <= ROUND_TRIP_MAX)
     };
-    let decides = |voter: &&RaftId| is_near(voter) && (**voter == this || answering.contains(voter));
+    let is_in_near_quorum =
+        |voter: &&RaftId| is_near(voter) && (**voter == this || responsive_peers.contains(voter));
     let near_ones_decide = voter_sets
         .iter()
-        .all(|voters| voters.iter().filter(decides).count() * 2 > voters.len());
+        .all(|voters| voters.iter().filter(is_in_near_quorum).count() * 2 > voters.len());
     let voters = voter_sets.iter().flatten();
     voters
         .filter(|voter| is_near(voter) || !near_ones_decide)
@@ -155,19 +156,19 @@ pub(super) async fn monitor(core: Arc<Core>, transport: Arc<Transport>) {
 async fn watch_voters(core: &Core) {
     let mut status = core.status.subscribe();
     let mut voter_sets = Vec::new();
-    while let Ok(present) = status.wait_for(|status| status.voter_sets != voter_sets).await {
-        voter_sets.clone_from(&present.voter_sets);
-        drop(present);
+    while let Ok(current_status) = status.wait_for(|status| status.voter_sets != voter_sets).await {
+        voter_sets.clone_from(&current_status.voter_sets);
+        drop(current_status);
         adapt_election_timeout(core);
     }
 }
 
 fn adapt_election_timeout(core: &Core) {
     if core.options.election_timeout.is_none() {
-        let wanted =
+        let election_timeout =
             (farthest_voter_round_trip(core) * ELECTION_TIMEOUT_ROUND_TRIPS).max(NEAR_ELECTION_TIMEOUT);
-        let permille =
-            wanted.as_micros() * u128::from(ScaledClock::FULL_PERMILLE) / NEAR_ELECTION_TIMEOUT.as_micros();
+        let permille = election_timeout.as_micros() * u128::from(ScaledClock::FULL_PERMILLE)
+            / NEAR_ELECTION_TIMEOUT.as_micros();
         core.pace
             .slow_down_to(u32::try_from(permille).unwrap_or(u32::MAX));
     }
@@ -180,10 +181,10 @@ async fn measure_all(core: &Core, transport: &Arc<Transport>) {
         rounds.tick().await;
         let members = other_members(core);
         core.distances.retain(&members);
-        let asked = members
+        let probes = members
             .into_iter()
             .map(|(raft_id, record)| measure(core, transport, raft_id, record));
-        join_all(asked).await;
+        join_all(probes).await;
         adapt_election_timeout(core);
     }
 }
@@ -194,18 +195,18 @@ async fn measure(core: &Core, transport: &Arc<Transport>, raft_id: RaftId, recor
         name: record.name,
         raft_id: Some(raft_id),
     };
-    let ask = async || {
-        let asked = Instant::now();
+    let probe = async || {
+        let start = Instant::now();
         let inquiry = FormationRequest::Inquire;
-        let answer = formation::send_to_target(transport, &target, inquiry, PROBE_TIMEOUT).await;
-        answer.is_ok().then(|| asked.elapsed())
+        let response = formation::send_to_target(transport, &target, inquiry, PROBE_TIMEOUT).await;
+        response.is_ok().then(|| start.elapsed())
     };
     let is_new = !core.distances.lock().contains_key(&raft_id);
     // Discard the first sample, which includes connecting.
-    if is_new && ask().await.is_none() {
+    if is_new && probe().await.is_none() {
         return;
     }
-    if let Some(round_trip) = ask().await {
+    if let Some(round_trip) = probe().await {
         core.distances.record(raft_id, round_trip);
     }
 }

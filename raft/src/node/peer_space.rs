@@ -62,52 +62,57 @@ impl PeerSpace {
 
     /// Records a peer's report. Returns true if its disk state changed.
     pub fn record_report(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
-        let heard = DiskReport {
+        let report = DiskReport {
             below_reserve,
             at: now,
         };
-        let before = self.lock().heard.insert(peer, heard);
+        let before = self.lock().heard.insert(peer, report);
         before.is_some_and(|before| before.below_reserve) != below_reserve
     }
 
     /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
     pub fn is_below_reserve(&self, peer: RaftId) -> Option<bool> {
-        self.lock().heard.get(&peer).map(|heard| heard.below_reserve)
+        self.lock().heard.get(&peer).map(|report| report.below_reserve)
     }
 
     /// When a member last answered a heartbeat.
     pub fn last_heard(&self, peer: RaftId) -> Option<Instant> {
-        self.lock().heard.get(&peer).map(|heard| heard.at)
+        self.lock().heard.get(&peer).map(|report| report.at)
     }
 
-    /// Whether a voter reported within `within` that its disk has space.
-    pub fn has_space(&self, peer: RaftId, within: Duration, now: Instant) -> bool {
-        let heard = self.lock().heard.get(&peer).copied();
-        heard.is_some_and(|heard| !heard.below_reserve && now.saturating_duration_since(heard.at) <= within)
+    /// Whether a voter reported within `max_age` that its disk has space.
+    pub fn has_space(&self, peer: RaftId, max_age: Duration, now: Instant) -> bool {
+        let report = self.lock().heard.get(&peer).copied();
+        report.is_some_and(|report| {
+            !report.below_reserve && now.saturating_duration_since(report.at) <= max_age
+        })
     }
 
     /// Whether enough disks have space to commit ordinary entries. A voter that has been silent for longer
     /// than `silence` counts as having none. That period restarts with each term.
     pub fn majorities_have_space(&self, leader: &LeaderState<'_>, silence: Duration, now: Instant) -> bool {
-        let mut known = self.lock();
-        if known.term != leader.term {
-            known.term = leader.term;
-            known.since = now;
+        let mut reports = self.lock();
+        if reports.term != leader.term {
+            reports.term = leader.term;
+            reports.since = now;
         }
-        let known = &*known;
+        let reports = &*reports;
         let disk = |voter: RaftId| {
-            let heard = known.heard.get(&voter).filter(|heard| heard.at >= known.since);
-            let last = heard.map_or(known.since, |heard| heard.at);
-            match heard {
+            let report = reports
+                .heard
+                .get(&voter)
+                .filter(|report| report.at >= reports.since);
+            let last = report.map_or(reports.since, |report| report.at);
+            match report {
                 _ if voter == leader.own && leader.has_space => Disk::HasSpace,
                 _ if voter == leader.own => Disk::BelowReserve,
                 _ if now.saturating_duration_since(last) > silence => Disk::Silent,
-                Some(heard) if heard.below_reserve => Disk::BelowReserve,
+                Some(report) if report.below_reserve => Disk::BelowReserve,
                 _ => Disk::HasSpace,
             }
         };
-        let every = leader.voter_sets.iter().flatten();
-        let any_below = every.copied().any(|voter| disk(voter) == Disk::BelowReserve);
+        let all_voters = leader.voter_sets.iter().flatten();
+        let any_below = all_voters.copied().any(|voter| disk(voter) == Disk::BelowReserve);
         !any_below
             || leader.voter_sets.iter().all(|voters| {
                 let with_space = voters.iter().filter(|voter| disk(**voter) == Disk::HasSpace);
@@ -193,7 +198,7 @@ mod tests {
     #[test]
     fn each_change_of_disk_state_is_reported_once() {
         let (peers, now) = (PeerSpace::new(), Instant::now());
-        let said = [false, true, true, false, false].map(|below| peers.record_report(B, below, now));
-        assert_eq!(said, [false, true, false, true, false]);
+        let changes = [false, true, true, false, false].map(|below| peers.record_report(B, below, now));
+        assert_eq!(changes, [false, true, false, true, false]);
     }
 }

@@ -34,13 +34,13 @@ impl QueuedProposal {
         Self,
         impl Future<Output = Result<ProposalResult, ProposeError>> + Send + 'static,
     ) {
-        let (responder, completed) =
+        let (responder, completion) =
             ProgressResponder::<LogTypes, ClientWriteResult<LogTypes>>::complete_only();
         let outcome = async {
-            match completed.await {
-                Ok(Ok(written)) => Ok(ProposalResult {
-                    position: written.log_id.into(),
-                    response: written.data.0,
+            match completion.await {
+                Ok(Ok(response)) => Ok(ProposalResult {
+                    position: response.log_id.into(),
+                    response: response.data.0,
                 }),
                 Ok(Err(ClientWriteError::ForwardToLeader(forward))) => Err(ProposeError::NotLeader {
                     leader: forward.leader_id.map(RaftId),
@@ -49,34 +49,34 @@ impl QueuedProposal {
                 Err(_) => Err(ProposeError::Unknown("the node stopped".into())),
             }
         };
-        let queued = Self {
+        let proposal = Self {
             term,
             payload,
             responder,
         };
-        (queued, outcome)
+        (proposal, outcome)
     }
 }
 
 /// Hands proposals to Raft in order.
 pub(super) async fn run(core: Arc<Core>, mut queue: mpsc::Receiver<QueuedProposal>) {
-    while let Some(queued) = queue.recv().await {
-        submit(&core, queued).await;
+    while let Some(proposal) = queue.recv().await {
+        submit(&core, proposal).await;
     }
 }
 
-async fn submit(core: &Core, queued: QueuedProposal) {
+async fn submit(core: &Core, proposal: QueuedProposal) {
     let Some(raft) = core.running() else {
-        let not_here = ClientWriteError::ForwardToLeader(ForwardToLeader::empty());
-        return queued.responder.on_complete(Err(not_here));
+        let not_leader = ClientWriteError::ForwardToLeader(ForwardToLeader::empty());
+        return proposal.responder.on_complete(Err(not_leader));
     };
     // openraft checks the term and appends atomically.
-    let handed = raft
-        .write(Proposal(queued.payload))
-        .with_leader(CommittedLeaderId::new(queued.term))
-        .responder(queued.responder)
+    let submit_result = raft
+        .write(Proposal(proposal.payload))
+        .with_leader(CommittedLeaderId::new(proposal.term))
+        .responder(proposal.responder)
         .await;
-    if let Err(error) = handed {
+    if let Err(error) = submit_result {
         // The dropped responder tells the caller that the node stopped.
         tracing::debug!(%error, "a proposal arrived after Raft had stopped");
     }

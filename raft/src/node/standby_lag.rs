@@ -66,8 +66,8 @@ impl StandbyLags {
 impl Backlog {
     fn observe(&mut self, standby: &Member, committed_index: u64, now: Instant) {
         let silence = standby.last_acknowledged_ms.map(Duration::from_millis);
-        if let Some(heard) = silence.and_then(|silence| now.checked_sub(silence)) {
-            self.heard = self.heard.max(heard);
+        if let Some(response_time) = silence.and_then(|silence| now.checked_sub(silence)) {
+            self.heard = self.heard.max(response_time);
         }
         if self
             .commits
@@ -86,11 +86,11 @@ impl Backlog {
         if self.commits.len() > COMMITS_MAX {
             // A merged pair has the earlier time, so the lag is never understated.
             let pairs = self.commits.make_contiguous().chunks(2);
-            let merged = pairs.map(|pair| Commit {
+            let merged_commits = pairs.map(|pair| Commit {
                 index: pair[pair.len() - 1].index,
                 time: pair[0].time,
             });
-            self.commits = merged.collect();
+            self.commits = merged_commits.collect();
         }
     }
 

@@ -49,7 +49,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(10);
 /// and Raft's termination appear within [`PROGRESS_INTERVAL`]. If Raft stops unexpectedly, the node halts. That
 /// includes a panic, which shows only as a closed metrics channel.
 pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, raft: Raft) {
-    let (mut metrics, mut standing) = (raft.metrics(), raft.server_metrics());
+    let (mut metrics, mut server_metrics) = (raft.metrics(), raft.server_metrics());
     let mut space = core.space.watch();
     let mut members = Vec::new();
     let silence = || core.election_timeout() * SILENT_ELECTION_TIMEOUTS;
@@ -59,19 +59,19 @@ pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, 
     let mut silent = None;
     loop {
         let out_of_space = *space.borrow_and_update() < SpaceLevel::Enough;
-        let present = metrics.borrow_and_update().clone();
-        let is_silent = silent.is_some() && silent == leadership(&present);
-        let leader = present.current_leader.filter(|_| !is_silent);
-        publish(&core, &present, leader.map(RaftId), out_of_space);
-        close_departed(&transport, &present, &mut members);
-        if let Err(ended) = &present.running_state {
-            return halt(&core, &transport, ended.to_string());
+        let current_metrics = metrics.borrow_and_update().clone();
+        let is_silent = silent.is_some() && silent == leadership(&current_metrics);
+        let leader = current_metrics.current_leader.filter(|_| !is_silent);
+        publish(&core, &current_metrics, leader.map(RaftId), out_of_space);
+        close_departed(&transport, &current_metrics, &mut members);
+        if let Err(error) = &current_metrics.running_state {
+            return halt(&core, &transport, error.to_string());
         }
         let growth_due = Instant::now() + PROGRESS_INTERVAL;
         // openraft publishes its server metrics before the full metrics, and its termination only in the
         // latter.
-        let changed = async {
-            let _ = timeout_at(growth_due, standing.changed()).await;
+        let metrics_change = async {
+            let _ = timeout_at(growth_due, server_metrics.changed()).await;
             metrics.changed().await
         };
         let more = tokio::select! {
@@ -79,12 +79,12 @@ pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, 
             _ = look_for_silence.tick() => {
                 // While Raft shuts down, it logs an error for each query.
                 if !core.is_stopping() {
-                    silent = silent_leader(&raft, &present, silence()).await;
+                    silent = silent_leader(&raft, &current_metrics, silence()).await;
                 }
                 true
             }
             more = space.changed() => more.is_ok(),
-            more = changed => more.is_ok(),
+            more = metrics_change => more.is_ok(),
         };
         if !more {
             return halt(
@@ -98,15 +98,15 @@ pub(super) async fn publish_changes(core: Arc<Core>, transport: Arc<Transport>, 
 
 /// Closes connections to incarnations that have left the membership, if it differs from `members`.
 fn close_departed(transport: &Transport, metrics: &Metrics, members: &mut Vec<(RaftId, NodeRecord)>) {
-    let present: Vec<_> = metrics
+    let current_members: Vec<_> = metrics
         .membership_config
         .nodes()
         .map(|(raft_id, record)| (RaftId(*raft_id), record.clone()))
         .collect();
-    if present == *members {
+    if current_members == *members {
         return;
     }
-    *members = present;
+    *members = current_members;
     transport.retain(|target| {
         members.iter().any(|(raft_id, record)| {
             Some(*raft_id) == target.raft_id
@@ -124,7 +124,7 @@ fn halt(core: &Arc<Core>, transport: &Arc<Transport>, reason: String) {
     match core
         .resources()
         .ok()
-        .and_then(|opened| opened.machine.corruption())
+        .and_then(|resources| resources.machine.corruption())
     {
         Some(damage) => drop(disproof::halt_and_mark(
             core,
@@ -145,12 +145,12 @@ fn leadership(metrics: &Metrics) -> Option<(u64, u64)> {
 /// Returns the term and leader if it has been silent for longer than `silence`, or since this node started.
 async fn silent_leader(raft: &Raft, metrics: &Metrics, silence: Duration) -> Option<(u64, u64)> {
     let leadership = leadership(metrics)?;
-    let heard = raft
+    let last_contact = raft
         .with_raft_state(|state| state.vote_last_modified())
         .await
         .ok()?;
-    heard
-        .is_none_or(|heard| heard.really_elapsed() > silence)
+    last_contact
+        .is_none_or(|last_contact| last_contact.really_elapsed() > silence)
         .then_some(leadership)
 }
 
@@ -177,9 +177,9 @@ fn publish(core: &Core, metrics: &Metrics, leader: Option<RaftId>, out_of_space:
             halted: status.halted.clone(),
             reverted: status.reverted,
         };
-        let changed = *status != next;
+        let has_changed = *status != next;
         *status = next;
-        changed
+        has_changed
     });
     core.standby_lags.observe(&core.status.borrow(), Instant::now());
 }
@@ -208,30 +208,33 @@ pub(super) fn members(core: &Core, metrics: &Metrics) -> BTreeMap<RaftId, Member
     membership
         .nodes()
         .map(|(raft_id, record)| {
-            let own = *raft_id == metrics.id;
-            let matched = metrics
+            let is_local = *raft_id == metrics.id;
+            let matched_log_id = metrics
                 .replication
                 .as_ref()
-                .and_then(|matched| matched.get(raft_id));
-            let heard = metrics.heartbeat.as_ref().and_then(|heard| heard.get(raft_id));
+                .and_then(|replication| replication.get(raft_id));
+            let heartbeat = metrics
+                .heartbeat
+                .as_ref()
+                .and_then(|heartbeats| heartbeats.get(raft_id));
             let member = Member {
                 record: record.clone(),
                 voter: voters.contains(raft_id),
-                matched_index: if own && metrics.replication.is_some() {
+                matched_index: if is_local && metrics.replication.is_some() {
                     metrics.last_log_index
                 } else {
-                    matched.copied().flatten().map(|log_id| log_id.index)
+                    matched_log_id.copied().flatten().map(|log_id| log_id.index)
                 },
-                last_acknowledged_ms: if own && metrics.heartbeat.is_some() {
+                last_acknowledged_ms: if is_local && metrics.heartbeat.is_some() {
                     Some(0)
                 } else {
                     // Raft's timeout is sized for the voters, so a distant learner's response can arrive
                     // after it.
-                    let late = core.last_heard(RaftId(*raft_id)).filter(|_| heard.is_some());
-                    let heard = heard.copied().flatten();
-                    let ago = heard.map(|heard| heard.into_inner().really_elapsed());
-                    let ago = ago.into_iter().chain(late.map(|late| late.elapsed())).min();
-                    ago.map(|ago| ago.as_millis() as u64)
+                    let late = core.last_heard(RaftId(*raft_id)).filter(|_| heartbeat.is_some());
+                    let heartbeat = heartbeat.copied().flatten();
+                    let silence = heartbeat.map(|heartbeat| heartbeat.into_inner().really_elapsed());
+                    let silence = silence.into_iter().chain(late.map(|late| late.elapsed())).min();
+                    silence.map(|silence| silence.as_millis() as u64)
                 },
             };
             (RaftId(*raft_id), member)

@@ -75,12 +75,14 @@ impl ScaledClock {
         SCOPE.try_with(|scope| scope.pace.clone()).ok().flatten()
     }
 
-    /// The real time at which this clock will reach `shown`.
-    pub(super) fn real_time_of(&self, shown: ScaledInstant) -> Instant {
+    /// The real time at which this clock will reach `instant`.
+    pub(super) fn real_time_of(&self, instant: ScaledInstant) -> Instant {
         let state = self.lock();
         match state.since {
-            Some((since, reading)) => since + state.stretch(shown.reading.saturating_duration_since(reading)),
-            None => shown.reading,
+            Some((since, scaled_since)) => {
+                since + state.stretch(instant.reading.saturating_duration_since(scaled_since))
+            }
+            None => instant.reading,
         }
     }
 
@@ -92,7 +94,7 @@ impl ScaledClock {
 impl State {
     fn reading(&self, now: Instant) -> Instant {
         match self.since {
-            Some((since, reading)) => reading + self.shrink(now.saturating_duration_since(since)),
+            Some((since, scaled_since)) => scaled_since + self.shrink(now.saturating_duration_since(since)),
             None => now,
         }
     }

@@ -31,7 +31,7 @@ impl DatabaseMetrics {
     where
         P: Fn(&str) -> Option<String>,
     {
-        let (mut work, mut running) = (BackgroundWork::default(), 0);
+        let (mut work, mut running_compactions) = (BackgroundWork::default(), 0);
         for (family, property) in families {
             let figure = |name: &str| property(name).and_then(|value| value.parse().ok()).unwrap_or(0);
             metric::column_family(
@@ -44,19 +44,19 @@ impl DatabaseMetrics {
                 },
             );
             // This property covers the whole database, whichever column family is asked.
-            running = figure(properties::NUM_RUNNING_COMPACTIONS.as_str());
+            running_compactions = figure(properties::NUM_RUNNING_COMPACTIONS.as_str());
             let report = property(properties::CFSTATS_NO_FILE_HISTOGRAM.as_str());
             work.add(&report.unwrap_or_default());
         }
-        let news = |counted: &AtomicU64, now: u64| {
-            let before = counted.fetch_max(now, Ordering::Relaxed);
+        let delta = |counter: &AtomicU64, now: u64| {
+            let before = counter.fetch_max(now, Ordering::Relaxed);
             now.saturating_sub(before)
         };
         metric::background_work(
             self.database,
-            running,
-            news(&self.compactions, work.compactions),
-            news(&self.stalls, work.stalls),
+            running_compactions,
+            delta(&self.compactions, work.compactions),
+            delta(&self.stalls, work.stalls),
         );
     }
 }
@@ -114,8 +114,8 @@ mod tests {
         let report = report.unwrap().unwrap();
         let mut work = BackgroundWork::default();
         work.add(&report);
-        let found = (work.compactions, work.stalls > 0);
-        assert_eq!(found, (compactions, has_stalled), "{report}");
+        let actual = (work.compactions, work.stalls > 0);
+        assert_eq!(actual, (compactions, has_stalled), "{report}");
     }
 
     /// The report's format is not stable, and can change with a RocksDB upgrade.

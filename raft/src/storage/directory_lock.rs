@@ -40,15 +40,16 @@ impl DirectoryLock {
 
     /// Like [`Self::take`], with a different name for the lock file.
     pub(super) fn take_with_file(path: &Path, file: &str) -> io::Result<Self> {
-        let named = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
-        let directory = File::open(path).map_err(named)?;
+        let with_path =
+            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", path.display()));
+        let directory = File::open(path).map_err(with_path)?;
         directory.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => named(in_use_error("another process")),
-            TryLockError::Error(error) => named(error),
+            TryLockError::WouldBlock => with_path(in_use_error("another process")),
+            TryLockError::Error(error) => with_path(error),
         })?;
         Ok(Self {
             path: path.to_owned(),
-            _file: lock_file(&path.join(file)).map_err(named)?,
+            _file: lock_file(&path.join(file)).map_err(with_path)?,
             _directory: directory,
         })
     }
@@ -74,10 +75,10 @@ fn lock_file(path: &Path) -> io::Result<File> {
     }
 }
 
-fn in_use_error(by: &str) -> io::Error {
+fn in_use_error(owner: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::ResourceBusy,
-        format!("{by} uses this data directory"),
+        format!("{owner} uses this data directory"),
     )
 }
 
@@ -111,8 +112,8 @@ mod tests {
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let said = BufReader::new(other.stdout.take().unwrap());
-        let has_it = said
+        let stdout = BufReader::new(other.stdout.take().unwrap());
+        let has_it = stdout
             .lines()
             .map_while(Result::ok)
             .any(|line| line.contains(LOCKED_MESSAGE));

@@ -34,7 +34,7 @@ pub trait LogDisk: Send + Sync + 'static {
     ///
     /// # Errors
     /// An I/O error.
-    fn set_aside(&self, folder: &Path) -> io::Result<()>;
+    fn set_aside(&self, destination: &Path) -> io::Result<()>;
 }
 
 /// What a write must be able to survive when it returns.

@@ -14,9 +14,9 @@ static FATAL_LOGGER: OnceLock<fn(&str)> = OnceLock::new();
 
 /// Sets the function that logs the reason before the process aborts. It must return once the message is
 /// written, or soon if the output is blocked. Without one, the reason goes to standard error.
-pub fn set_fatal_logger(say: fn(&str)) {
+pub fn set_fatal_logger(logger: fn(&str)) {
     // The first call wins, because a process has only one logger.
-    let _ = FATAL_LOGGER.set(say);
+    let _ = FATAL_LOGGER.set(logger);
 }
 
 /// A hook that is called once, with the reason, when the disk has failed. In production it does not return.
@@ -32,13 +32,13 @@ impl OnFatal {
     /// Logs the reason and aborts the process, without running anything that could touch the disk.
     pub fn exit() -> Self {
         Self::new(|reason| {
-            let said = format!(
+            let message = format!(
                 "the disk failed; aborting, because a failed write cannot be retried safely: {reason}"
             );
             match FATAL_LOGGER.get() {
-                Some(say) => say(&said),
+                Some(logger) => logger(&message),
                 // Abort even if standard error cannot be written.
-                None => drop(writeln!(io::stderr(), "{said}")),
+                None => drop(writeln!(io::stderr(), "{message}")),
             }
             std::process::abort();
         })

@@ -95,13 +95,13 @@ fn write_ahead_logs() {
             .to_le_bytes();
         [&[0; 4][..], &length, &[kind], payload].concat()
     };
-    let numbered = [&7_u64.to_le_bytes()[..], &1_u32.to_le_bytes(), b"put"].concat();
+    let batch = [&7_u64.to_le_bytes()[..], &1_u32.to_le_bytes(), b"put"].concat();
     let seeds = [
-        write(1, &numbered),
-        [write(1, &numbered), write(1, &numbered)].concat(),
-        [write(2, &numbered), write(3, b"middle"), write(4, b"last")].concat(),
-        [write(1, &numbered), vec![0; 40]].concat(),
-        [write(2, &numbered), write(1, &numbered)].concat(),
+        write(1, &batch),
+        [write(1, &batch), write(1, &batch)].concat(),
+        [write(2, &batch), write(3, b"middle"), write(4, b"last")].concat(),
+        [write(1, &batch), vec![0; 40]].concat(),
+        [write(2, &batch), write(1, &batch)].concat(),
     ];
     explore!("write_ahead_logs", seeds, |input: &[u8]| {
         let mut file = input.to_vec();
@@ -128,8 +128,8 @@ fn correct_checksums(file: &mut [u8]) {
         let Some((payload, after)) = after.split_at_mut_checked(length) else {
             return;
         };
-        let covered = [&[header[6]], &*payload].concat();
-        header[..4].copy_from_slice(&checksum(&covered).to_le_bytes());
+        let checksum_input = [&[header[6]], &*payload].concat();
+        header[..4].copy_from_slice(&checksum(&checksum_input).to_le_bytes());
         rest = after;
     }
 }
@@ -178,10 +178,10 @@ fn log_disk_seeds() -> Vec<Vec<u8>> {
         &1_u64.to_be_bytes(),
         &[1, 5, 1, 0],
     ]);
-    let purged = join(&[&[vote, committed, purged, &identity(), &first], &entries[..]].concat());
+    let purged_log = join(&[&[vote, committed, purged, &identity(), &first], &entries[..]].concat());
     // No entry can follow index `u64::MAX`.
     let last_of_all: &[u8] = &[1, 5, 253, 255, 255, 255, 255, 255, 255, 255, 255];
-    let beyond = join(&[
+    let overflow_log = join(&[
         vote,
         committed,
         last_of_all,
@@ -189,7 +189,7 @@ fn log_disk_seeds() -> Vec<Vec<u8>> {
         &0_u64.to_be_bytes(),
         &[1, 5, 0, 0],
     ]);
-    vec![join(&[vote]), fresh, purged, beyond]
+    vec![join(&[vote]), fresh, purged_log, overflow_log]
 }
 
 fn identity() -> Vec<u8> {

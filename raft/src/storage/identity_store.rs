@@ -124,8 +124,8 @@ impl IdentityStore {
         Self::read(disk.look(Self::KEY)?, "the log")
     }
 
-    fn read(stored: Option<Bytes>, location: &str) -> io::Result<Identity> {
-        let Some(bytes) = stored else {
+    fn read(stored_bytes: Option<Bytes>, location: &str) -> io::Result<Identity> {
+        let Some(bytes) = stored_bytes else {
             return Ok(Identity::Empty);
         };
         Ok(
@@ -145,17 +145,17 @@ impl IdentityStore {
     pub fn load_for(&self, cluster_name: &str, node_name: &str) -> io::Result<Identity> {
         let identity = self.load()?;
         if let Some(formation) = identity.formation() {
-            for (what, stored, configured) in [
+            for (kind, stored_name, configured_name) in [
                 ("cluster", &formation.cluster_name, cluster_name),
                 ("node", &formation.node_name, node_name),
             ] {
-                if stored != configured {
+                if stored_name != configured_name {
                     return Err(io::Error::new(
                         io::ErrorKind::InvalidData,
                         format!(
-                            "the data directory {} belongs to {what} {stored:?} (cluster id {}), but this \
-                             node is configured as {what} {configured:?}; fix the configuration or use \
-                             this node's own data directory",
+                            "the data directory {} belongs to {kind} {stored_name:?} (cluster id {}), but \
+                             this node is configured as {kind} {configured_name:?}; fix the configuration \
+                             or use this node's own data directory",
                             self.engine.location(),
                             formation.cluster_id,
                         ),
@@ -177,14 +177,14 @@ impl IdentityStore {
                 format!("the data directory {}: {reason}", self.engine.location()),
             )
         })?;
-        let stored = match next.clone() {
+        let record = match next.clone() {
             Identity::Empty => return Ok(()),
             Identity::Accepted(formation) => IdentityRecord::Accepted(formation),
             Identity::Member(formation) => IdentityRecord::Member(formation),
             Identity::Reverted { was, reason } => IdentityRecord::Reverted { was, reason },
             Identity::Disproved { was, reason, by } => IdentityRecord::Disproved { was, reason, by },
         };
-        self.write(&stored)
+        self.write(&record)
     }
 
     /// Clears a corruption marker that this node set itself, after its state was found intact. Blocks until
@@ -205,9 +205,9 @@ impl IdentityStore {
         Ok(true)
     }
 
-    fn write(&self, stored: &IdentityRecord) -> io::Result<()> {
+    fn write(&self, record: &IdentityRecord) -> io::Result<()> {
         let mut batch = Batch::default();
-        batch.put(Self::KEY, record::encode_checksummed(stored));
+        batch.put(Self::KEY, record::encode_checksummed(record));
         self.engine.write(batch, Durability::Synced).inspect_err(|error| {
             self.on_fatal
                 .call(&format!("the identity could not be synced: {error}"));
@@ -251,23 +251,26 @@ impl Identity {
     }
 }
 
-fn check_transition(present: &Identity, next: &Identity) -> Result<(), String> {
-    if next.stage() < present.stage() {
+fn check_transition(current: &Identity, next: &Identity) -> Result<(), String> {
+    if next.stage() < current.stage() {
         return Err("its identity cannot go back to an earlier stage".to_owned());
     }
-    let (Some(was), Some(becomes)) = (present.formation(), next.formation()) else {
+    let (Some(old_formation), Some(new_formation)) = (current.formation(), next.formation()) else {
         return Ok(());
     };
-    if was.cluster_id != becomes.cluster_id {
+    if old_formation.cluster_id != new_formation.cluster_id {
         return Err(format!(
             "it belongs to cluster {}, not to {}",
-            was.cluster_id, becomes.cluster_id
+            old_formation.cluster_id, new_formation.cluster_id
         ));
     }
-    if was.raft_id != becomes.raft_id {
-        return Err(format!("its Raft id is {}, not {}", was.raft_id, becomes.raft_id));
+    if old_formation.raft_id != new_formation.raft_id {
+        return Err(format!(
+            "its Raft id is {}, not {}",
+            old_formation.raft_id, new_formation.raft_id
+        ));
     }
-    if was.initialised && !becomes.initialised {
+    if old_formation.initialised && !new_formation.initialised {
         return Err("it is initialised already".to_owned());
     }
     Ok(())
@@ -416,13 +419,13 @@ mod tests {
     #[test]
     fn a_failed_sync_is_fatal() {
         let engine = SimulatedEngine::default();
-        let (said, heard) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let store = IdentityStore::new(
             Arc::new(engine.clone()),
-            OnFatal::new(move |reason| said.send(reason.to_owned()).unwrap()),
+            OnFatal::new(move |reason| sender.send(reason.to_owned()).unwrap()),
         );
         engine.fail_next_sync();
         assert!(store.save(&Identity::Accepted(formation())).is_err());
-        assert!(heard.recv().unwrap().contains("could not be synced"));
+        assert!(receiver.recv().unwrap().contains("could not be synced"));
     }
 }

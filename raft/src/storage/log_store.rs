@@ -173,12 +173,12 @@ impl LogStore {
         let Some(index) = index else {
             return memory.sizes_bytes;
         };
-        let kept = memory.last.map_or(0, |last| last.index.saturating_sub(index));
+        let entry_count = memory.last.map_or(0, |last| last.index.saturating_sub(index));
         memory
             .sizes
             .iter()
             .rev()
-            .take(usize::try_from(kept).unwrap_or(usize::MAX))
+            .take(usize::try_from(entry_count).unwrap_or(usize::MAX))
             .map(|size| u64::from(*size))
             .sum()
     }
@@ -194,10 +194,10 @@ impl LogStore {
     pub fn purgeable_keeping(&self, bytes: u64) -> Option<u64> {
         let memory = self.shared.lock();
         let last = memory.last?.index;
-        let mut kept = 0;
+        let mut retained_bytes = 0;
         for (before_last, size) in memory.sizes.iter().rev().enumerate() {
-            kept += u64::from(*size);
-            if kept > bytes {
+            retained_bytes += u64::from(*size);
+            if retained_bytes > bytes {
                 return Some(last - before_last as u64);
             }
         }
@@ -214,8 +214,8 @@ impl LogStore {
         };
         let shared = self.shared.clone();
         Runtime::spawn_blocking(move || {
-            let reclaimed = shared.engine.reclaim(entry_key(0)..entry_key(purged.index + 1));
-            reclaimed.inspect_err(|error| shared.fail_to_write(error))
+            let reclaim_result = shared.engine.reclaim(entry_key(0)..entry_key(purged.index + 1));
+            reclaim_result.inspect_err(|error| shared.fail_to_write(error))
         })
         .await?
     }
@@ -226,7 +226,7 @@ impl LogStore {
         &self,
         change: impl FnOnce(&mut Memory) -> io::Result<(Operation, T)>,
     ) -> io::Result<T> {
-        let place = self
+        let permit = self
             .writer
             .sender
             .reserve()
@@ -235,7 +235,7 @@ impl LogStore {
         let mut memory = self.shared.lock();
         memory.check_not_failed()?;
         let (operation, result) = change(&mut memory)?;
-        place.send(operation);
+        permit.send(operation);
         Ok(result)
     }
 }
@@ -259,13 +259,13 @@ impl RaftLogStorage<LogTypes> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        let done = self
+        let completion = self
             .queue(|_| {
-                let (reply, done) = oneshot::channel();
-                Ok((Operation::SaveVote { vote, reply }, done))
+                let (reply, completion) = oneshot::channel();
+                Ok((Operation::SaveVote { vote, reply }, completion))
             })
             .await?;
-        wait_for_writer(done).await
+        wait_for_writer(completion).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
@@ -305,39 +305,39 @@ impl RaftLogStorage<LogTypes> for LogStore {
             };
             let mut buffer = self.shared.spare_buffer();
             record::encode_checksummed_into(&EntryRecord::from(&entry), content_bytes, &mut buffer);
-            let encoded = Bytes::from(buffer);
-            if encoded.len() > ENTRY_LIMIT_BYTES {
+            let record = Bytes::from(buffer);
+            if record.len() > ENTRY_LIMIT_BYTES {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidInput,
                     format!(
                         "entry {} has {} bytes; the limit is {ENTRY_LIMIT_BYTES}",
                         entry.log_id,
-                        encoded.len()
+                        record.len()
                     ),
                 ));
             }
-            bytes += encoded.len();
-            records.push((entry, encoded));
+            bytes += record.len();
+            records.push((entry, record));
         }
         // An append that is larger than the whole queue is admitted alone.
-        let counted = bytes.min(self.shared.options.queue_limit_bytes).max(1);
+        let permit_bytes = bytes.min(self.shared.options.queue_limit_bytes).max(1);
         let permit = self
             .shared
             .queued_bytes
             .clone()
-            .acquire_many_owned(u32::try_from(counted).unwrap_or(u32::MAX))
+            .acquire_many_owned(u32::try_from(permit_bytes).unwrap_or(u32::MAX))
             .await
             .map_err(|_| io::Error::other("the log's writer thread has stopped"))?;
         let end = self.queue(move |memory| {
             memory.check_contiguous(records.iter().map(|(entry, _)| entry.log_id.index))?;
             memory.sequence += 1;
-            let mut encoded = Vec::with_capacity(records.len());
+            let mut indexed_records = Vec::with_capacity(records.len());
             for (entry, record) in records {
-                encoded.push((entry.log_id.index, record.clone()));
+                indexed_records.push((entry.log_id.index, record.clone()));
                 memory.append(entry, record.len());
             }
             let append = Append {
-                records: encoded,
+                records: indexed_records,
                 bytes,
                 sequence: memory.sequence,
                 last: memory.last,
@@ -353,21 +353,21 @@ impl RaftLogStorage<LogTypes> for LogStore {
 
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let from = last_log_id.map_or(0, |log_id| log_id.index + 1);
-        let done = self
+        let completion = self
             .queue(|memory| {
                 memory.truncate(from, last_log_id);
-                let (reply, done) = oneshot::channel();
+                let (reply, completion) = oneshot::channel();
                 Ok((
                     Operation::Truncate {
                         from,
                         last: memory.last,
                         reply,
                     },
-                    done,
+                    completion,
                 ))
             })
             .await?;
-        wait_for_writer(done).await
+        wait_for_writer(completion).await
     }
 
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
@@ -376,11 +376,11 @@ impl RaftLogStorage<LogTypes> for LogStore {
             self.shared.fail(&reason);
             return Err(io::Error::other(reason));
         }
-        let done = self
+        let completion = self
             .queue(|memory| {
                 let moves_end = memory.last < Some(log_id);
                 memory.purge(log_id);
-                let (reply, done) = oneshot::channel();
+                let (reply, completion) = oneshot::channel();
                 Ok((
                     Operation::Purge {
                         upto: log_id,
@@ -388,16 +388,17 @@ impl RaftLogStorage<LogTypes> for LogStore {
                         last: memory.last,
                         reply,
                     },
-                    done,
+                    completion,
                 ))
             })
             .await?;
-        wait_for_writer(done).await
+        wait_for_writer(completion).await
     }
 }
 
-async fn wait_for_writer(done: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
-    done.await
+async fn wait_for_writer(completion: oneshot::Receiver<io::Result<()>>) -> io::Result<()> {
+    completion
+        .await
         .map_err(|_| io::Error::other("the log's writer thread has stopped"))?
 }
 
@@ -415,7 +416,7 @@ impl LogReader {
     /// `limit_bytes` (at least one).
     async fn read(&self, range: Range<u64>, limit_bytes: Option<usize>) -> io::Result<Vec<Entry>> {
         for _ in 0..Self::RETRIES {
-            let (on_disk, in_memory, generation) = {
+            let (on_disk, cached_entries, generation) = {
                 let memory = self.shared.lock();
                 memory.check_not_failed()?;
                 let range = memory.clamp_range(range.clone(), limit_bytes);
@@ -427,21 +428,24 @@ impl LogReader {
                 (range.start..memory_from, tail, memory.generation)
             };
             if on_disk.is_empty() {
-                return Ok(in_memory);
+                return Ok(cached_entries);
             }
             let shared = self.shared.clone();
-            let wanted = on_disk.clone();
-            let read = Runtime::spawn_blocking(move || read_entries(&*shared.engine, wanted)).await?;
+            let disk_range = on_disk.clone();
+            let read = Runtime::spawn_blocking(move || read_entries(&*shared.engine, disk_range)).await?;
             // The log may have been truncated or purged during the read.
             if self.shared.lock().generation != generation {
                 continue;
             }
             let mut entries = read?;
-            let found = entries.len() as u64;
-            if found != on_disk.end - on_disk.start {
-                return Err(missing_entry_error(&*self.shared.engine, on_disk.start + found));
+            let entry_count = entries.len() as u64;
+            if entry_count != on_disk.end - on_disk.start {
+                return Err(missing_entry_error(
+                    &*self.shared.engine,
+                    on_disk.start + entry_count,
+                ));
             }
-            entries.extend(in_memory);
+            entries.extend(cached_entries);
             return Ok(entries);
         }
         Err(io::Error::other(
@@ -657,8 +661,8 @@ impl Memory {
 
     fn truncate(&mut self, from: u64, last: Option<LogId>) {
         self.generation += 1;
-        let removed = self.end().saturating_sub(from.max(self.first()));
-        for _ in 0..removed {
+        let removed_count = self.end().saturating_sub(from.max(self.first()));
+        for _ in 0..removed_count {
             self.sizes_bytes -= self.sizes.pop_back().map_or(0, u64::from);
         }
         while self
@@ -668,15 +672,15 @@ impl Memory {
         {
             self.tail_bytes -= self.tail.pop_back().map_or(0, |entry| entry.bytes);
         }
-        if removed > 0 {
+        if removed_count > 0 {
             self.last = last.max(self.purged);
         }
     }
 
     fn purge(&mut self, upto: LogId) {
         self.generation += 1;
-        let removed = (upto.index + 1).min(self.end()).saturating_sub(self.first());
-        for _ in 0..removed {
+        let removed_count = (upto.index + 1).min(self.end()).saturating_sub(self.first());
+        for _ in 0..removed_count {
             self.sizes_bytes -= self.sizes.pop_front().map_or(0, u64::from);
         }
         while self
@@ -719,22 +723,22 @@ impl Memory {
         let Some(limit_bytes) = limit_bytes else {
             return start..end;
         };
-        let skipped = usize::try_from(start - self.first()).unwrap_or(usize::MAX);
+        let skip_count = usize::try_from(start - self.first()).unwrap_or(usize::MAX);
         let mut bytes = 0;
-        let mut limited = start;
+        let mut limited_end = start;
         for size in self
             .sizes
             .iter()
-            .skip(skipped)
+            .skip(skip_count)
             .take(usize::try_from(end - start).unwrap_or(usize::MAX))
         {
             bytes += *size as usize;
-            if bytes > limit_bytes && limited > start {
+            if bytes > limit_bytes && limited_end > start {
                 break;
             }
-            limited += 1;
+            limited_end += 1;
         }
-        start..limited
+        start..limited_end
     }
 
     /// The first index that is cached in memory.
@@ -744,13 +748,13 @@ impl Memory {
 
     fn tail_range(&self, range: Range<u64>) -> impl Iterator<Item = &Entry> {
         let from = self.first_cached_index();
-        let at = |index: u64| {
+        let tail_offset = |index: u64| {
             usize::try_from(index.saturating_sub(from))
                 .unwrap_or(usize::MAX)
                 .min(self.tail.len())
         };
         self.tail
-            .range(at(range.start)..at(range.end))
+            .range(tail_offset(range.start)..tail_offset(range.end))
             .map(|entry| &entry.entry)
     }
 }
@@ -826,12 +830,12 @@ async fn write_all(shared: Arc<Shared>, mut queue: mpsc::Receiver<Operation>) {
 }
 
 fn write_batch(shared: &Shared, operations: Vec<Operation>, bytes: usize) {
-    let failed = shared.lock().check_not_failed();
-    let written = failed.and_then(|()| {
-        let synced = shared.options.sync && operations.iter().any(Operation::must_be_synced);
+    let health = shared.lock().check_not_failed();
+    let write_result = health.and_then(|()| {
+        let needs_sync = shared.options.sync && operations.iter().any(Operation::must_be_synced);
         #[cfg(feature = "planted-faults")]
-        let synced = synced && !crate::planted::is_planted("unsynced-log");
-        let durability = if synced {
+        let needs_sync = needs_sync && !crate::planted::is_planted("unsynced-log");
+        let durability = if needs_sync {
             Durability::Synced
         } else {
             Durability::Buffered
@@ -840,15 +844,15 @@ fn write_batch(shared: &Shared, operations: Vec<Operation>, bytes: usize) {
         operations
             .iter()
             .for_each(|operation| operation.write_into(&mut batch));
-        let started = Instant::now();
-        let written = shared.engine.write(batch, durability);
-        if synced {
+        let start = Instant::now();
+        let write_result = shared.engine.write(batch, durability);
+        if needs_sync {
             let entries: usize = operations.iter().map(Operation::entries).sum();
-            metric::log_synced(started.elapsed(), entries, bytes);
+            metric::log_synced(start.elapsed(), entries, bytes);
         }
-        written
+        write_result
     });
-    if let Err(error) = &written {
+    if let Err(error) = &write_result {
         shared.fail_to_write(error);
     } else {
         let mut memory = shared.lock();
@@ -858,7 +862,7 @@ fn write_batch(shared: &Shared, operations: Vec<Operation>, bytes: usize) {
         memory.evict(shared.options.memory_limit_bytes);
         metric::log_bytes(memory.sizes_bytes);
     }
-    let result = || match &written {
+    let result = || match &write_result {
         Ok(()) => Ok(()),
         Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
     };
@@ -995,23 +999,23 @@ impl From<&Entry> for EntryRecord {
 }
 
 pub(super) fn decode_entry(value: &[u8], index: u64, location: &str) -> io::Result<Entry> {
-    let what = || format!("log entry {index}");
-    let EntryRecord { position, payload } = record::decode_checksummed(value, location, &what())?;
-    let damaged = |reason: &str| {
+    let description = || format!("log entry {index}");
+    let EntryRecord { position, payload } = record::decode_checksummed(value, location, &description())?;
+    let corruption_error = |reason: &str| {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{} in {location} is damaged: {reason}", what()),
+            format!("{} in {location} is damaged: {reason}", description()),
         )
     };
     if position.index != index {
-        return Err(damaged(&format!("it contains entry {}", position.index)));
+        return Err(corruption_error(&format!("it contains entry {}", position.index)));
     }
     let payload = match payload {
         PayloadRecord::Blank => Payload::Blank,
         PayloadRecord::Proposal(bytes) => Payload::Normal(Proposal(bytes)),
-        PayloadRecord::Membership(bytes) => {
-            Payload::Membership(decode_membership(&bytes).map_err(|error| damaged(&error.to_string()))?)
-        }
+        PayloadRecord::Membership(bytes) => Payload::Membership(
+            decode_membership(&bytes).map_err(|error| corruption_error(&error.to_string()))?,
+        ),
     };
     Ok(Entry {
         log_id: position.into(),

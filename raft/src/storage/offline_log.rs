@@ -48,8 +48,8 @@ impl OfflineLog {
     ///
     /// # Errors
     /// The data is corrupt, or the state ends before the log begins.
-    pub fn apply_to(&self, machine: &dyn StateMachine) -> io::Result<()> {
-        let applied = machine.applied()?.position;
+    pub fn apply_to(&self, state_machine: &dyn StateMachine) -> io::Result<()> {
+        let applied = state_machine.applied()?.position;
         if self.purged.map(|purged| purged.index) > applied.map(|applied| applied.index) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
@@ -70,12 +70,12 @@ impl OfflineLog {
                 bytes += value.len();
                 next += 1;
                 if bytes >= StateMachineAdapter::APPLY_LIMIT_BYTES {
-                    machine.apply(mem::take(&mut entries))?;
+                    state_machine.apply(mem::take(&mut entries))?;
                     bytes = 0;
                 }
                 Ok(true)
             })?;
-        machine.apply(entries).map(drop)
+        state_machine.apply(entries).map(drop)
     }
 }
 

@@ -31,21 +31,25 @@ pub fn encode_checksummed_into<T: Serialize>(record: &T, content_bytes: usize, b
 /// Checks and decodes a record.
 ///
 /// # Errors
-/// `location` and `what` name the record in the error.
-pub fn decode_checksummed<T: DeserializeOwned>(bytes: &[u8], location: &str, what: &str) -> io::Result<T> {
-    let damaged = |reason: String| {
+/// `location` and `description` name the record in the error.
+pub fn decode_checksummed<T: DeserializeOwned>(
+    bytes: &[u8],
+    location: &str,
+    description: &str,
+) -> io::Result<T> {
+    let corruption_error = |reason: String| {
         io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{what} in {location} is damaged: {reason}"),
+            format!("{description} in {location} is damaged: {reason}"),
         )
     };
     let (record, checksum) = bytes
         .split_last_chunk::<CHECKSUM_BYTES>()
-        .ok_or_else(|| damaged(format!("it has only {} bytes", bytes.len())))?;
+        .ok_or_else(|| corruption_error(format!("it has only {} bytes", bytes.len())))?;
     if crc32c::crc32c(record) != u32::from_le_bytes(*checksum) {
-        return Err(damaged("its checksum does not match".to_owned()));
+        return Err(corruption_error("its checksum does not match".to_owned()));
     }
-    codec::decode(record).map_err(|error| damaged(error.to_string()))
+    codec::decode(record).map_err(|error| corruption_error(error.to_string()))
 }
 
 // The released names of renamed items.

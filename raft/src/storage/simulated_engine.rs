@@ -41,8 +41,8 @@ impl LogDisk for SimulatedDisk {
     fn open(&self) -> io::Result<Arc<dyn LogEngine>> {
         let engine = self.engine();
         {
-            let mut machine = engine.lock();
-            machine.durable = machine.present.clone();
+            let mut state = engine.lock();
+            state.durable = state.present.clone();
         }
         Ok(Arc::new(engine))
     }
@@ -52,7 +52,7 @@ impl LogDisk for SimulatedDisk {
     }
 
     /// Discards the log.
-    fn set_aside(&self, _folder: &Path) -> io::Result<()> {
+    fn set_aside(&self, _destination: &Path) -> io::Result<()> {
         *self.lock() = SimulatedEngine::default();
         Ok(())
     }
@@ -81,9 +81,9 @@ impl SimulatedEngine {
     /// Simulates a power cut, and returns the engine as the next start finds it. Writes through this one fail
     /// from now on.
     pub fn crash(&self) -> Self {
-        let mut machine = self.lock();
-        machine.stopped = Some("the power is cut");
-        let durable = machine.durable.clone();
+        let mut state = self.lock();
+        state.stopped = Some("the power is cut");
+        let durable = state.durable.clone();
         let next = EngineState {
             present: durable.clone(),
             durable,
@@ -106,18 +106,18 @@ impl SimulatedEngine {
 
     /// Flips one bit of a stored value, durably. Returns false if there is no such key.
     pub fn damage(&self, key: &[u8]) -> bool {
-        let mut machine = self.lock();
-        let Some(value) = machine.present.get(key) else {
+        let mut state = self.lock();
+        let Some(value) = state.present.get(key) else {
             return false;
         };
-        let mut damaged = value.to_vec();
-        let Some(byte) = damaged.last_mut() else {
+        let mut corrupt_value = value.to_vec();
+        let Some(byte) = corrupt_value.last_mut() else {
             return false;
         };
         *byte ^= 1;
-        let (key, damaged) = (Bytes::copy_from_slice(key), Bytes::from(damaged));
-        machine.present.insert(key.clone(), damaged.clone());
-        machine.durable.insert(key, damaged);
+        let (key, corrupt_value) = (Bytes::copy_from_slice(key), Bytes::from(corrupt_value));
+        state.present.insert(key.clone(), corrupt_value.clone());
+        state.durable.insert(key, corrupt_value);
         true
     }
 
@@ -154,25 +154,25 @@ impl LogEngine for SimulatedEngine {
     }
 
     fn write(&self, batch: Batch, durability: Durability) -> io::Result<()> {
-        let mut machine = self.lock();
-        if let Some(reason) = machine.stopped {
+        let mut state = self.lock();
+        if let Some(reason) = state.stopped {
             return Err(io::Error::other(reason));
         }
-        if durability == Durability::Synced && machine.fail_next_sync {
-            machine.stopped = Some("the disk failed to sync");
+        if durability == Durability::Synced && state.fail_next_sync {
+            state.stopped = Some("the disk failed to sync");
             return Err(io::Error::other("the disk failed to sync"));
         }
         for change in batch.into_changes() {
             match change {
                 Change::Put { key, value } => {
-                    machine.present.insert(key, value);
+                    state.present.insert(key, value);
                 }
-                Change::DeleteRange { keys } => machine.present.retain(|key, _| !keys.contains(key)),
+                Change::DeleteRange { keys } => state.present.retain(|key, _| !keys.contains(key)),
             }
         }
         if durability == Durability::Synced {
-            machine.syncs += 1;
-            machine.durable = machine.present.clone();
+            state.syncs += 1;
+            state.durable = state.present.clone();
         }
         Ok(())
     }

@@ -73,38 +73,38 @@ pub async fn run(
     raft: Raft,
     log: LogStore,
     snapshots: SnapshotStore,
-    machine: StateMachineThread,
+    state_machine: StateMachineThread,
     space: SpaceGate,
     options: SnapshotPolicyOptions,
-    purging: watch::Sender<u64>,
+    purge_target: watch::Sender<u64>,
 ) {
     let mut ticks = tokio::time::interval(options.check_every);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut observer = Observer::new(&raft, &log, &snapshots, &space, options);
-    let mut asked: Option<(Option<u64>, Instant)> = None;
-    let mut reclaimed = None;
-    let mut replaced: Option<Instant> = None;
+    let mut last_request: Option<(Option<u64>, Instant)> = None;
+    let mut reclaimed_index = None;
+    let mut replaced_at: Option<Instant> = None;
     loop {
         ticks.tick().await;
-        let observed = observer.observe(machine.obsolete_bytes());
-        let is_being_built = asked.is_some_and(|(before, when)| {
-            before == observed.snapshot && when.elapsed() < REQUEST_RETRY_INTERVAL
+        let inputs = observer.observe(state_machine.obsolete_bytes());
+        let is_being_built = last_request.is_some_and(|(before, when)| {
+            before == inputs.snapshot && when.elapsed() < REQUEST_RETRY_INTERVAL
         });
         let is_damaged = snapshots.is_current_corrupt()
-            && replaced.is_none_or(|replaced| replaced.elapsed() >= REPLACE_INTERVAL);
-        let triggered = if is_damaged || (observed.wants_snapshot(&options) && !is_being_built) {
+            && replaced_at.is_none_or(|replaced_at| replaced_at.elapsed() >= REPLACE_INTERVAL);
+        let snapshot_result = if is_damaged || (inputs.wants_snapshot(&options) && !is_being_built) {
             let now = Instant::now();
-            asked = Some((observed.snapshot, now));
-            replaced = if is_damaged { Some(now) } else { replaced };
+            last_request = Some((inputs.snapshot, now));
+            replaced_at = if is_damaged { Some(now) } else { replaced_at };
             // A serial checkpoint blocks apply while it writes unflushed data, but a flush does not. The first
             // flush can take seconds, and the second leaves only a fraction of a second's writes.
-            let flushes = if machine.has_concurrent_checkpoints() {
+            let flushes = if state_machine.has_concurrent_checkpoints() {
                 0
             } else {
                 2
             };
             for _ in 0..flushes {
-                if let Err(error) = machine.flush().await {
+                if let Err(error) = state_machine.flush().await {
                     return not_durable(&error);
                 }
             }
@@ -115,25 +115,25 @@ pub async fn run(
         // Purge in large steps, because each purge syncs the log and frees only whole segments.
         let worth_purging = |index: &u64| {
             let purged_bytes = log.log_bytes().saturating_sub(log.bytes_after(Some(*index)));
-            purged_bytes >= observed.kept_bytes / 2
+            purged_bytes >= inputs.kept_bytes / 2
         };
-        let purged = match observed.purge_up_to().filter(worth_purging) {
+        let purge_result = match inputs.purge_up_to().filter(worth_purging) {
             Some(index) => {
                 // Flush here, so that openraft's main loop does not wait for the disk when it purges.
-                if let Err(error) = machine.flush_to(index).await {
+                if let Err(error) = state_machine.flush_to(index).await {
                     return not_durable(&error);
                 }
-                let asked = raft.trigger().purge_log(index).await;
-                purging.send_if_modified(|purging| index > std::mem::replace(purging, index.max(*purging)));
-                asked
+                let purge_result = raft.trigger().purge_log(index).await;
+                purge_target.send_if_modified(|target| index > std::mem::replace(target, index.max(*target)));
+                purge_result
             }
             None => Ok(()),
         };
-        if triggered.and(purged).is_err() {
+        if snapshot_result.and(purge_result).is_err() {
             return; // openraft has stopped
         }
-        if observed.purged != reclaimed {
-            reclaimed = observed.purged;
+        if inputs.purged != reclaimed_index {
+            reclaimed_index = inputs.purged;
             if log.reclaim().await.is_err() {
                 return; // the process is ending
             }
@@ -162,13 +162,13 @@ impl SnapshotPolicyOptions {
     /// log, does not take minutes.
     fn far_limit_bytes(&self, snapshot_bytes: u64, log_bytes: u64, spare_bytes: impl FnOnce() -> u64) -> u64 {
         let farthest_bytes = self.log_limit_bytes.saturating_mul(FAR_LIMIT_FACTOR);
-        let wanted_bytes = snapshot_bytes.saturating_mul(2).min(farthest_bytes);
-        if wanted_bytes <= self.log_limit_bytes {
+        let target_bytes = snapshot_bytes.saturating_mul(2).min(farthest_bytes);
+        if target_bytes <= self.log_limit_bytes {
             return self.log_limit_bytes;
         }
         // This sum stays constant as the log grows into the spare space.
         let room_bytes = log_bytes.saturating_add(spare_bytes()) / 2;
-        wanted_bytes.min(room_bytes).max(self.log_limit_bytes)
+        target_bytes.min(room_bytes).max(self.log_limit_bytes)
     }
 }
 
@@ -212,29 +212,29 @@ impl<'n> Observer<'n> {
             (self.last_snapshot, self.last_change) = (snapshot, Instant::now());
         }
         let applied = metrics.last_applied.map(|log_id| log_id.index);
-        let heard = metrics.heartbeat.unwrap_or_default();
-        let answers = |id: &u64| {
-            let heard = heard.get(id).copied().flatten();
-            heard.is_some_and(|heard| heard.into_inner().really_elapsed() < SILENT_AFTER)
+        let heartbeats = metrics.heartbeat.unwrap_or_default();
+        let is_responding = |id: &u64| {
+            let heartbeat = heartbeats.get(id).copied().flatten();
+            heartbeat.is_some_and(|heartbeat| heartbeat.into_inner().really_elapsed() < SILENT_AFTER)
         };
         let followers = metrics.replication.unwrap_or_default();
-        let (answering, silent): (Vec<_>, Vec<_>) = followers
+        let (responsive, silent): (Vec<_>, Vec<_>) = followers
             .iter()
             .filter(|(id, _)| **id != metrics.id)
-            .filter_map(|(id, matched)| Some((answers(id), (*matched)?.index)))
-            .partition(|(answers, _)| *answers);
+            .filter_map(|(id, matched_log_id)| Some((is_responding(id), (*matched_log_id)?.index)))
+            .partition(|(is_responding, _)| *is_responding);
         // Include the previous sample's receivers: one that has just finished has not reported its position
         // yet.
-        let receiving = self.snapshots.superseded_in_use();
-        let receivers = receiving.iter().chain(&self.receiving_before);
-        let needed_from = answering
+        let transfers = self.snapshots.superseded_in_use();
+        let receivers = transfers.iter().chain(&self.receiving_before);
+        let needed_from = responsive
             .into_iter()
-            .map(|(_, matched)| matched)
+            .map(|(_, matched_index)| matched_index)
             .chain(receivers.map(|position| position.index))
             .collect();
-        self.receiving_before = receiving;
+        self.receiving_before = transfers;
         let snapshot_bytes = self.snapshots.current_bytes();
-        let kept_bytes = options.retained_log_bytes(snapshot_bytes);
+        let retained_bytes = options.retained_log_bytes(snapshot_bytes);
         let far_limit_bytes =
             options.far_limit_bytes(snapshot_bytes, log.log_bytes(), || self.space.spare_bytes());
         PolicyInputs {
@@ -245,12 +245,15 @@ impl<'n> Observer<'n> {
             is_outdated: self.snapshots.is_current_outdated(),
             obsolete_bytes,
             since_snapshot: self.last_change.elapsed(),
-            kept_bytes,
-            purgeable: log.purgeable_keeping(kept_bytes),
+            kept_bytes: retained_bytes,
+            purgeable: log.purgeable_keeping(retained_bytes),
             beyond_limit: log.purgeable_keeping(options.log_limit_bytes),
             beyond_far_limit: log.purgeable_keeping(far_limit_bytes),
             needed_from,
-            silent_from: silent.into_iter().map(|(_, matched)| matched).collect(),
+            silent_from: silent
+                .into_iter()
+                .map(|(_, matched_index)| matched_index)
+                .collect(),
         }
     }
 }
@@ -297,13 +300,13 @@ impl PolicyInputs {
         let snapshot = self.snapshot?;
         // A follower behind the purged index needs a snapshot anyway.
         let is_served = |from: &u64| self.purged.is_none_or(|purged| *from >= purged);
-        let first = |needed: &[u64]| needed.iter().copied().filter(is_served).min();
-        let (needed, silent) = (first(&self.needed_from), first(&self.silent_from));
-        let sparing = |index: Option<u64>, needed: Option<u64>| {
-            index.map(|index| needed.map_or(index, |needed| index.min(needed)))
+        let first = |indexes: &[u64]| indexes.iter().copied().filter(is_served).min();
+        let (needed_from, silent) = (first(&self.needed_from), first(&self.silent_from));
+        let cap = |index: Option<u64>, limit: Option<u64>| {
+            index.map(|index| limit.map_or(index, |limit| index.min(limit)))
         };
-        let index = sparing(sparing(self.purgeable, needed), silent)
-            .max(sparing(self.beyond_limit, needed))
+        let index = cap(cap(self.purgeable, needed_from), silent)
+            .max(cap(self.beyond_limit, needed_from))
             .max(self.beyond_far_limit)?
             .min(snapshot);
         (Some(index) > self.purged).then_some(index)

@@ -109,11 +109,11 @@ impl SnapshotStore {
         for entry in fs::read_dir(directory)? {
             let entry = entry?;
             let name = entry.file_name();
-            let wanted = name == Self::CURRENT
+            let is_current = name == Self::CURRENT
                 || current
                     .as_ref()
                     .is_some_and(|current| name == current.directory_name.as_str());
-            if !wanted {
+            if !is_current {
                 if entry.file_type()?.is_dir() {
                     fs::remove_dir_all(entry.path())?;
                 } else {
@@ -127,14 +127,14 @@ impl SnapshotStore {
                 record.into_snapshot(SnapshotDirectory::new(path, true))
             })
             .transpose()?;
-        let kept = Mutex::new(RetainedSnapshots {
+        let snapshots = Mutex::new(RetainedSnapshots {
             current,
             ..RetainedSnapshots::default()
         });
         Ok(Self {
             shared: Arc::new(Shared {
                 directory: directory.to_owned(),
-                kept,
+                kept: snapshots,
                 replacing: Mutex::default(),
                 named: AtomicU64::new(0),
             }),
@@ -178,10 +178,15 @@ impl SnapshotStore {
     /// The positions of previous snapshots that are still being sent. Their receivers need the log from
     /// there.
     pub fn superseded_in_use(&self) -> Vec<LogPosition> {
-        let mut kept = self.lock();
-        kept.superseded
+        let mut snapshots = self.lock();
+        snapshots
+            .superseded
             .retain(|(_, directory)| directory.strong_count() > 0);
-        kept.superseded.iter().map(|(position, _)| *position).collect()
+        snapshots
+            .superseded
+            .iter()
+            .map(|(position, _)| *position)
+            .collect()
     }
 
     /// An unused path for a new checkpoint.
@@ -190,10 +195,10 @@ impl SnapshotStore {
     }
 
     /// Copies a received snapshot to a new directory, with hard links if possible.
-    pub(super) fn copy_received(&self, received: &SnapshotData) -> io::Result<PathBuf> {
+    pub(super) fn copy_received(&self, snapshot: &SnapshotData) -> io::Result<PathBuf> {
         let path = self.checkpoint_path();
         fs::create_dir(&path)?;
-        link_files(received.directory(), &path)?;
+        link_files(snapshot.directory(), &path)?;
         Ok(path)
     }
 
@@ -207,31 +212,31 @@ impl SnapshotStore {
     /// Syncs a complete checkpoint in this store and makes it the current snapshot, unless a later one was
     /// installed in the meantime. Does blocking I/O.
     pub(super) fn record(&self, checkpoint: &Checkpoint) -> io::Result<(SnapshotMeta, SnapshotData)> {
-        let former = self.current().map(|(_, data)| data);
-        self.record_linked(checkpoint, former)
+        let base_snapshot = self.current().map(|(_, data)| data);
+        self.record_linked(checkpoint, base_snapshot)
     }
 
     /// Like [`Self::record`]. Files that are hard links to those of `former` are neither read nor synced again.
     pub(super) fn record_linked(
         &self,
         checkpoint: &Checkpoint,
-        former: Option<SnapshotData>,
+        base_snapshot: Option<SnapshotData>,
     ) -> io::Result<(SnapshotMeta, SnapshotData)> {
-        let former = former.filter(|former| !former.is_damaged());
+        let base_snapshot = base_snapshot.filter(|snapshot| !snapshot.is_damaged());
         let record = CurrentRecord {
             directory_name: name_of(&checkpoint.directory)?,
             position: checkpoint.position,
             membership: checkpoint.membership.clone(),
-            files: sync_files(&checkpoint.directory, former.as_ref())?,
+            files: sync_files(&checkpoint.directory, base_snapshot.as_ref())?,
         };
-        let sealed = record::encode_checksummed(&record);
+        let record_bytes = record::encode_checksummed(&record);
         let mut directory = SnapshotDirectory::new(checkpoint.directory.clone(), false);
-        if let Some(former) = &former {
-            directory.damaged = Arc::clone(&former.directory.damaged);
+        if let Some(base_snapshot) = &base_snapshot {
+            directory.damaged = Arc::clone(&base_snapshot.directory.damaged);
         }
         let (meta, data) = record.into_snapshot(directory)?;
 
-        let _replacing = self
+        let _guard = self
             .shared
             .replacing
             .lock()
@@ -242,16 +247,18 @@ impl SnapshotStore {
         if !is_late {
             // Keep it even if the replacement fails halfway. The next start deletes whichever is not current.
             data.directory.keep.store(true, Ordering::Relaxed);
-            replace_file(&self.shared.directory, Self::CURRENT, &sealed)?;
-            let mut kept = self.lock();
-            if let Some((former, former_data)) = kept.current.replace((meta.clone(), data.clone())) {
+            replace_file(&self.shared.directory, Self::CURRENT, &record_bytes)?;
+            let mut snapshots = self.lock();
+            if let Some((former_meta, former_data)) = snapshots.current.replace((meta.clone(), data.clone()))
+            {
                 former_data.directory.keep.store(false, Ordering::Relaxed);
-                let position = former.last_log_id.map(LogPosition::from);
+                let position = former_meta.last_log_id.map(LogPosition::from);
                 let directory = Arc::downgrade(&former_data.directory);
-                kept.superseded
+                snapshots
+                    .superseded
                     .extend(position.map(|position| (position, directory)));
                 // Deleting thousands of files takes time, and async tasks wait for the lock.
-                drop(kept);
+                drop(snapshots);
             }
         }
         Ok((meta, data))
@@ -302,14 +309,15 @@ impl SnapshotData {
         let name = path.file_name()?.to_str()?;
         // `sync_files` sorted them, and there can be thousands.
         let position = self.files.binary_search_by(|file| file.name.as_str().cmp(name));
-        let recorded = &self.files[position.ok()?];
+        let recorded_file = &self.files[position.ok()?];
         let identity = |path: &Path| {
             let metadata = fs::metadata(path).ok()?;
             Some((metadata.dev(), metadata.ino(), metadata.len()))
         };
-        let found = identity(path)?;
-        (identity(&self.directory.path.join(name)) == Some(found) && found.2 == recorded.size_bytes)
-            .then_some(recorded)
+        let file_identity = identity(path)?;
+        (identity(&self.directory.path.join(name)) == Some(file_identity)
+            && file_identity.2 == recorded_file.size_bytes)
+            .then_some(recorded_file)
     }
 
     /// Marks the snapshot as corrupt because a file does not match its checksum. It is never sent again, and
@@ -418,15 +426,15 @@ fn read_current(directory: &Path) -> io::Result<Option<CurrentRecord>> {
     )?;
     for file in &record.files {
         let path = directory.join(&record.directory_name).join(&file.name);
-        let found = fs::metadata(&path).map(|metadata| metadata.len());
-        if found.as_ref().ok() != Some(&file.size_bytes) {
+        let actual_size = fs::metadata(&path).map(|metadata| metadata.len());
+        if actual_size.as_ref().ok() != Some(&file.size_bytes) {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(
                     "snapshot file {} should have {} bytes: {}",
                     path.display(),
                     file.size_bytes,
-                    found.map_or_else(|error| error.to_string(), |bytes| format!("it has {bytes}")),
+                    actual_size.map_or_else(|error| error.to_string(), |bytes| format!("it has {bytes}")),
                 ),
             ));
         }
@@ -437,11 +445,11 @@ fn read_current(directory: &Path) -> io::Result<Option<CurrentRecord>> {
 /// Syncs a snapshot's files and directory, and returns their sizes and checksums. A hard link to a file of
 /// the previous snapshot is immutable and already synced, so it is skipped. The work is proportional to the
 /// new data, not to the size of the state.
-fn sync_files(directory: &Path, former: Option<&SnapshotData>) -> io::Result<Vec<SnapshotFile>> {
+fn sync_files(directory: &Path, base_snapshot: Option<&SnapshotData>) -> io::Result<Vec<SnapshotFile>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        if let Some(same) = former.and_then(|former| former.same_file(&path)) {
+        if let Some(same) = base_snapshot.and_then(|snapshot| snapshot.same_file(&path)) {
             files.push(same.clone());
             continue;
         }
@@ -457,7 +465,7 @@ fn sync_files(directory: &Path, former: Option<&SnapshotData>) -> io::Result<Vec
             crc32c,
         });
     }
-    files.sort_by(|one, other| one.name.cmp(&other.name));
+    files.sort_by(|file, other| file.name.cmp(&other.name));
     sync_directory(directory)?;
     Ok(files)
 }

@@ -74,8 +74,8 @@ pub fn probe_for(data_directory: &Path, figure_file: Option<PathBuf>) -> Arc<dyn
 
 impl SpaceProbe for FileSystemProbe {
     fn free_bytes(&self) -> io::Result<u64> {
-        let figures = rustix::fs::statvfs(&self.path)?;
-        Ok(figures.f_bavail.saturating_mul(figures.f_frsize))
+        let stats = rustix::fs::statvfs(&self.path)?;
+        Ok(stats.f_bavail.saturating_mul(stats.f_frsize))
     }
 }
 
@@ -173,8 +173,8 @@ impl SpaceGate {
                 "the second reserve is larger than the first",
             ));
         }
-        let raised = reserves.raised_by(probe.headroom_bytes());
-        let level = level(probe.free_bytes()?, raised, SpaceLevel::Enough);
+        let effective_reserves = reserves.raised_by(probe.headroom_bytes());
+        let level = level(probe.free_bytes()?, effective_reserves, SpaceLevel::Enough);
         Ok(Self {
             probe,
             reserves,
@@ -184,37 +184,37 @@ impl SpaceGate {
 
     /// Whether an entry of this class is accepted now.
     pub fn admits(&self, class: EntryClass) -> bool {
-        let admitted = match class {
+        let is_admitted = match class {
             EntryClass::Ordinary => self.level() == SpaceLevel::Enough,
             EntryClass::Relieving => self.level() >= SpaceLevel::BelowReserve,
         };
-        if !admitted {
+        if !is_admitted {
             count_rejection();
         }
-        admitted
+        is_admitted
     }
 
-    /// Whether an append is accepted, given the classes of its new entries. `draining` means that the leader
+    /// Whether an append is accepted, given the classes of its new entries. `is_draining` means that the leader
     /// proposes only relieving entries.
-    pub fn admits_append(&self, classes: impl Iterator<Item = EntryClass>, draining: bool) -> bool {
+    pub fn admits_append(&self, classes: impl Iterator<Item = EntryClass>, is_draining: bool) -> bool {
         let level = self.level();
         if level == SpaceLevel::Enough {
             return true;
         }
-        let (mut any, mut any_ordinary) = (false, false);
+        let (mut has_entries, mut any_ordinary) = (false, false);
         for class in classes {
-            any = true;
+            has_entries = true;
             any_ordinary |= class == EntryClass::Ordinary;
         }
-        let admitted = match (any, any_ordinary) {
+        let is_admitted = match (has_entries, any_ordinary) {
             (false, _) => true,
             (true, false) => level >= SpaceLevel::BelowReserve,
-            (true, true) => level >= SpaceLevel::BelowReserve && draining && self.has_space_to_drain(),
+            (true, true) => level >= SpaceLevel::BelowReserve && is_draining && self.has_space_to_drain(),
         };
-        if !admitted {
+        if !is_admitted {
             count_rejection();
         }
-        admitted
+        is_admitted
     }
 
     fn has_space_to_drain(&self) -> bool {
@@ -260,19 +260,19 @@ impl SpaceGate {
         let now = level(free_bytes, reserves, self.level());
         metric::space(free_bytes, reserves.ordinary_bytes, now < SpaceLevel::Enough);
         self.level.send_if_modified(|level| {
-            let changed = *level != now;
-            if changed {
+            let has_changed = *level != now;
+            if has_changed {
                 tracing::warn!(free_bytes, before = ?*level, ?now, "the free space crossed a reserve");
             }
             *level = now;
-            changed
+            has_changed
         });
         now
     }
 
     /// Measures periodically, until the future is dropped.
-    pub async fn keep_measuring(self, every: Duration) {
-        let mut ticks = tokio::time::interval(every);
+    pub async fn keep_measuring(self, interval: Duration) {
+        let mut ticks = tokio::time::interval(interval);
         loop {
             ticks.tick().await;
             self.measure();
@@ -287,16 +287,16 @@ pub fn count_rejection() {
 
 /// Computes the level with hysteresis: it rises only once the free space exceeds a reserve by 1/16.
 fn level(free_bytes: u64, reserves: Reserves, before: SpaceLevel) -> SpaceLevel {
-    let needed = |reserve: u64, above: SpaceLevel| {
-        if before >= above {
+    let threshold_bytes = |reserve: u64, target_level: SpaceLevel| {
+        if before >= target_level {
             reserve
         } else {
             reserve.saturating_add(reserve / 16)
         }
     };
-    if free_bytes >= needed(reserves.ordinary_bytes, SpaceLevel::Enough) {
+    if free_bytes >= threshold_bytes(reserves.ordinary_bytes, SpaceLevel::Enough) {
         SpaceLevel::Enough
-    } else if free_bytes >= needed(reserves.relieving_bytes, SpaceLevel::BelowReserve) {
+    } else if free_bytes >= threshold_bytes(reserves.relieving_bytes, SpaceLevel::BelowReserve) {
         SpaceLevel::BelowReserve
     } else {
         SpaceLevel::Exhausted

@@ -66,8 +66,10 @@ impl StateMachineAdapter {
             };
         }
         let path = self.snapshots.checkpoint_path();
-        let taken = self.thread.run_on_state(move |machine| machine.checkpoint(path));
-        CheckpointSource::Taken(taken.await)
+        let checkpoint = self
+            .thread
+            .run_on_state(move |state_machine| state_machine.checkpoint(path));
+        CheckpointSource::Taken(checkpoint.await)
     }
 }
 
@@ -90,12 +92,12 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
     where
         Strm: Stream<Item = io::Result<EntryResponder<LogTypes>>> + Unpin + OptionalSend,
     {
-        let mut ended = false;
-        while !ended {
+        let mut is_exhausted = false;
+        while !is_exhausted {
             let (mut batch, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
             while bytes < Self::APPLY_LIMIT_BYTES {
                 let Some(next) = entries.next().await else {
-                    ended = true;
+                    is_exhausted = true;
                     break;
                 };
                 let (entry, responder) = next?;
@@ -109,7 +111,7 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
             };
             let responses = self
                 .thread
-                .run_on_state(move |machine| apply(machine, batch))
+                .run_on_state(move |state_machine| apply(state_machine, batch))
                 .await?;
             self.thread.record_applied(last);
             for (responder, response) in responders.into_iter().zip(responses) {
@@ -140,17 +142,19 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
         if !data.is_verified() {
             self.thread.verify(meta, &data).await?;
         }
-        let began = Instant::now();
+        let start = Instant::now();
         let (snapshots, meta) = (self.snapshots.clone(), meta.clone());
-        let received = data.clone();
-        let checkpoint = blocking(move || checkpoint_of(&meta, snapshots.copy_received(&received)?)).await?;
-        let installed = checkpoint.clone();
-        self.thread.run(move |machine| machine.install(installed)).await?;
+        let snapshot = data.clone();
+        let checkpoint = blocking(move || checkpoint_of(&meta, snapshots.copy_received(&snapshot)?)).await?;
+        let checkpoint_copy = checkpoint.clone();
+        self.thread
+            .run(move |state_machine| state_machine.install(checkpoint_copy))
+            .await?;
         self.thread.record_applied(checkpoint.position);
         self.thread.record_durable(Some(checkpoint.position));
         let snapshots = self.snapshots.clone();
         blocking(move || snapshots.record_linked(&checkpoint, Some(data))).await?;
-        metric::snapshot_installed(began.elapsed());
+        metric::snapshot_installed(start.elapsed());
         Ok(())
     }
 
@@ -197,7 +201,7 @@ impl RaftSnapshotBuilder<LogTypes> for SnapshotBuilder {
 impl CheckpointSource {
     async fn into_checkpoint(self, snapshots: &SnapshotStore) -> io::Result<Checkpoint> {
         match self {
-            Self::Taken(taken) => taken,
+            Self::Taken(checkpoint) => checkpoint,
             Self::Concurrent { ref thread, .. } => {
                 thread.flush_and_checkpoint(snapshots.checkpoint_path()).await
             }
@@ -205,7 +209,7 @@ impl CheckpointSource {
     }
 }
 
-pub(super) fn to_committed_entry(entry: Entry, answered: bool) -> CommittedEntry {
+pub(super) fn to_committed_entry(entry: Entry, has_responder: bool) -> CommittedEntry {
     let payload = match entry.payload {
         Payload::Blank => CommittedPayload::Blank,
         Payload::Normal(proposal) => CommittedPayload::Proposal(proposal.0),
@@ -214,7 +218,7 @@ pub(super) fn to_committed_entry(entry: Entry, answered: bool) -> CommittedEntry
     CommittedEntry {
         position: entry.log_id.into(),
         payload,
-        answered,
+        answered: has_responder,
     }
 }
 
@@ -245,11 +249,11 @@ fn checkpoint_of(meta: &SnapshotMeta, directory: PathBuf) -> io::Result<Checkpoi
     })
 }
 
-fn apply(machine: &dyn StateMachine, entries: Vec<CommittedEntry>) -> io::Result<Vec<Bytes>> {
+fn apply(state_machine: &dyn StateMachine, entries: Vec<CommittedEntry>) -> io::Result<Vec<Bytes>> {
     let count = entries.len();
-    let started = Instant::now();
-    let responses = machine.apply(entries)?;
-    metric::applied(count, started.elapsed());
+    let start = Instant::now();
+    let responses = state_machine.apply(entries)?;
+    metric::applied(count, start.elapsed());
     if responses.len() != count {
         return Err(io::Error::other(format!(
             "{count} entries were applied with {} responses",
@@ -302,13 +306,13 @@ impl StateMachineThread {
     ///
     /// # Errors
     /// The thread cannot be created, or as [`StateMachine::applied`].
-    pub fn start(machine: Arc<dyn StateMachine>, on_fatal: OnFatal) -> io::Result<Self> {
-        let applied = machine.applied()?.position.map(|position| position.index);
+    pub fn start(state_machine: Arc<dyn StateMachine>, on_fatal: OnFatal) -> io::Result<Self> {
+        let applied = state_machine.applied()?.position.map(|position| position.index);
         let (sender, mut calls) = mpsc::channel::<Call>(Self::QUEUE_CAPACITY);
-        let called = Arc::clone(&machine);
+        let call_target = Arc::clone(&state_machine);
         let thread = Runtime::spawn_thread("raft-state", async move {
             while let Some(call) = calls.recv().await {
-                call(&*called);
+                call(&*call_target);
             }
         })?;
         Ok(Self {
@@ -316,7 +320,7 @@ impl StateMachineThread {
                 sender,
                 _thread: thread,
             }),
-            machine,
+            machine: state_machine,
             on_fatal,
             failed: Arc::default(),
             damage: Arc::default(),
@@ -335,20 +339,20 @@ impl StateMachineThread {
     /// # Errors
     /// As [`StateMachine::verify`].
     pub async fn verify(&self, meta: &SnapshotMeta, data: &SnapshotData) -> io::Result<()> {
-        let one = Arc::clone(&self.verifying).lock_owned().await;
-        let (machine, meta, checked) = (Arc::clone(&self.machine), meta.clone(), data.clone());
-        let waiting = Arc::new(());
-        let waited_for = Arc::downgrade(&waiting);
-        let verified = blocking(move || {
-            let _one = one;
-            let checkpoint = checkpoint_of(&meta, checked.directory().to_owned())?;
-            machine.verify(&checkpoint, &|| waited_for.strong_count() > 0)?;
-            checked.mark_verified();
+        let guard = Arc::clone(&self.verifying).lock_owned().await;
+        let (state_machine, meta, snapshot) = (Arc::clone(&self.machine), meta.clone(), data.clone());
+        let caller = Arc::new(());
+        let weak_caller = Arc::downgrade(&caller);
+        let verification = blocking(move || {
+            let _guard = guard;
+            let checkpoint = checkpoint_of(&meta, snapshot.directory().to_owned())?;
+            state_machine.verify(&checkpoint, &|| weak_caller.strong_count() > 0)?;
+            snapshot.mark_verified();
             Ok(())
         });
-        let verified = verified.await;
-        drop(waiting);
-        verified
+        let verify_result = verification.await;
+        drop(caller);
+        verify_result
     }
 
     /// The corruption that an apply or a checkpoint found, if any. Such an error stops openraft, which does
@@ -362,7 +366,7 @@ impl StateMachineThread {
     /// # Errors
     /// As [`StateMachine::applied`].
     pub async fn applied(&self) -> io::Result<AppliedState> {
-        self.run(|machine| machine.applied()).await
+        self.run(|state_machine| state_machine.applied()).await
     }
 
     /// Subscribes to the index of the last applied entry.
@@ -380,25 +384,25 @@ impl StateMachineThread {
     /// # Errors
     /// A failed flush is fatal and never tried again: every later call fails too.
     pub async fn flush(&self) -> io::Result<Option<LogPosition>> {
-        let one = Arc::clone(&self.flushing).lock_owned().await;
-        let (machine, failed) = (Arc::clone(&self.machine), Arc::clone(&self.failed));
+        let guard = Arc::clone(&self.flushing).lock_owned().await;
+        let (state_machine, has_failed) = (Arc::clone(&self.machine), Arc::clone(&self.failed));
         let on_fatal = self.on_fatal.clone();
-        let flushed = blocking(move || {
-            let _one = one;
-            if failed.load(Ordering::Acquire) {
+        let flush = blocking(move || {
+            let _guard = guard;
+            if has_failed.load(Ordering::Acquire) {
                 return Err(disk_failed());
             }
-            machine.flush().inspect_err(|error| {
-                failed.store(true, Ordering::Release);
+            state_machine.flush().inspect_err(|error| {
+                has_failed.store(true, Ordering::Release);
                 if error.kind() == io::ErrorKind::NotFound {
                     return; // directory removed: this node is stopping, but the process may run others
                 }
                 on_fatal.call(&format!("the state could not be made durable: {error}"));
             })
         });
-        let flushed = flushed.await?;
-        self.record_durable(flushed);
-        Ok(flushed)
+        let position = flush.await?;
+        self.record_durable(position);
+        Ok(position)
     }
 
     /// See [`StateMachine::has_concurrent_checkpoints`].
@@ -414,8 +418,8 @@ impl StateMachineThread {
     /// Writes a checkpoint of at least everything applied so far, while apply continues.
     async fn flush_and_checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
         self.flush().await?;
-        let machine = Arc::clone(&self.machine);
-        let checkpoint = blocking(move || machine.checkpoint_flushed(directory)).await;
+        let state_machine = Arc::clone(&self.machine);
+        let checkpoint = blocking(move || state_machine.checkpoint_flushed(directory)).await;
         checkpoint.inspect_err(|error| self.record_corruption(error))
     }
 
@@ -428,8 +432,8 @@ impl StateMachineThread {
     /// waits for a checkpoint in progress, which has the state open.
     pub async fn write_out_before_the_end(&self) {
         drop(self.checkpointing.lock().await);
-        let machine = Arc::clone(&self.machine);
-        if let Err(error) = blocking(move || machine.flush()).await {
+        let state_machine = Arc::clone(&self.machine);
+        if let Err(error) = blocking(move || state_machine.flush()).await {
             tracing::warn!(%error, "failed to flush the state at shutdown; the next start will take longer");
         }
     }
@@ -477,14 +481,14 @@ impl StateMachineThread {
         if self.failed.load(Ordering::Acquire) {
             return Err(disk_failed());
         }
-        let ended = || io::Error::other("the state machine's thread has stopped");
-        let (reply, answer) = oneshot::channel();
-        let call: Call = Box::new(move |machine| {
+        let stopped_error = || io::Error::other("the state machine's thread has stopped");
+        let (reply, response) = oneshot::channel();
+        let call: Call = Box::new(move |state_machine| {
             // The caller may be gone; the call is done anyway.
-            let _ = reply.send(call(machine));
+            let _ = reply.send(call(state_machine));
         });
-        self.calls.sender.try_send(call).map_err(|_| ended())?;
-        answer.await.map_err(|_| ended())?
+        self.calls.sender.try_send(call).map_err(|_| stopped_error())?;
+        response.await.map_err(|_| stopped_error())?
     }
 
     #[doc(hidden)]

@@ -22,7 +22,7 @@ use std::{
 /// A later write follows corruption; the error names the file and offset. Or the database has tables but no
 /// write-ahead log, and so has lost its newest writes.
 pub fn truncate_torn_tail(directory: &Path) -> io::Result<()> {
-    let mut torn: Option<(PathBuf, usize)> = None;
+    let mut torn_tail: Option<(PathBuf, usize)> = None;
     let files = numbered_files(directory, "log")?;
     if files.is_empty() && !numbered_files(directory, "sst")?.is_empty() {
         return Err(io::Error::new(
@@ -35,20 +35,20 @@ pub fn truncate_torn_tail(directory: &Path) -> io::Result<()> {
     }
     for (_, path) in files {
         let bytes = fs::read(&path)?;
-        let found = examine(&bytes);
-        if let Some((damaged, offset)) = &torn
-            && found.writes
+        let report = examine(&bytes);
+        if let Some((torn_path, offset)) = &torn_tail
+            && report.writes
         {
-            return Err(corruption_error(damaged, *offset));
+            return Err(corruption_error(torn_path, *offset));
         }
-        if let Some(offset) = found.bad_from {
-            if found.writes_after {
+        if let Some(offset) = report.bad_from {
+            if report.writes_after {
                 return Err(corruption_error(&path, offset));
             }
-            torn.get_or_insert((path, offset));
+            torn_tail.get_or_insert((path, offset));
         }
     }
-    if let Some((path, offset)) = torn {
+    if let Some((path, offset)) = torn_tail {
         truncate(&path, offset)?;
     }
     Ok(())
@@ -86,7 +86,7 @@ pub(super) fn numbered_files(directory: &Path, suffix: &str) -> io::Result<Vec<(
             .and_then(|stem| stem.to_str())
             .and_then(|stem| stem.parse::<u64>().ok());
         if let Some(number) = number
-            && path.extension().is_some_and(|found| found == suffix)
+            && path.extension().is_some_and(|extension| extension == suffix)
         {
             files.push((number, path));
         }
@@ -115,33 +115,33 @@ pub(super) struct FileReport {
 }
 
 pub(super) fn examine(bytes: &[u8]) -> FileReport {
-    let mut at = 0;
+    let mut offset = 0;
     let mut write_from = None;
     let mut writes = false;
-    while at < bytes.len() {
-        let left_in_block = BLOCK_BYTES - at % BLOCK_BYTES;
-        if left_in_block < HEADER_BYTES {
-            at += left_in_block;
+    while offset < bytes.len() {
+        let remaining_bytes = BLOCK_BYTES - offset % BLOCK_BYTES;
+        if remaining_bytes < HEADER_BYTES {
+            offset += remaining_bytes;
             continue;
         }
-        let record = record_at(bytes, at);
+        let record = record_at(bytes, offset);
         match (record, write_from) {
-            (Some((FULL, end)), None) => (writes, at) = (true, end),
-            (Some((FIRST, end)), None) => (write_from, at) = (Some(at), end),
-            (Some((MIDDLE, end)), Some(_)) => at = end,
-            (Some((LAST, end)), Some(_)) => (writes, write_from, at) = (true, None, end),
+            (Some((FULL, end)), None) => (writes, offset) = (true, end),
+            (Some((FIRST, end)), None) => (write_from, offset) = (Some(offset), end),
+            (Some((MIDDLE, end)), Some(_)) => offset = end,
+            (Some((LAST, end)), Some(_)) => (writes, write_from, offset) = (true, None, end),
             (Some((FULL | FIRST | MIDDLE | LAST, _)) | None, _) => {
-                let rest_is_zero = bytes[at..].iter().all(|byte| *byte == 0);
+                let rest_is_zero = bytes[offset..].iter().all(|byte| *byte == 0);
                 if rest_is_zero && write_from.is_none() {
                     break; // space that was allocated ahead
                 }
                 return FileReport {
                     writes,
-                    bad_from: Some(write_from.unwrap_or(at)),
-                    writes_after: has_write_after(bytes, at),
+                    bad_from: Some(write_from.unwrap_or(offset)),
+                    writes_after: has_write_after(bytes, offset),
                 };
             }
-            (Some((_, end)), _) => at = end,
+            (Some((_, end)), _) => offset = end,
         }
     }
     FileReport {
@@ -151,40 +151,40 @@ pub(super) fn examine(bytes: &[u8]) -> FileReport {
     }
 }
 
-/// The type of the well-formed record at `at`, and where it ends.
-fn record_at(bytes: &[u8], at: usize) -> Option<(u8, usize)> {
-    let header = bytes.get(at..at + HEADER_BYTES)?;
+/// The type of the well-formed record at `offset`, and where it ends.
+fn record_at(bytes: &[u8], offset: usize) -> Option<(u8, usize)> {
+    let header = bytes.get(offset..offset + HEADER_BYTES)?;
     let length = usize::from(u16::from_le_bytes([header[4], header[5]]));
-    let end = at + HEADER_BYTES + length;
-    if header[6] == 0 || end > (at / BLOCK_BYTES + 1) * BLOCK_BYTES {
+    let end = offset + HEADER_BYTES + length;
+    if header[6] == 0 || end > (offset / BLOCK_BYTES + 1) * BLOCK_BYTES {
         return None;
     }
-    let stored = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
-    let computed = checksum(bytes.get(at + HEADER_BYTES - 1..end)?);
-    (stored == computed).then_some((header[6], end))
+    let stored_checksum = u32::from_le_bytes([header[0], header[1], header[2], header[3]]);
+    let actual_checksum = checksum(bytes.get(offset + HEADER_BYTES - 1..end)?);
+    (stored_checksum == actual_checksum).then_some((header[6], end))
 }
 
 /// RocksDB's checksum of a record's type and payload.
-pub(super) fn checksum(covered: &[u8]) -> u32 {
-    crc32c::crc32c(covered).rotate_right(15).wrapping_add(0xa282_ead8)
+pub(super) fn checksum(bytes: &[u8]) -> u32 {
+    crc32c::crc32c(bytes).rotate_right(15).wrapping_add(0xa282_ead8)
 }
 
-/// Whether a write begins after the bad record at `bad`. In its own block it may begin anywhere; in
+/// Whether a write begins after the bad record at `corrupt_offset`. In its own block it may begin anywhere; in
 /// later blocks the records line up with the block.
-fn has_write_after(bytes: &[u8], bad: usize) -> bool {
-    let begins = |at: usize| matches!(record_at(bytes, at), Some((FULL | FIRST, _)));
-    let block_end = bytes.len().min((bad / BLOCK_BYTES + 1) * BLOCK_BYTES);
-    if (bad + 1..block_end).any(begins) {
+fn has_write_after(bytes: &[u8], corrupt_offset: usize) -> bool {
+    let is_write_start = |offset: usize| matches!(record_at(bytes, offset), Some((FULL | FIRST, _)));
+    let block_end = bytes.len().min((corrupt_offset / BLOCK_BYTES + 1) * BLOCK_BYTES);
+    if (corrupt_offset + 1..block_end).any(is_write_start) {
         return true;
     }
     let mut block = block_end;
     while block < bytes.len() {
-        let mut at = block;
-        while let Some((kind, end)) = record_at(bytes, at) {
+        let mut offset = block;
+        while let Some((kind, end)) = record_at(bytes, offset) {
             if matches!(kind, FULL | FIRST) {
                 return true;
             }
-            at = end;
+            offset = end;
         }
         block += BLOCK_BYTES;
     }

@@ -98,23 +98,23 @@ impl Acknowledgements {
         position: Option<LogPosition>,
         committed: Option<LogPosition>,
     ) {
-        self.update(peer, |known| {
-            known.term = known.term.max(term);
+        self.update(peer, |state| {
+            state.term = state.term.max(term);
             if let Some(position) = position {
-                if known
+                if state
                     .log
-                    .is_none_or(|(highest, of)| (term, position) > (of, highest))
+                    .is_none_or(|(highest, highest_term)| (term, position) > (highest_term, highest))
                 {
-                    known.log = Some((position, term));
+                    state.log = Some((position, term));
                 }
-                known.committed = known.committed.max(committed.min(Some(position)));
+                state.committed = state.committed.max(committed.min(Some(position)));
             }
         });
     }
 
     /// Records that a peer granted or requested a vote in `term`.
     pub fn record_vote(&self, peer: RaftId, term: u64) {
-        self.update(peer, |known| known.term = known.term.max(term));
+        self.update(peer, |state| state.term = state.term.max(term));
     }
 
     /// Copies the current records. Take the copy before the peer reads its disk state, so that it cannot be

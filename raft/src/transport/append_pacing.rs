@@ -37,9 +37,9 @@ impl AppendPacer {
     /// Waits until the stream should be polled.
     pub async fn wait_until_due(&mut self, is_all_answered: bool) {
         if !is_all_answered {
-            let given_end = self.given_end;
+            let stream_end = self.given_end;
             // If the log is closed, openraft is stopping, and polling the stream reports that.
-            let _ = self.log_end.wait_for(|end| *end > given_end).await;
+            let _ = self.log_end.wait_for(|end| *end > stream_end).await;
         }
     }
 }

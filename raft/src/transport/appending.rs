@@ -110,11 +110,11 @@ impl Appender {
         let Some(first) = input.next().await else {
             return Ok(stream::empty().boxed());
         };
-        let mut connected = match self.connected.take() {
-            Some(connected) if connected.is_usable() => connected,
+        let mut connection = match self.connected.take() {
+            Some(connection) if connection.is_usable() => connection,
             _ => self.connect().await?,
         };
-        connected.session += 1;
+        connection.session += 1;
         let session = Session {
             reached: match &first.prev_log_id {
                 // This stream only carries the commit index, possibly to a follower that is receiving a
@@ -125,7 +125,7 @@ impl Appender {
             purging: self.transport.purging.subscribe(),
             asking: AppendPacer::new(self.log_end.clone()),
             appender: self,
-            connected: Some(connected),
+            connected: Some(connection),
             input: Some(stream::iter([first]).chain(input).peekable()),
             rest: None,
             sent: VecDeque::new(),
@@ -149,25 +149,25 @@ impl Appender {
         } = dial(&self.transport, &self.target, Lane::Append)
             .await
             .map_err(unreachable)?;
-        let in_force = Arc::new(in_force);
-        let still_in_force = Arc::clone(&in_force);
-        let (answered, answers) = mpsc::channel(WINDOW_REQUESTS * 2);
-        let reading = Runtime::spawn(async move {
-            while let Ok((answer, _)) = reader
+        let validity = Arc::new(in_force);
+        let still_in_force = Arc::clone(&validity);
+        let (response_sender, responses) = mpsc::channel(WINDOW_REQUESTS * 2);
+        let reader_task = Runtime::spawn(async move {
+            while let Ok((response, _)) = reader
                 .read_while_valid::<AppendFrameResponse>(&still_in_force)
                 .await
             {
-                if answered.send((answer, Instant::now())).await.is_err() {
+                if response_sender.send((response, Instant::now())).await.is_err() {
                     break;
                 }
             }
         });
         Ok(AppendConnection {
             writer,
-            answers,
+            answers: responses,
             session: 0,
-            in_force,
-            _reading: AbortOnDropHandle::new(reading),
+            in_force: validity,
+            _reading: AbortOnDropHandle::new(reader_task),
         })
     }
 }
@@ -203,7 +203,7 @@ where
 {
     async fn next(&mut self) -> Option<Outcome> {
         loop {
-            let connected = self.connected.as_mut()?;
+            let connection = self.connected.as_mut()?;
             let open =
                 self.sent.len() < WINDOW_REQUESTS && (self.sent.is_empty() || self.sent_bytes < WINDOW_BYTES);
             let has_input = self.input.is_some();
@@ -211,22 +211,22 @@ where
                 self.appender.connected = self.connected.take();
                 return None;
             }
-            let (input, rest, reached) = (&mut self.input, &mut self.rest, self.reached);
-            let (asking, is_all_answered) = (&mut self.asking, self.sent.is_empty());
+            let (input, rest, follower_index) = (&mut self.input, &mut self.rest, self.reached);
+            let (pacer, is_all_answered) = (&mut self.asking, self.sent.is_empty());
             let request = async {
                 if rest.is_some() {
                     return rest.take();
                 }
-                asking.wait_until_due(is_all_answered).await;
+                pacer.wait_until_due(is_all_answered).await;
                 let request = input.as_mut()?.next().await?;
-                asking.record_append(&request);
+                pacer.record_append(&request);
                 Some(request)
             };
             let step = tokio::select! {
                 biased;
-                answer = connected.answers.recv() => Step::Answered(answer),
+                response = connection.answers.recv() => Step::Answered(response),
                 request = request, if open && has_input => Step::Requested(request),
-                () = wait_until_purged_past(&mut self.purging, reached) => Step::LeftBehind,
+                () = wait_until_purged_past(&mut self.purging, follower_index) => Step::LeftBehind,
                 () = tokio::time::sleep_until(self.due), if !self.sent.is_empty() => Step::TimedOut,
             };
             match step {
@@ -236,11 +236,11 @@ where
                         return Some(Err(unreachable(error)));
                     }
                 }
-                Step::Answered(Some((answer, at))) if answer.session == connected.session => {
+                Step::Answered(Some((response, received_at))) if response.session == connection.session => {
                     // If the next append ends at the same entry, openraft would credit this response to it
                     // too, and use it to confirm reads that started in between.
                     let is_repeated = self.sent.get(1).is_some_and(|next| !next.has_entries);
-                    let outcome = self.handle_response(answer, at);
+                    let outcome = self.handle_response(response, received_at);
                     if !(is_repeated && matches!(outcome, Ok(Ok(_)))) {
                         return Some(outcome);
                     }
@@ -273,11 +273,11 @@ where
         let has_entries = !request.entries.is_empty();
         let (mut append, body) = Append::of(request);
         append.draining = self.appender.transport.host.drains();
-        let mut connected = self.connected.take().ok_or(io::ErrorKind::NotConnected)?;
-        if connected.in_force.is_withdrawn() {
-            return Err(connected.in_force.withdrawn().await);
+        let mut connection = self.connected.take().ok_or(io::ErrorKind::NotConnected)?;
+        if connection.in_force.is_withdrawn() {
+            return Err(connection.in_force.withdrawn().await);
         }
-        let sent = InFlightAppend {
+        let pending_append = InFlightAppend {
             at: Instant::now(),
             has_entries,
             bytes: body.iter().map(bytes::Bytes::len).sum(),
@@ -285,29 +285,29 @@ where
             committed: append.committed,
         };
         let frame = AppendFrame {
-            session: connected.session,
+            session: connection.session,
             append,
         };
-        let writing = async {
-            connected.writer.write(&frame, &body).await?;
-            connected.writer.flush().await
+        let write = async {
+            connection.writer.write(&frame, &body).await?;
+            connection.writer.flush().await
         };
         tokio::select! {
             biased;
-            written = writing => written.inspect_err(|error| {
+            write_result = write => write_result.inspect_err(|error| {
                 if error.kind() == io::ErrorKind::TimedOut {
                     self.appender.portion.on_timeout();
                 }
             })?,
             () = wait_until_purged_past(&mut self.purging, self.reached) => return Err(io::Error::other(PURGED_MESSAGE)),
         }
-        self.connected = Some(connected);
+        self.connected = Some(connection);
         if self.sent.is_empty() {
             self.due = Instant::now() + RESPONSE_TIMEOUT;
         }
-        metric::append_sent_bytes(sent.bytes);
-        self.sent_bytes += sent.bytes;
-        self.sent.push_back(sent);
+        metric::append_sent_bytes(pending_append.bytes);
+        self.sent_bytes += pending_append.bytes;
+        self.sent.push_back(pending_append);
         Ok(())
     }
 
@@ -321,32 +321,34 @@ where
         more.is_some_and(|more| more.is_none())
     }
 
-    fn handle_response(&mut self, answer: AppendFrameResponse, at: Instant) -> Outcome {
+    fn handle_response(&mut self, response: AppendFrameResponse, received_at: Instant) -> Outcome {
         self.due = Instant::now() + RESPONSE_TIMEOUT;
-        let Some(sent) = self.sent.pop_front() else {
+        let Some(pending_append) = self.sent.pop_front() else {
             self.connected = None;
             return Err(unreachable("received a response without a pending append"));
         };
-        self.sent_bytes -= sent.bytes;
+        self.sent_bytes -= pending_append.bytes;
         // The link was busy with the previous append until that was answered.
-        let began = sent.at.max(self.answered_at);
-        let took = at.saturating_duration_since(began);
-        self.appender.portion.on_response(sent.bytes, took);
-        self.answered_at = at;
-        let outcome = match answer.outcome {
+        let start = pending_append.at.max(self.answered_at);
+        let latency = received_at.saturating_duration_since(start);
+        self.appender.portion.on_response(pending_append.bytes, latency);
+        self.answered_at = received_at;
+        let outcome = match response.outcome {
             Ok(outcome) => outcome,
-            Err(refusal) => {
+            Err(rejection) => {
                 self.end();
-                return Err(unreachable(refusal));
+                return Err(unreachable(rejection));
             }
         };
-        if let AppendOutcome::Matched(matched) = outcome {
-            self.reached = matched.map_or(0, |matched| matched.index);
+        if let AppendOutcome::Matched(position) = outcome {
+            self.reached = position.map_or(0, |position| position.index);
             if let Some(peer) = self.appender.target.raft_id {
-                self.appender
-                    .transport
-                    .acknowledged
-                    .record_append(peer, sent.term, matched, sent.committed);
+                self.appender.transport.acknowledged.record_append(
+                    peer,
+                    pending_append.term,
+                    position,
+                    pending_append.committed,
+                );
             }
         } else {
             self.end();
@@ -374,11 +376,11 @@ fn split_off_excess(
         }
         bytes <= portion_bytes
     };
-    let fitting = request.entries.iter().take_while(fits).count().max(1);
-    if fitting >= request.entries.len() {
+    let entry_count = request.entries.iter().take_while(fits).count().max(1);
+    if entry_count >= request.entries.len() {
         return None;
     }
-    let entries = request.entries.split_off(fitting);
+    let entries = request.entries.split_off(entry_count);
     Some(AppendEntriesRequest {
         vote: request.vote,
         prev_log_id: request.entries.last().map(|entry| entry.log_id),
@@ -390,8 +392,12 @@ fn split_off_excess(
 const PURGED_MESSAGE: &str = "the follower lacks entries that are being purged, and will get a snapshot";
 
 /// Waits until the purge index passes the follower's position.
-async fn wait_until_purged_past(purging: &mut watch::Receiver<u64>, reached: u64) {
-    if purging.wait_for(|purging| *purging > reached).await.is_err() {
+async fn wait_until_purged_past(purge_target: &mut watch::Receiver<u64>, follower_index: u64) {
+    if purge_target
+        .wait_for(|target| *target > follower_index)
+        .await
+        .is_err()
+    {
         std::future::pending().await
     }
 }
@@ -457,10 +463,10 @@ mod tests {
         let log_end = watch::Sender::new(6);
         let mut appender = Appender::new(Arc::clone(&node.transport), target, log_end.subscribe());
         let (near, far) = duplex(1024);
-        let (answering, answers) = mpsc::channel(1);
+        let (answering, responses) = mpsc::channel(1);
         appender.connected = Some(AppendConnection {
             writer: FrameWriter::new(split(Box::new(near) as Box<dyn ByteStream>).1),
-            answers,
+            answers: responses,
             session: 0,
             in_force: Arc::new(CertificateValidity::always()),
             _reading: AbortOnDropHandle::new(Runtime::spawn(async {})),
@@ -470,11 +476,13 @@ mod tests {
             let received = follower.read::<AppendFrame>().now_or_never()?;
             Some(received.expect("a frame").0.append.entries.len())
         };
-        let answer = || {
+        let respond = || {
             let matched = LogPosition { term: 2, index: 5 };
             let outcome = Ok(AppendOutcome::Matched(Some(matched)));
-            let answer = AppendFrameResponse { session: 1, outcome };
-            answering.try_send((answer, Instant::now())).expect("it is taken");
+            let response = AppendFrameResponse { session: 1, outcome };
+            answering
+                .try_send((response, Instant::now()))
+                .expect("it is taken");
         };
 
         let with_entry = request(&[1]);
@@ -492,9 +500,9 @@ mod tests {
         log_end.send_replace(7);
         assert!(outcome().is_none());
         assert_eq!(entries_received(), Some(0));
-        answer();
+        respond();
         assert!(outcome().is_none(), "the first append's answer was passed on");
-        answer();
+        respond();
         assert!(matches!(outcome(), Some(Some(Ok(Ok(Some(matched))))) if matched.index == 5));
     }
 }

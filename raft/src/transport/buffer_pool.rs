@@ -65,9 +65,12 @@ mod tests {
 
     #[test]
     fn a_pool_is_bounded() {
-        for (mut pool, kept) in [(BufferPool::default(), 0), (BufferPool::for_chunks(), 3)] {
+        for (mut pool, pooled_count) in [(BufferPool::default(), 0), (BufferPool::for_chunks(), 3)] {
             let in_use: Vec<Bytes> = (0..10).map(|byte| filled(&mut pool, byte)).collect();
-            assert_eq!(in_use.iter().filter(|bytes| !bytes.is_unique()).count(), kept);
+            assert_eq!(
+                in_use.iter().filter(|bytes| !bytes.is_unique()).count(),
+                pooled_count
+            );
         }
     }
 }

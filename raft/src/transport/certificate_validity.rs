@@ -33,24 +33,24 @@ impl CertificateValidity {
         }
     }
 
-    /// Valid until `replaced` is canceled or the certificates expire.
-    pub fn begin(replaced: &CancellationToken, expires: SystemTime) -> Self {
-        let withdrawn = replaced.child_token();
-        let expired = withdrawn.clone();
+    /// Valid until `reload_token` is canceled or the certificates expire.
+    pub fn begin(reload_token: &CancellationToken, expires: SystemTime) -> Self {
+        let withdrawn = reload_token.child_token();
+        let expiry_token = withdrawn.clone();
         if expires <= SystemTime::now() {
-            expired.cancel();
+            expiry_token.cancel();
         }
-        let watching = Runtime::spawn(async move {
-            while let Ok(left) = expires.duration_since(SystemTime::now())
-                && !left.is_zero()
+        let watch_task = Runtime::spawn(async move {
+            while let Ok(time_left) = expires.duration_since(SystemTime::now())
+                && !time_left.is_zero()
             {
-                tokio::time::sleep(left.min(CLOCK_CHECK_INTERVAL)).await;
+                tokio::time::sleep(time_left.min(CLOCK_CHECK_INTERVAL)).await;
             }
-            expired.cancel();
+            expiry_token.cancel();
         });
         Self {
             withdrawn,
-            _watching: vec![AbortOnDropHandle::new(watching)],
+            _watching: vec![AbortOnDropHandle::new(watch_task)],
             _certificate: None,
         }
     }
@@ -58,12 +58,12 @@ impl CertificateValidity {
     /// Also withdraws the connection when the peer's certificate is revoked. The certificate counts as in use
     /// until then.
     pub fn unless_revoked(mut self, certificate: CertificateUseGuard) -> Self {
-        let (revoked, withdrawn) = (certificate.revoked(), self.withdrawn.clone());
-        let watching = Runtime::spawn(async move {
-            revoked.await;
+        let (revocation, withdrawn) = (certificate.revoked(), self.withdrawn.clone());
+        let watch_task = Runtime::spawn(async move {
+            revocation.await;
             withdrawn.cancel();
         });
-        self._watching.push(AbortOnDropHandle::new(watching));
+        self._watching.push(AbortOnDropHandle::new(watch_task));
         self._certificate = Some(certificate);
         self
     }
@@ -101,8 +101,8 @@ mod tests {
         let until = SystemTime::now() + Duration::from_secs(3600);
         let connection = |der: &[u8]| {
             let by = CertificatePresenter::Node("127.0.0.1:1".into());
-            let shown = certificates.in_use(Fingerprint::of(der), "conclave://a/b".into(), by, until);
-            CertificateValidity::begin(&CancellationToken::new(), until).unless_revoked(shown)
+            let use_guard = certificates.in_use(Fingerprint::of(der), "conclave://a/b".into(), by, until);
+            CertificateValidity::begin(&CancellationToken::new(), until).unless_revoked(use_guard)
         };
         let (stolen, other) = (connection(b"stolen"), connection(b"other"));
         certificates.revoke([Fingerprint::of(b"stolen").start()]);

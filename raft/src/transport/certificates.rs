@@ -82,11 +82,11 @@ const NODE_KEYS_MAX: usize = 256;
 
 impl Certificates {
     /// Rejects these certificates from now on.
-    pub fn revoke(&self, revoked: impl IntoIterator<Item = FingerprintPrefix>) {
-        self.revoked.send_if_modified(|known| {
-            let before = known.len();
-            known.extend(revoked);
-            known.len() > before
+    pub fn revoke(&self, prefixes: impl IntoIterator<Item = FingerprintPrefix>) {
+        self.revoked.send_if_modified(|revocations| {
+            let before = revocations.len();
+            revocations.extend(prefixes);
+            revocations.len() > before
         });
     }
 
@@ -105,24 +105,26 @@ impl Certificates {
         self: &Arc<Self>,
         fingerprint: Fingerprint,
         name: String,
-        by: CertificatePresenter,
+        presenter: CertificatePresenter,
         expires: SystemTime,
     ) -> CertificateUseGuard {
-        let mut shown = self.lock_seen();
-        let open = shown.get(&fingerprint).map_or(0, |before| before.open);
+        let mut certificates = self.lock_seen();
+        let open = certificates.get(&fingerprint).map_or(0, |before| before.open);
         let now = SeenCertificate {
             name,
-            by,
+            by: presenter,
             expires,
             last_shown: SystemTime::now(),
             open: open + 1,
         };
-        shown.insert(fingerprint, now);
-        if shown.len() > SEEN_MAX {
-            let unused = shown.iter().filter(|(_, certificate)| certificate.open == 0);
-            let oldest = unused.min_by_key(|(_, certificate)| certificate.last_shown);
+        certificates.insert(fingerprint, now);
+        if certificates.len() > SEEN_MAX {
+            let idle_certificates = certificates
+                .iter()
+                .filter(|(_, certificate)| certificate.open == 0);
+            let oldest = idle_certificates.min_by_key(|(_, certificate)| certificate.last_shown);
             if let Some(oldest) = oldest.map(|(fingerprint, _)| *fingerprint) {
-                shown.remove(&oldest);
+                certificates.remove(&oldest);
             }
         }
         CertificateUseGuard {
@@ -144,12 +146,12 @@ impl Certificates {
     /// Records the public key (a DER-encoded `SubjectPublicKeyInfo`) of this or another node.
     pub fn note_node_key(&self, public_key: &[u8]) {
         let hash = key_hash(public_key);
-        self.node_keys.send_if_modified(|known| {
-            let is_new = !known.contains(&hash);
-            if is_new && known.len() >= NODE_KEYS_MAX {
-                known.clear();
+        self.node_keys.send_if_modified(|node_keys| {
+            let is_new = !node_keys.contains(&hash);
+            if is_new && node_keys.len() >= NODE_KEYS_MAX {
+                node_keys.clear();
             }
-            known.insert(hash);
+            node_keys.insert(hash);
             is_new
         });
     }
@@ -177,10 +179,10 @@ pub fn key_hash(public_key: &[u8]) -> KeyHash {
 impl CertificateUseGuard {
     /// Returns once the certificate is revoked.
     pub fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
-        let (mut revoked, start) = (self.certificates.revoked.subscribe(), self.fingerprint.start());
+        let (mut receiver, start) = (self.certificates.revoked.subscribe(), self.fingerprint.start());
         async move {
-            if revoked
-                .wait_for(|revoked| revoked.contains(&start))
+            if receiver
+                .wait_for(|revocations| revocations.contains(&start))
                 .await
                 .is_err()
             {
@@ -227,7 +229,7 @@ impl FromStr for Fingerprint {
         let text = text.trim();
         let begins_as = |start: &&str| {
             text.get(..start.len())
-                .is_some_and(|found| found.eq_ignore_ascii_case(start))
+                .is_some_and(|prefix| prefix.eq_ignore_ascii_case(start))
         };
         let label = ["sha256 fingerprint=", "sha256=", "sha256:"]
             .into_iter()
@@ -273,11 +275,11 @@ mod tests {
         let certificates = Arc::new(Certificates::default());
         let (stolen, other) = (Fingerprint::of(b"stolen"), Fingerprint::of(b"other"));
         let uses = [use_of(&certificates, stolen), use_of(&certificates, other)];
-        let (mut told, mut untold) = (Box::pin(uses[0].revoked()), Box::pin(uses[1].revoked()));
-        assert!((&mut told).now_or_never().is_none());
+        let (mut revocation, mut untold) = (Box::pin(uses[0].revoked()), Box::pin(uses[1].revoked()));
+        assert!((&mut revocation).now_or_never().is_none());
         certificates.revoke([stolen.start()]);
         certificates.revoke([]);
-        told.await;
+        revocation.await;
         assert!((&mut untold).now_or_never().is_none());
         // So does a use that begins after the revocation.
         use_of(&certificates, stolen).revoked().await;
@@ -288,7 +290,7 @@ mod tests {
     fn presented_certificates_are_remembered_and_the_oldest_evicted() {
         let certificates = Arc::new(Certificates::default());
         let fingerprint = |number: usize| Fingerprint::of(&number.to_be_bytes());
-        let held = use_of(&certificates, fingerprint(0));
+        let use_guard = use_of(&certificates, fingerprint(0));
         for number in 1..=SEEN_MAX + 10 {
             drop(use_of(&certificates, fingerprint(number)));
         }
@@ -296,27 +298,27 @@ mod tests {
         let open = |number| {
             certificates
                 .find_shown(&fingerprint(number))
-                .map(|shown| shown.open)
+                .map(|certificate| certificate.open)
         };
         assert_eq!((open(0), open(1), open(SEEN_MAX)), (Some(1), None, Some(0)));
-        drop(held);
+        drop(use_guard);
         assert_eq!(open(0), Some(0));
     }
 
     #[test]
     fn a_new_node_key_is_announced_once() {
         let certificates = Certificates::default();
-        let mut told = certificates.node_keys();
+        let mut receiver = certificates.node_keys();
         for (key, is_new) in [(b"a", true), (b"a", false), (b"b", true)] {
             certificates.note_node_key(key);
-            assert_eq!(told.has_changed().unwrap(), is_new);
-            told.mark_unchanged();
+            assert_eq!(receiver.has_changed().unwrap(), is_new);
+            receiver.mark_unchanged();
         }
         assert!(certificates.is_node_key(b"a") && !certificates.is_node_key(b"c"));
         for number in 0..2 * NODE_KEYS_MAX {
             certificates.note_node_key(&number.to_be_bytes());
             assert!(certificates.is_node_key(&number.to_be_bytes()));
-            assert!(told.borrow().len() <= NODE_KEYS_MAX);
+            assert!(receiver.borrow().len() <= NODE_KEYS_MAX);
         }
     }
 

@@ -36,15 +36,15 @@ impl ChunkSizer {
         self.bytes
     }
 
-    /// Adjusts the size after `bytes` were acknowledged in `took`.
-    pub fn on_response(&mut self, bytes: usize, took: Duration) {
+    /// Adjusts the size after `bytes` were acknowledged in `latency`.
+    pub fn on_response(&mut self, bytes: usize, latency: Duration) {
         // A small transfer measures latency, not bandwidth.
         if bytes * 2 < self.bytes {
             return;
         }
-        let suits = bytes as u128 * TARGET_LATENCY.as_micros() / took.as_micros().max(1);
-        let suits = usize::try_from(suits).unwrap_or(usize::MAX);
-        self.bytes = suits
+        let target_bytes = bytes as u128 * TARGET_LATENCY.as_micros() / latency.as_micros().max(1);
+        let target_bytes = usize::try_from(target_bytes).unwrap_or(usize::MAX);
+        self.bytes = target_bytes
             .min(self.bytes * GROWTH_FACTOR)
             .clamp(MIN_BYTES, self.most_bytes);
     }

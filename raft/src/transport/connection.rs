@@ -52,10 +52,10 @@ pub(crate) enum ConnectError {
 }
 
 impl From<StreamOpenError> for ConnectError {
-    fn from(fault: StreamOpenError) -> Self {
-        match fault {
+    fn from(error: StreamOpenError) -> Self {
+        match error {
             StreamOpenError::Io(error) => Self::Io(error),
-            StreamOpenError::Certificate(fault) => Self::Certificate(fault),
+            StreamOpenError::Certificate(error) => Self::Certificate(error),
         }
     }
 }
@@ -66,13 +66,13 @@ pub(crate) async fn dial(
     target: &Target,
     lane: Lane,
 ) -> Result<Connection, ConnectError> {
-    let dialled = timeout(CONNECT_TIMEOUT, dial_and_greet(transport, target, lane)).await;
-    let dialled = dialled.unwrap_or(Err(ConnectError::TimedOut));
-    match &dialled {
+    let connection = timeout(CONNECT_TIMEOUT, dial_and_greet(transport, target, lane)).await;
+    let connection = connection.unwrap_or(Err(ConnectError::TimedOut));
+    match &connection {
         Ok(_) => metric::connected(transport.record_connection(target, lane)),
         Err(_) => metric::connection_failed(),
     }
-    dialled
+    connection
 }
 
 async fn dial_and_greet(
@@ -80,9 +80,9 @@ async fn dial_and_greet(
     target: &Target,
     lane: Lane,
 ) -> Result<Connection, ConnectError> {
-    let known = transport.acknowledged.snapshot();
-    let configured = transport.host.configured_address(&target.name);
-    let address = configured.unwrap_or(&target.address);
+    let acknowledgements = transport.acknowledged.snapshot();
+    let configured_address = transport.host.configured_address(&target.name);
+    let address = configured_address.unwrap_or(&target.address);
     let AuthenticatedStream {
         node_name,
         stream,
@@ -96,11 +96,11 @@ async fn dial_and_greet(
     }
     let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (FrameReader::new(reader), FrameWriter::new(writer));
-    let (theirs, _) = reader.read::<Greeting>().await?;
-    let mine = Greeting::of(&*transport.host, Some(lane), target.raft_id)?;
-    writer.write(&mine, &[]).await?;
-    let checked = theirs.check(&mine, &node_name, &known, &*transport.host);
-    let peer = exchange_verdicts(transport, &mut reader, &mut writer, &theirs, checked).await?;
+    let (peer_greeting, _) = reader.read::<Greeting>().await?;
+    let local_greeting = Greeting::of(&*transport.host, Some(lane), target.raft_id)?;
+    writer.write(&local_greeting, &[]).await?;
+    let check_result = peer_greeting.check(&local_greeting, &node_name, &acknowledgements, &*transport.host);
+    let peer = exchange_verdicts(transport, &mut reader, &mut writer, &peer_greeting, check_result).await?;
     if in_force.is_withdrawn() {
         return Err(in_force.withdrawn().await.into());
     }
@@ -125,17 +125,18 @@ pub(crate) async fn accept(
         } = incoming.proving.await?;
         let (reader, writer) = tokio::io::split(stream);
         let (mut reader, mut writer) = (FrameReader::new(reader), FrameWriter::new(writer));
-        let known = transport.acknowledged.snapshot();
-        let mine = Greeting::of(&*transport.host, None, None)?;
-        writer.write(&mine, &[]).await?;
+        let acknowledgements = transport.acknowledged.snapshot();
+        let local_greeting = Greeting::of(&*transport.host, None, None)?;
+        writer.write(&local_greeting, &[]).await?;
         writer.flush().await?;
-        let (theirs, _) = reader.read::<Greeting>().await?;
-        let checked = theirs
-            .check(&mine, &node_name, &known, &*transport.host)
-            .and_then(|peer| Ok((peer, theirs.lane.ok_or(Rejection::NoLane)?)));
-        let lane = checked.as_ref().ok().map(|(_, lane)| *lane);
-        let checked = checked.map(|(peer, _)| peer);
-        let peer = exchange_verdicts(transport, &mut reader, &mut writer, &theirs, checked).await?;
+        let (peer_greeting, _) = reader.read::<Greeting>().await?;
+        let check_result = peer_greeting
+            .check(&local_greeting, &node_name, &acknowledgements, &*transport.host)
+            .and_then(|peer| Ok((peer, peer_greeting.lane.ok_or(Rejection::NoLane)?)));
+        let lane = check_result.as_ref().ok().map(|(_, lane)| *lane);
+        let check_result = check_result.map(|(peer, _)| peer);
+        let peer =
+            exchange_verdicts(transport, &mut reader, &mut writer, &peer_greeting, check_result).await?;
         let lane = lane.expect("a peer without a lane was rejected above");
         let connection = Connection {
             peer,
@@ -154,28 +155,28 @@ async fn exchange_verdicts(
     transport: &Transport,
     reader: &mut Reader,
     writer: &mut Writer,
-    theirs: &Greeting,
-    checked: Result<Peer, Rejection>,
+    peer_greeting: &Greeting,
+    check_result: Result<Peer, Rejection>,
 ) -> Result<Peer, ConnectError> {
-    let verdict = match &checked {
+    let local_verdict = match &check_result {
         Ok(_) => Verdict::Accepted,
         Err(rejection) => Verdict::Refused(rejection.clone()),
     };
-    writer.write(&verdict, &[]).await?;
+    writer.write(&local_verdict, &[]).await?;
     writer.flush().await?;
-    let (heard, _) = reader.read::<Verdict>().await?;
-    let peer = checked.map_err(|rejection| ConnectError::Refused {
-        peer: theirs.name.clone(),
+    let (peer_verdict, _) = reader.read::<Verdict>().await?;
+    let peer = check_result.map_err(|rejection| ConnectError::Refused {
+        peer: peer_greeting.name.clone(),
         rejection,
     })?;
-    match heard {
+    match peer_verdict {
         Verdict::Accepted => Ok(peer),
         Verdict::Refused(rejection) => {
-            if let Rejection::Reverted(acknowledged) = &rejection
-                && acknowledged.is_lost_by(&transport.host.durable()?)
+            if let Rejection::Reverted(acknowledged_state) = &rejection
+                && acknowledged_state.is_lost_by(&transport.host.durable()?)
             {
-                let believed = Arc::clone(&transport.host).reverted(&peer, *acknowledged);
-                if let Err(reason) = believed
+                let claim_result = Arc::clone(&transport.host).reverted(&peer, *acknowledged_state);
+                if let Err(reason) = claim_result
                     && transport
                         .reports
                         .record_if_changed(&peer.name, Subject::Reverted, &reason)

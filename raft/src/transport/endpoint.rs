@@ -30,16 +30,16 @@ impl Endpoint {
         &self,
         request: TransferLeaderRequest<LogTypes>,
     ) -> Result<TransferLeaderResponse<LogTypes>, String> {
-        let answer = self.0.handle_transfer_leader(request).await;
-        answer.map_err(|error| error.to_string())
+        let response = self.0.handle_transfer_leader(request).await;
+        response.map_err(|error| error.to_string())
     }
 
     pub async fn heartbeat(&self, request: AppendEntriesRequest<LogTypes>) -> Result<AppendOutcome, String> {
         let previous = request.prev_log_id;
-        let answer = self.0.append_entries(request).await;
-        Ok(match answer.map_err(|error| error.to_string())? {
+        let response = self.0.append_entries(request).await;
+        Ok(match response.map_err(|error| error.to_string())? {
             AppendEntriesResponse::Success => AppendOutcome::Matched(previous.map(Into::into)),
-            AppendEntriesResponse::PartialSuccess(matched) => AppendOutcome::Matched(matched.map(Into::into)),
+            AppendEntriesResponse::PartialSuccess(log_id) => AppendOutcome::Matched(log_id.map(Into::into)),
             AppendEntriesResponse::HigherVote(vote) => AppendOutcome::HigherVote(vote.into()),
             AppendEntriesResponse::Conflict => {
                 let previous =
@@ -62,9 +62,9 @@ impl Endpoint {
     /// Installs a received snapshot, and returns this node's vote afterwards.
     pub async fn install(&self, vote: Vote, meta: SnapshotMeta, data: SnapshotData) -> Result<Vote, String> {
         let snapshot = Snapshot { meta, snapshot: data };
-        let answer = self.0.install_full_snapshot(vote, snapshot).await;
-        answer
-            .map(|answer| answer.vote)
+        let response = self.0.install_full_snapshot(vote, snapshot).await;
+        response
+            .map(|response| response.vote)
             .map_err(|error| error.to_string())
     }
 }

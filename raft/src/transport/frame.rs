@@ -76,11 +76,11 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// As [`Self::read`], and `ConnectionAborted`.
     pub async fn read_while_valid<H: DeserializeOwned>(
         &mut self,
-        in_force: &CertificateValidity,
+        validity: &CertificateValidity,
     ) -> io::Result<(H, Bytes)> {
         tokio::select! {
             biased;
-            withdrawn = in_force.withdrawn() => return Err(withdrawn),
+            withdrawn = validity.withdrawn() => return Err(withdrawn),
             filled = self.stream.fill_buf() => filled?,
         };
         self.read().await

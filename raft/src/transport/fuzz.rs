@@ -60,16 +60,16 @@ fn append_streams() {
 
 /// Checks that the entries are consecutive, and that their payloads fit in the body.
 fn check_request(request: &AppendEntriesRequest<LogTypes>, body_bytes: usize) {
-    let mut taken = 0;
+    let mut payload_bytes = 0;
     for pair in request.entries.windows(2) {
         assert_eq!(pair[0].log_id.index.checked_add(1), Some(pair[1].log_id.index));
     }
     for entry in &request.entries {
         if let EntryPayload::Normal(proposal) = &entry.payload {
-            taken += proposal.0.len();
+            payload_bytes += proposal.0.len();
         }
     }
-    assert!(taken <= body_bytes);
+    assert!(payload_bytes <= body_bytes);
 }
 
 fn timer_runtime() -> runtime::Runtime {
@@ -87,12 +87,12 @@ fn golden_append() -> AppendFrame {
 
 fn append_stream_seeds() -> [Vec<u8>; 4] {
     let blank = golden_append();
-    let mut beyond = golden_append();
-    beyond.append.previous = Some(LogPosition {
+    let mut overflow_append = golden_append();
+    overflow_append.append.previous = Some(LogPosition {
         term: 2,
         index: u64::MAX,
     });
-    beyond.append.entries[0].position.index = 0;
+    overflow_append.append.entries[0].position.index = 0;
     let mut full = golden_append();
     let position = |index| LogPosition { term: 2, index };
     let membership = encode_membership(&Membership::default());
@@ -111,8 +111,8 @@ fn append_stream_seeds() -> [Vec<u8>; 4] {
     ]);
     let full = stream_of(&full, &[Bytes::from_static(b"put"), membership]);
     let blank = stream_of(&blank, &[]);
-    let both = [&blank[..], &full].concat();
-    [blank, full, both, stream_of(&beyond, &[])]
+    let two_appends = [&blank[..], &full].concat();
+    [blank, full, two_appends, stream_of(&overflow_append, &[])]
 }
 
 fn stream_of(frame: &AppendFrame, body: &[Bytes]) -> Vec<u8> {

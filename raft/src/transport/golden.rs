@@ -317,12 +317,12 @@ impl Golden {
             assert_eq!(usize::from(codec::encode(kind)[1]), number, "{kind:?}");
             self.record(&format!("{name}.{number}"), kind);
         }
-        let beyond = [codec::encode(&())[0], kinds.len() as u8];
-        let refused = codec::decode::<T>(&beyond).unwrap_err().to_string();
+        let unknown_variant = [codec::encode(&())[0], kinds.len() as u8];
+        let error = codec::decode::<T>(&unknown_variant).unwrap_err().to_string();
         let expected = format!("variant index 0 <= i < {}", kinds.len());
         assert!(
-            refused.contains(&expected),
-            "not every kind of {name} is here: {refused}"
+            error.contains(&expected),
+            "not every kind of {name} is here: {error}"
         );
     }
 
@@ -332,8 +332,8 @@ impl Golden {
             fs::write(path, &self.0).unwrap();
         }
         let golden = fs::read_to_string(path).unwrap();
-        for (mine, stored) in self.0.lines().zip(golden.lines()) {
-            assert_eq!(mine, stored);
+        for (actual_line, golden_line) in self.0.lines().zip(golden.lines()) {
+            assert_eq!(actual_line, golden_line);
         }
         assert_eq!(self.0, golden);
     }

@@ -78,14 +78,14 @@ pub(crate) enum Rejection {
 
 impl Greeting {
     /// Builds this node's greeting.
-    pub fn of(host: &dyn Host, lane: Option<Lane>, wanted: Option<RaftId>) -> std::io::Result<Self> {
+    pub fn of(host: &dyn Host, lane: Option<Lane>, expected_id: Option<RaftId>) -> std::io::Result<Self> {
         Ok(Self {
             protocol: PROTOCOL_VERSION,
             lane,
             name: host.name().to_owned(),
             address: host.address().to_owned(),
             incarnation: host.incarnation(),
-            wanted,
+            wanted: expected_id,
             durable: host.durable()?,
         })
     }
@@ -93,35 +93,42 @@ impl Greeting {
     /// Validates a peer's greeting, and returns its identity.
     pub fn check(
         &self,
-        mine: &Self,
-        certified: &str,
-        known: &HashMap<RaftId, AcknowledgedState>,
+        local_greeting: &Self,
+        certified_name: &str,
+        acknowledgements: &HashMap<RaftId, AcknowledgedState>,
         host: &dyn Host,
     ) -> Result<Peer, Rejection> {
-        if self.protocol != mine.protocol {
+        if self.protocol != local_greeting.protocol {
             return Err(Rejection::Protocol {
                 theirs: self.protocol,
-                mine: mine.protocol,
+                mine: local_greeting.protocol,
             });
         }
-        if self.name != certified {
+        if self.name != certified_name {
             return Err(Rejection::Name {
                 said: self.name.clone(),
-                certified: certified.to_owned(),
+                certified: certified_name.to_owned(),
             });
         }
-        if let (Some((theirs, _)), Some((mine, _))) = (self.incarnation, mine.incarnation)
-            && theirs != mine
+        if let (Some((peer_cluster, _)), Some((local_cluster, _))) =
+            (self.incarnation, local_greeting.incarnation)
+            && peer_cluster != local_cluster
         {
-            return Err(Rejection::OtherCluster { theirs, mine });
+            return Err(Rejection::OtherCluster {
+                theirs: peer_cluster,
+                mine: local_cluster,
+            });
         }
         let raft_id = self.incarnation.map(|(_, raft_id)| raft_id);
-        let own_id = mine.incarnation.map(|(_, raft_id)| raft_id);
-        for (wanted, found) in [(self.wanted, own_id), (mine.wanted, raft_id)] {
-            if let Some(wanted) = wanted
-                && found != Some(wanted)
+        let local_id = local_greeting.incarnation.map(|(_, raft_id)| raft_id);
+        for (expected_id, actual_id) in [(self.wanted, local_id), (local_greeting.wanted, raft_id)] {
+            if let Some(expected_id) = expected_id
+                && actual_id != Some(expected_id)
             {
-                return Err(Rejection::OtherIncarnation { wanted, found });
+                return Err(Rejection::OtherIncarnation {
+                    wanted: expected_id,
+                    found: actual_id,
+                });
             }
         }
         if let Some(raft_id) = raft_id {
@@ -134,10 +141,10 @@ impl Greeting {
                     said: self.name.clone(),
                 });
             }
-            if let Some(known) = known.get(&raft_id)
-                && known.is_lost_by(&self.durable)
+            if let Some(acknowledged_state) = acknowledgements.get(&raft_id)
+                && acknowledged_state.is_lost_by(&self.durable)
             {
-                return Err(Rejection::Reverted(*known));
+                return Err(Rejection::Reverted(*acknowledged_state));
             }
         }
         Ok(Peer {

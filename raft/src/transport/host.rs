@@ -51,7 +51,7 @@ pub(crate) trait Host: Send + Sync + 'static {
 
     /// Handles a peer's claim that this disk lost acknowledged writes, which the disk does not contradict.
     /// Returns an error with the reason if the claim is not trusted.
-    fn reverted(self: Arc<Self>, by: &Peer, acknowledged: AcknowledgedState) -> Result<(), String>;
+    fn reverted(self: Arc<Self>, peer: &Peer, acknowledged_state: AcknowledgedState) -> Result<(), String>;
 
     /// Records a peer's report of its disk space.
     fn peer_out_of_space(&self, peer: RaftId, out_of_space: bool);
@@ -63,8 +63,8 @@ pub(crate) trait Host: Send + Sync + 'static {
     /// replicates are a fixed backlog.
     fn drains(&self) -> bool;
 
-    /// Whether there is space for an append. `draining` is the leader's flag.
-    fn admits(&self, append: &AppendEntriesRequest<LogTypes>, draining: bool) -> bool;
+    /// Whether there is space for an append. `is_draining` is the leader's flag.
+    fn admits(&self, append: &AppendEntriesRequest<LogTypes>, is_draining: bool) -> bool;
 
     /// Whether this node may stand for election.
     fn may_lead(&self) -> bool;

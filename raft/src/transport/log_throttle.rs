@@ -66,7 +66,7 @@ impl ThrottleState {
         self.events += 1;
         let is_due = self
             .reported
-            .is_none_or(|reported| now.duration_since(reported) >= Self::INTERVAL);
+            .is_none_or(|reported_at| now.duration_since(reported_at) >= Self::INTERVAL);
         is_due.then(|| {
             self.reported = Some(now);
             std::mem::take(&mut self.events)

@@ -323,7 +323,7 @@ impl From<BallotReply> for VoteResponse<LogTypes> {
 impl From<StreamAppendResult<LogTypes>> for AppendOutcome {
     fn from(result: StreamAppendResult<LogTypes>) -> Self {
         match result {
-            Ok(matched) => Self::Matched(matched.map(Into::into)),
+            Ok(log_id) => Self::Matched(log_id.map(Into::into)),
             Err(StreamAppendError::Conflict(log_id)) => Self::Conflict(log_id.into()),
             Err(StreamAppendError::HigherVote(vote)) => Self::HigherVote(vote.into()),
         }
@@ -333,7 +333,7 @@ impl From<StreamAppendResult<LogTypes>> for AppendOutcome {
 impl From<AppendOutcome> for StreamAppendResult<LogTypes> {
     fn from(outcome: AppendOutcome) -> Self {
         match outcome {
-            AppendOutcome::Matched(matched) => Ok(matched.map(LogId::from)),
+            AppendOutcome::Matched(position) => Ok(position.map(LogId::from)),
             AppendOutcome::Conflict(position) => Err(StreamAppendError::Conflict(position.into())),
             AppendOutcome::HigherVote(vote) => Err(StreamAppendError::HigherVote(vote.into())),
         }
@@ -379,7 +379,7 @@ impl Append {
     /// # Errors
     /// `InvalidData` if the body does not match the entries, or the entries are not consecutive.
     pub fn into_request(self, mut body: Bytes) -> io::Result<AppendEntriesRequest<LogTypes>> {
-        let malformed = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_owned());
+        let malformed_error = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
         // `None` after index `u64::MAX`, which nothing can follow.
         let mut next = self
             .previous
@@ -387,7 +387,7 @@ impl Append {
         let mut entries = Vec::with_capacity(self.entries.len());
         for head in self.entries {
             if next != Some(head.position.index) {
-                return Err(malformed("the entries of an append are not consecutive"));
+                return Err(malformed_error("the entries of an append are not consecutive"));
             }
             next = head.position.index.checked_add(1);
             let mut take = |bytes: u32| {
@@ -395,7 +395,7 @@ impl Append {
                 if bytes <= body.len() {
                     Ok(body.split_to(bytes))
                 } else {
-                    Err(malformed("an append's body is shorter than its entries"))
+                    Err(malformed_error("an append's body is shorter than its entries"))
                 }
             };
             let payload: Payload = match head.kind {
@@ -413,7 +413,7 @@ impl Append {
             });
         }
         if !body.is_empty() {
-            return Err(malformed("an append's body is longer than its entries"));
+            return Err(malformed_error("an append's body is longer than its entries"));
         }
         Ok(AppendEntriesRequest {
             vote: self.vote.into(),

@@ -129,21 +129,21 @@ impl Transport {
     /// Records a new connection, and returns whether it is a reconnect. Snapshot connections never are,
     /// because each snapshot has its own.
     fn record_connection(&self, target: &Target, lane: Lane) -> bool {
-        let mut connected = self.connected.lock().unwrap_or_else(PoisonError::into_inner);
-        lane != Lane::Snapshot && !connected.insert((target.name.clone(), lane))
+        let mut seen_lanes = self.connected.lock().unwrap_or_else(PoisonError::into_inner);
+        lane != Lane::Snapshot && !seen_lanes.insert((target.name.clone(), lane))
     }
 
     /// Closes connections to incarnations that are no longer wanted.
-    pub fn retain(&self, wanted: impl Fn(&Target) -> bool) {
+    pub fn retain(&self, is_needed: impl Fn(&Target) -> bool) {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
-        links.retain(|(target, _), _| wanted(target));
+        links.retain(|(target, _), _| is_needed(target));
     }
 
     /// Runs a task until it ends or the transport stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stopping = self.stopping.clone();
+        let stop_token = self.stopping.clone();
         let task = Runtime::inherited(async move {
-            stopping.run_until_cancelled_owned(task).await;
+            stop_token.run_until_cancelled_owned(task).await;
         });
         drop(match &self.runtime {
             Some(runtime) => self.tasks.spawn_on(task, runtime),

@@ -62,9 +62,9 @@ impl std::fmt::Display for LinkError {
 impl Link {
     /// Creates a link, which connects on the first request.
     pub fn start(transport: &Arc<Transport>, target: Target, lane: Lane) -> Self {
-        let (asked, questions) = mpsc::channel(PENDING_REQUESTS_MAX);
+        let (queue, questions) = mpsc::channel(PENDING_REQUESTS_MAX);
         let link = Self {
-            asked,
+            asked: queue,
             in_flight: Arc::new(Semaphore::new(PENDING_REQUESTS_MAX)),
         };
         let speaker = LinkTask {
@@ -87,23 +87,23 @@ impl Link {
         let permit = Arc::clone(&self.in_flight)
             .try_acquire_owned()
             .map_err(|_| LinkError::Busy)?;
-        let (answer, answered) = oneshot::channel();
-        let asked = QueuedRequest {
+        let (response_sender, response_receiver) = oneshot::channel();
+        let request = QueuedRequest {
             question,
             body,
             waiting: Waiter {
-                answer,
+                answer: response_sender,
                 _permit: permit,
             },
         };
-        self.asked.try_send(asked).map_err(|error| match error {
+        self.asked.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => LinkError::Busy,
             mpsc::error::TrySendError::Closed(_) => LinkError::Unreachable("this node is stopping".into()),
         })?;
-        match timeout_at(deadline, answered).await {
+        match timeout_at(deadline, response_receiver).await {
             Err(_) => Err(LinkError::TimedOut),
             Ok(Err(_)) => Err(LinkError::Unreachable("the connection was closed".into())),
-            Ok(Ok(answer)) => answer,
+            Ok(Ok(response)) => response,
         }
     }
 }
@@ -147,9 +147,9 @@ impl LinkTask {
             let Some(transport) = self.transport.upgrade() else {
                 return;
             };
-            let connected = dial(&transport, &self.target, self.lane).await;
+            let dial_result = dial(&transport, &self.target, self.lane).await;
             drop(transport);
-            let ended = match connected {
+            let new_reason = match dial_result {
                 Ok(connection) => {
                     if reason.is_empty() {
                         tracing::debug!(peer = %self.target.name, lane = ?self.lane, "connected");
@@ -160,21 +160,21 @@ impl LinkTask {
                     reason.clear();
                     run_connection(connection, first, &mut self.questions).await
                 }
-                Err(fault) => {
-                    first.waiting.fail(&fault.to_string());
-                    fault.to_string()
+                Err(error) => {
+                    first.waiting.fail(&error.to_string());
+                    error.to_string()
                 }
             };
             if self.questions.is_closed() {
                 return; // the link was dropped
             }
-            if ended != reason {
-                tracing::warn!(peer = %self.target.name, lane = ?self.lane, reason = %ended, "no connection to node");
-                reason = ended;
+            if new_reason != reason {
+                tracing::warn!(peer = %self.target.name, lane = ?self.lane, reason = %new_reason, "no connection to node");
+                reason = new_reason;
             }
             pause.increase();
-            while let Ok(asked) = self.questions.try_recv() {
-                asked.waiting.fail(&reason);
+            while let Ok(request) = self.questions.try_recv() {
+                request.waiting.fail(&reason);
             }
         }
     }
@@ -192,31 +192,31 @@ async fn run_connection(
         in_force,
         ..
     } = connection;
-    let waiting = Mutex::new(BTreeMap::<u64, Waiter>::new());
-    let locked = || waiting.lock().unwrap_or_else(PoisonError::into_inner);
+    let waiters = Mutex::new(BTreeMap::<u64, Waiter>::new());
+    let lock_waiters = || waiters.lock().unwrap_or_else(PoisonError::into_inner);
     let write = async {
         let mut next_id = 0_u64;
         let mut next = Some(first);
         loop {
-            let asked = match next.take() {
-                Some(asked) => asked,
+            let queued_request = match next.take() {
+                Some(queued_request) => queued_request,
                 None => match questions.recv().await {
-                    Some(asked) => asked,
+                    Some(queued_request) => queued_request,
                     None => return Ok(()),
                 },
             };
-            if !asked.waiting.answer.is_closed() {
+            if !queued_request.waiting.answer.is_closed() {
                 next_id += 1;
                 {
-                    let mut waiting = locked();
-                    waiting.retain(|_, waiting| !waiting.answer.is_closed());
-                    waiting.insert(next_id, asked.waiting);
+                    let mut waiters = lock_waiters();
+                    waiters.retain(|_, waiter| !waiter.answer.is_closed());
+                    waiters.insert(next_id, queued_request.waiting);
                 }
                 let request = LinkRequest {
                     id: next_id,
-                    question: asked.question,
+                    question: queued_request.question,
                 };
-                writer.write(&request, &[asked.body]).await?;
+                writer.write(&request, &[queued_request.body]).await?;
             }
             next = questions.try_recv().ok();
             if next.is_none() {
@@ -226,25 +226,25 @@ async fn run_connection(
     };
     let read = async {
         loop {
-            let (answer, body) = reader.read::<LinkResponse>().await?;
-            if let Some(waiting) = locked().remove(&answer.id) {
+            let (response, body) = reader.read::<LinkResponse>().await?;
+            if let Some(waiter) = lock_waiters().remove(&response.id) {
                 // The caller may have canceled.
-                let _ = waiting.answer.send(Ok((answer.reply, body)));
+                let _ = waiter.answer.send(Ok((response.reply, body)));
             }
         }
     };
-    let ended: io::Result<()> = tokio::select! {
+    let outcome: io::Result<()> = tokio::select! {
         biased;
-        ended = read => ended,
-        ended = write => ended,
+        outcome = read => outcome,
+        outcome = write => outcome,
         withdrawn = in_force.withdrawn() => Err(withdrawn),
     };
-    let reason = ended.map_or_else(
+    let reason = outcome.map_or_else(
         |error| format!("the connection broke: {error}"),
         |()| "closed".into(),
     );
-    for (_, waiting) in std::mem::take(&mut *locked()) {
-        waiting.fail(&reason);
+    for (_, waiter) in std::mem::take(&mut *lock_waiters()) {
+        waiter.fail(&reason);
     }
     reason
 }

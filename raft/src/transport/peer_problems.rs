@@ -28,8 +28,8 @@ pub(crate) enum Subject {
 impl PeerProblems {
     /// Records a problem, and returns whether it differs from the previous one.
     pub fn record_if_changed(&self, peer: &str, subject: Subject, reason: &str) -> bool {
-        let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
-        let last = present.entry((peer.to_owned(), subject)).or_default();
+        let mut problems = self.present.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = problems.entry((peer.to_owned(), subject)).or_default();
         if last == reason {
             return false;
         }
@@ -39,8 +39,8 @@ impl PeerProblems {
 
     /// Clears the problem, and returns whether there was one.
     pub fn resolve(&self, peer: &str, subject: Subject) -> bool {
-        let mut present = self.present.lock().unwrap_or_else(PoisonError::into_inner);
-        present.remove(&(peer.to_owned(), subject)).is_some()
+        let mut problems = self.present.lock().unwrap_or_else(PoisonError::into_inner);
+        problems.remove(&(peer.to_owned(), subject)).is_some()
     }
 }
 

@@ -125,10 +125,10 @@ async fn send_request(
 ) -> Result<ResponseMessage, RPCError<LogTypes>> {
     let link = transport.link(target, Lane::Control);
     match link.request(question, Bytes::new(), deadline).await {
-        Ok((ResponseMessage::Refused(refusal), _)) => Err(unreachable(refusal)),
+        Ok((ResponseMessage::Refused(rejection), _)) => Err(unreachable(rejection)),
         Ok((reply, _)) => Ok(reply),
-        Err(fault @ LinkError::Unreachable(_)) => Err(unreachable(fault)),
-        Err(fault) => Err(RPCError::Network(NetworkError::from_string(fault))),
+        Err(error @ LinkError::Unreachable(_)) => Err(unreachable(error)),
+        Err(error) => Err(RPCError::Network(NetworkError::from_string(error))),
     }
 }
 
@@ -144,12 +144,12 @@ async fn heartbeat(
         + ScaledClock::here()
             .stretch(option.hard_ttl())
             .max(HEARTBEAT_TIMEOUT);
-    let (answer, answered) = oneshot::channel();
-    let (asking, target) = (Arc::clone(transport), target.clone());
+    let (response_sender, response_receiver) = oneshot::channel();
+    let (task_transport, target) = (Arc::clone(transport), target.clone());
     transport.spawn(async move {
-        let _ = answer.send(send_heartbeat(&asking, &target, request, deadline).await);
+        let _ = response_sender.send(send_heartbeat(&task_transport, &target, request, deadline).await);
     });
-    answered
+    response_receiver
         .await
         .unwrap_or_else(|_| Err(unreachable("this node is stopping")))
 }
@@ -174,10 +174,10 @@ async fn send_heartbeat(
     };
     if let Some(peer) = target.raft_id {
         transport.host.peer_out_of_space(peer, out_of_space);
-        if let AppendOutcome::Matched(matched) = outcome {
+        if let AppendOutcome::Matched(position) = outcome {
             transport
                 .acknowledged
-                .record_append(peer, term, matched, committed);
+                .record_append(peer, term, position, committed);
         }
     }
     Ok(outcome.into())
@@ -282,12 +282,12 @@ impl NetSnapshot<LogTypes> for Network {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<LogTypes>, StreamingError<LogTypes>> {
-        let sending =
+        let transfer =
             sending_snapshot::send(&self.transport, &self.target, vote, snapshot, option.soft_ttl());
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = sending => sent.map(SnapshotResponse::new).map_err(StreamingError::from),
+            sent = transfer => sent.map(SnapshotResponse::new).map_err(StreamingError::from),
         }
     }
 }

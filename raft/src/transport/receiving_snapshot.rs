@@ -44,14 +44,14 @@ const SYNCING_FILES_MAX: usize = 4;
 /// Receives one snapshot. Returns why the connection ends.
 pub(crate) async fn receive(transport: &Arc<Transport>, mut connection: Connection) -> io::Result<()> {
     let peer = connection.peer.name.clone();
-    let received = receive_files(transport, &mut connection).await;
-    let answer = match received {
-        Ok(received) => install_with_keepalive(transport, &mut connection, received).await?,
-        Err(refusal) => SnapshotFrameResponse::Refused(refusal),
+    let snapshot = receive_files(transport, &mut connection).await;
+    let response = match snapshot {
+        Ok(snapshot) => install_with_keepalive(transport, &mut connection, snapshot).await?,
+        Err(rejection) => SnapshotFrameResponse::Refused(rejection),
     };
-    if let SnapshotFrameResponse::Refused(refusal) = &answer {
+    if let SnapshotFrameResponse::Refused(rejection) = &response {
         metric::snapshot_rejected();
-        let reason = refusal.to_string();
+        let reason = rejection.to_string();
         if transport
             .reports
             .record_if_changed(&peer, Subject::ReceivingSnapshot, &reason)
@@ -61,7 +61,7 @@ pub(crate) async fn receive(transport: &Arc<Transport>, mut connection: Connecti
     } else {
         transport.reports.resolve(&peer, Subject::ReceivingSnapshot);
     }
-    connection.writer.write(&answer, &[]).await?;
+    connection.writer.write(&response, &[]).await?;
     connection.writer.flush().await
 }
 
@@ -116,7 +116,7 @@ async fn receive_files(
         return Err(malformed("the snapshot has a later term than its leader"));
     }
     check_names(&files)?;
-    let mut left_bytes = files
+    let mut remaining_bytes = files
         .values()
         .try_fold(0_u64, |sum, size| sum.checked_add(*size))
         .ok_or(RequestRejection::NoSpace)?;
@@ -125,36 +125,37 @@ async fn receive_files(
         last_log_id: last_log.map(LogId::from),
         last_membership: types::stored_membership(membership.as_ref()).map_err(io::Error::other)?,
     };
-    if !transport.host.has_room_for(left_bytes) {
+    if !transport.host.has_room_for(remaining_bytes) {
         return Err(RequestRejection::NoSpace);
     }
     let host = Arc::clone(&transport.host);
     let data = run_blocking(move || host.incoming()).await?;
     connection.reader.reuse_buffers();
     proceed(connection).await?;
-    let (mut digest, mut recorded) = (SnapshotDigest::default(), Vec::with_capacity(files.len()));
-    let mut syncing = VecDeque::new();
+    let (mut digest, mut snapshot_files) = (SnapshotDigest::default(), Vec::with_capacity(files.len()));
+    let mut sync_tasks = VecDeque::new();
     for (name, size_bytes) in files {
         // Check again for each file, because other writes use space too.
-        if !transport.host.has_room_for(left_bytes) {
+        if !transport.host.has_room_for(remaining_bytes) {
             return Err(RequestRejection::NoSpace);
         }
-        left_bytes -= size_bytes;
+        remaining_bytes -= size_bytes;
         digest.begin_file(&name, size_bytes);
-        let received = receive_file(connection, data.directory().join(&name), size_bytes, digest).await?;
-        digest = received.digest;
-        recorded.push(SnapshotFile {
+        let received_file =
+            receive_file(connection, data.directory().join(&name), size_bytes, digest).await?;
+        digest = received_file.digest;
+        snapshot_files.push(SnapshotFile {
             name,
             size_bytes,
-            crc32c: received.crc32c,
+            crc32c: received_file.crc32c,
         });
         // A task of its own reports a failure even if the transfer has ended by then.
-        let (host, file) = (Arc::clone(&transport.host), received.file);
-        syncing.push_back(Runtime::spawn(async move {
+        let (host, file) = (Arc::clone(&transport.host), received_file.file);
+        sync_tasks.push_back(Runtime::spawn(async move {
             sync(file, |reason| host.disk_failed(reason)).await
         }));
-        if syncing.len() > SYNCING_FILES_MAX
-            && let Some(oldest) = syncing.pop_front()
+        if sync_tasks.len() > SYNCING_FILES_MAX
+            && let Some(oldest) = sync_tasks.pop_front()
         {
             oldest.await.map_err(io::Error::other)??;
         }
@@ -165,7 +166,7 @@ async fn receive_files(
     if digest.finish() != expected {
         return Err(malformed("the snapshot does not match its digest"));
     }
-    for file in syncing {
+    for file in sync_tasks {
         file.await.map_err(io::Error::other)??;
     }
     let directory = data.directory().to_owned();
@@ -174,7 +175,7 @@ async fn receive_files(
     Ok(ReceivedSnapshot {
         vote: vote.into(),
         meta,
-        data: data.with_files(recorded),
+        data: data.with_files(snapshot_files),
     })
 }
 
@@ -185,55 +186,55 @@ async fn receive_file(
     size_bytes: u64,
     digest: SnapshotDigest,
 ) -> Result<ReceivedFile, RequestRejection> {
-    let received = ReceivedFile {
+    let received_file = ReceivedFile {
         file: run_blocking(move || File::create_new(path)).await?,
         crc32c: 0,
         digest,
     };
-    let mut writing: BoxFuture<'_, io::Result<io::Result<ReceivedFile>>> =
-        future::ready(Ok(Ok(received))).boxed();
-    let mut left_bytes = size_bytes;
-    while left_bytes > 0 {
+    let mut pending_write: BoxFuture<'_, io::Result<io::Result<ReceivedFile>>> =
+        future::ready(Ok(Ok(received_file))).boxed();
+    let mut remaining_bytes = size_bytes;
+    while remaining_bytes > 0 {
         let (frame, chunk) = next(connection).await?;
         let SnapshotFrame::Chunk { checksum } = frame else {
             return Err(malformed("a chunk is missing"));
         };
-        if chunk.is_empty() || chunk.len() > CHUNK_BYTES || chunk.len() as u64 > left_bytes {
+        if chunk.is_empty() || chunk.len() > CHUNK_BYTES || chunk.len() as u64 > remaining_bytes {
             return Err(malformed("a chunk has an invalid size"));
         }
         if crc32c::crc32c(&chunk) != checksum {
             return Err(malformed("a chunk does not match its checksum"));
         }
-        left_bytes -= chunk.len() as u64;
+        remaining_bytes -= chunk.len() as u64;
         metric::snapshot_received_bytes(chunk.len());
-        let received = writing.await??;
-        writing = Runtime::spawn_blocking(move || received.append(&chunk)).boxed();
+        let received_file = pending_write.await??;
+        pending_write = Runtime::spawn_blocking(move || received_file.append(&chunk)).boxed();
         proceed(connection).await?;
     }
-    Ok(writing.await??)
+    Ok(pending_write.await??)
 }
 
-fn malformed(what: &str) -> RequestRejection {
-    RequestRejection::Snapshot(what.to_owned())
+fn malformed(reason: &str) -> RequestRejection {
+    RequestRejection::Snapshot(reason.to_owned())
 }
 
 /// Verifies and installs the snapshot, and sends keep-alive responses while that runs.
 async fn install_with_keepalive(
     transport: &Transport,
     connection: &mut Connection,
-    received: ReceivedSnapshot,
+    snapshot: ReceivedSnapshot,
 ) -> io::Result<SnapshotFrameResponse> {
-    let concluding = verify_and_install(transport, received);
-    tokio::pin!(concluding);
-    let mut working = interval(KEEPALIVE_INTERVAL);
+    let installation = verify_and_install(transport, snapshot);
+    tokio::pin!(installation);
+    let mut keepalive = interval(KEEPALIVE_INTERVAL);
     loop {
         tokio::select! {
             biased;
-            concluded = &mut concluding => return Ok(match concluded {
+            outcome = &mut installation => return Ok(match outcome {
                 Ok(vote) => SnapshotFrameResponse::Done(vote.into()),
-                Err(refusal) => SnapshotFrameResponse::Refused(refusal),
+                Err(rejection) => SnapshotFrameResponse::Refused(rejection),
             }),
-            _ = working.tick() => {
+            _ = keepalive.tick() => {
                 connection.writer.write(&SnapshotFrameResponse::Working, &[]).await?;
                 connection.writer.flush().await?;
             }
@@ -243,11 +244,11 @@ async fn install_with_keepalive(
 
 async fn verify_and_install(
     transport: &Transport,
-    received: ReceivedSnapshot,
+    snapshot: ReceivedSnapshot,
 ) -> Result<Vote, RequestRejection> {
-    let ReceivedSnapshot { vote, meta, data } = received;
-    let verified = transport.host.verify_snapshot(meta.clone(), data.clone()).await;
-    verified.map_err(|error| match error.kind() {
+    let ReceivedSnapshot { vote, meta, data } = snapshot;
+    let verify_result = transport.host.verify_snapshot(meta.clone(), data.clone()).await;
+    verify_result.map_err(|error| match error.kind() {
         io::ErrorKind::InvalidData => RequestRejection::SnapshotDisproved(error.to_string()),
         _ => RequestRejection::Snapshot(error.to_string()),
     })?;
@@ -259,9 +260,9 @@ async fn verify_and_install(
 
 /// Syncs a file or directory. A failure is reported as a disk failure, because a failed sync must not be
 /// retried by receiving the snapshot again.
-async fn sync(file: File, failed: impl FnOnce(&str)) -> io::Result<()> {
-    let synced = run_blocking(move || file.sync_all()).await;
-    synced.inspect_err(|error| failed(&format!("a received snapshot could not be synced: {error}")))
+async fn sync(file: File, on_failure: impl FnOnce(&str)) -> io::Result<()> {
+    let sync_result = run_blocking(move || file.sync_all()).await;
+    sync_result.inspect_err(|error| on_failure(&format!("a received snapshot could not be synced: {error}")))
 }
 
 async fn next(connection: &mut Connection) -> io::Result<(SnapshotFrame, Bytes)> {
@@ -279,12 +280,12 @@ async fn proceed(connection: &mut Connection) -> io::Result<()> {
 
 /// Rejects file names that could escape the directory.
 fn check_names(files: &BTreeMap<String, u64>) -> io::Result<()> {
-    let plain = |name: &str| {
+    let is_plain_name = |name: &str| {
         let mut components = Path::new(name).components();
         matches!(components.next(), Some(Component::Normal(only)) if only == name)
             && components.next().is_none()
     };
-    if files.len() > FILES_LIMIT || !files.keys().all(|name| plain(name)) {
+    if files.len() > FILES_LIMIT || !files.keys().all(|name| is_plain_name(name)) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
             "the snapshot has too many files, or an invalid file name",
@@ -300,16 +301,16 @@ mod tests {
     #[tokio::test]
     async fn a_failed_sync_is_reported_as_a_disk_failure() {
         let folder = tempfile::tempdir().unwrap();
-        let told = std::cell::RefCell::new(Vec::new());
-        let tell = |reason: &str| told.borrow_mut().push(reason.to_owned());
+        let reasons = std::cell::RefCell::new(Vec::new());
+        let tell = |reason: &str| reasons.borrow_mut().push(reason.to_owned());
         sync(File::create(folder.path().join("file")).unwrap(), tell)
             .await
             .unwrap();
         sync(File::open(folder.path()).unwrap(), tell).await.unwrap();
-        assert!(told.borrow().is_empty());
+        assert!(reasons.borrow().is_empty());
         // On Linux, syncing `/dev/null` fails.
         sync(File::open("/dev/null").unwrap(), tell).await.unwrap_err();
-        assert!(told.borrow()[0].contains("could not be synced"));
+        assert!(reasons.borrow()[0].contains("could not be synced"));
     }
 
     #[test]

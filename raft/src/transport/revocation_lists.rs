@@ -48,77 +48,71 @@ struct List {
 const CHAIN_LENGTH_MAX: usize = 16;
 
 impl RevocationLists {
-    /// Reads one or more PEM lists, or one DER list. `authorities` are the trusted CAs.
+    /// Reads one or more PEM lists, or one DER list. `ca_certificates` are the trusted CAs.
     ///
     /// # Errors
     /// A list is unusable. The message starts with the file's path.
-    pub fn read(path: &Path, authorities: &[CertificateDer<'_>]) -> Result<Self, String> {
-        let said = |what: &dyn std::fmt::Display| format!("{}: {what}", path.display());
-        let encoded = pem::revocation_lists(path).map_err(|fault| fault.to_string())?;
-        let parsed_authorities = parsed(authorities);
+    pub fn read(path: &Path, ca_certificates: &[CertificateDer<'_>]) -> Result<Self, String> {
+        let with_path = |problem: &dyn std::fmt::Display| format!("{}: {problem}", path.display());
+        let der_lists = pem::revocation_lists(path).map_err(|error| error.to_string())?;
+        let cas = parsed(ca_certificates);
         let mut lists = Vec::new();
-        for encoded in &encoded {
-            let (_, list) = CertificateRevocationList::from_der(encoded)
-                .map_err(|_| said(&"contains something that is not a revocation list"))?;
+        for der in &der_lists {
+            let (_, list) = CertificateRevocationList::from_der(der)
+                .map_err(|_| with_path(&"contains something that is not a revocation list"))?;
             let issuer = list.issuer();
-            let mut namesakes = parsed_authorities
-                .iter()
-                .filter(|authority| authority.subject() == issuer)
-                .peekable();
+            let mut matching_cas = cas.iter().filter(|ca| ca.subject() == issuer).peekable();
             // The list of an unknown CA cannot be verified here, because only peers present that CA's
             // certificate.
-            if namesakes.peek().is_some()
-                && !namesakes.any(|authority| is_list_signed(&list, authority.public_key()))
+            if matching_cas.peek().is_some() && !matching_cas.any(|ca| is_list_signed(&list, ca.public_key()))
             {
-                return Err(said(&format_args!(
+                return Err(with_path(&format_args!(
                     "the list of {issuer} is not signed by the CA of that name"
                 )));
             }
-            let content = OwnedCertRevocationList::from_der(encoded)
-                .map_err(|error| said(&format_args!("the list of {issuer} is not supported: {error}")))?;
-            lists.push((list, encoded, content));
+            let content = OwnedCertRevocationList::from_der(der).map_err(|error| {
+                with_path(&format_args!("the list of {issuer} is not supported: {error}"))
+            })?;
+            lists.push((list, der, content));
         }
         lists.sort_by_key(|(list, ..)| std::cmp::Reverse(list.last_update()));
-        let mut remarks = Vec::new();
-        for authority in &parsed_authorities {
-            let name = authority.subject();
-            let of_its_name = || lists.iter().filter(|(list, ..)| list.issuer() == name);
-            let newest = of_its_name().find(|(list, ..)| is_list_signed(list, authority.public_key()));
-            let remark = match newest {
-                None if of_its_name().next().is_some() => said(&format_args!(
+        let mut warnings = Vec::new();
+        for ca in &cas {
+            let name = ca.subject();
+            let ca_lists = || lists.iter().filter(|(list, ..)| list.issuer() == name);
+            let newest = ca_lists().find(|(list, ..)| is_list_signed(list, ca.public_key()));
+            let warning = match newest {
+                None if ca_lists().next().is_some() => with_path(&format_args!(
                     "has no list for one of the keys of {name}, so none of that key's certificates count \
                      as revoked"
                 )),
-                None => said(&format_args!(
+                None => with_path(&format_args!(
                     "has no list of {name}, so none of its certificates count as revoked"
                 )),
                 Some((list, ..)) if list.next_update().is_some_and(|next| next < ASN1Time::now()) => {
-                    said(&format_args!(
+                    with_path(&format_args!(
                         "the list of {name} is out of date; it still applies, but newer revocations are \
                          unknown"
                     ))
                 }
                 Some(_) => continue,
             };
-            if !remarks.contains(&remark) {
-                remarks.push(remark);
+            if !warnings.contains(&warning) {
+                warnings.push(warning);
             }
         }
         let next_updates = lists.iter().filter_map(|(list, ..)| list.next_update());
         let expires = next_updates.min().map(to_system_time);
-        let lists = lists.into_iter().map(|(list, encoded, content)| List {
-            encoded: encoded.clone(),
+        let lists = lists.into_iter().map(|(list, der, content)| List {
+            encoded: der.clone(),
             issuer: list.issuer().as_raw().to_vec(),
             content: content.into(),
         });
         Ok(Self {
             lists: lists.collect(),
-            authorities: authorities
-                .iter()
-                .map(|authority| authority.clone().into_owned())
-                .collect(),
+            authorities: ca_certificates.iter().map(|ca| ca.clone().into_owned()).collect(),
             expires,
-            remarks,
+            remarks: warnings,
         })
     }
 
@@ -136,39 +130,39 @@ impl RevocationLists {
         if self.lists.is_empty() {
             return false;
         }
-        let shown = parsed(iter::once(end_entity).chain(intermediates));
-        shown
+        let chain = parsed(iter::once(end_entity).chain(intermediates));
+        chain
             .iter()
-            .any(|certificate| self.is_certificate_revoked(certificate, &shown))
+            .any(|certificate| self.is_certificate_revoked(certificate, &chain))
     }
 
     fn is_certificate_revoked(
         &self,
         certificate: &X509Certificate<'_>,
-        shown: &[X509Certificate<'_>],
+        chain: &[X509Certificate<'_>],
     ) -> bool {
         let issuer = certificate.issuer().as_raw();
-        let of_its_issuer = || self.lists.iter().filter(|list| list.issuer == issuer);
+        let issuer_lists = || self.lists.iter().filter(|list| list.issuer == issuer);
         // Skip the signature checks unless a list has the serial number.
-        if !of_its_issuer().any(|list| list.contains_serial(certificate)) {
+        if !issuer_lists().any(|list| list.contains_serial(certificate)) {
             return false;
         }
-        if shown.len() > CHAIN_LENGTH_MAX {
+        if chain.len() > CHAIN_LENGTH_MAX {
             return true;
         }
-        let authorities = parsed(self.authorities.iter());
-        let keys: Vec<_> = authorities
+        let cas = parsed(self.authorities.iter());
+        let keys: Vec<_> = cas
             .iter()
-            .chain(shown)
-            .filter(|authority| authority.subject().as_raw() == issuer)
-            .map(|authority| authority.public_key())
+            .chain(chain)
+            .filter(|ca| ca.subject().as_raw() == issuer)
+            .map(|ca| ca.public_key())
             .filter(|key| {
-                let verified = certificate.verify_signature(Some(key));
-                is_signed(&verified, &certificate.signature_algorithm, key)
+                let verify_result = certificate.verify_signature(Some(key));
+                is_signed(&verify_result, &certificate.signature_algorithm, key)
             })
             .collect();
         let mut scopes = BTreeSet::new();
-        of_its_issuer()
+        issuer_lists()
             .filter(|list| keys.is_empty() || keys.iter().any(|key| list.is_signed_by(key)))
             // Only the newest list of each scope applies.
             .any(|list| {
@@ -210,7 +204,7 @@ fn is_list_signed(list: &CertificateRevocationList<'_>, key: &SubjectPublicKeyIn
 /// Interprets the result of a signature check. A signature with an unsupported algorithm is accepted, unless
 /// it does not match the key's type.
 fn is_signed(
-    verified: &Result<(), X509Error>,
+    verify_result: &Result<(), X509Error>,
     algorithm: &AlgorithmIdentifier<'_>,
     key: &SubjectPublicKeyInfo<'_>,
 ) -> bool {
@@ -218,7 +212,7 @@ fn is_signed(
         // ansi-X9-62: its keys and its signatures.
         algorithm.algorithm.to_id_string().starts_with("1.2.840.10045.")
     };
-    match verified {
+    match verify_result {
         Ok(()) => true,
         Err(X509Error::SignatureVerificationError) => false,
         Err(_) => is_elliptic(algorithm) == is_elliptic(&key.algorithm),
@@ -290,19 +284,19 @@ mod tests {
         let (old, new) = (list(&ours, 2020), list(&ours, 2200));
         let both = format!("{}{}", old.pem().unwrap(), new.pem().unwrap());
 
-        let found = read(both.as_bytes(), &[&ours]).unwrap();
+        let lists = read(both.as_bytes(), &[&ours]).unwrap();
         // The newest list is first.
-        assert_eq!((found.lists.len(), &*found.lists[0].encoded), (2, &**new.der()));
-        assert_eq!(found.remarks, Vec::<String>::new());
+        assert_eq!((lists.lists.len(), &*lists.lists[0].encoded), (2, &**new.der()));
+        assert_eq!(lists.remarks, Vec::<String>::new());
         assert_eq!(read(new.der(), &[&ours]).unwrap().lists.len(), 1);
 
-        let found = read(old.pem().unwrap().as_bytes(), &[&ours, &other]).unwrap();
-        let remarks = found.remarks.join("\n");
+        let lists = read(old.pem().unwrap().as_bytes(), &[&ours, &other]).unwrap();
+        let remarks = lists.remarks.join("\n");
         assert!(
             remarks.contains("CN=ours is out of date") && remarks.contains("no list of CN=other"),
             "{remarks}"
         );
-        assert!(found.expires.unwrap() < SystemTime::now());
+        assert!(lists.expires.unwrap() < SystemTime::now());
 
         for (content, reason) in [
             (&b""[..], "holds no revocation list"),
@@ -400,9 +394,9 @@ mod tests {
             (&new, 2, 7, true),
         ] {
             let intermediate = issued(&root, "between", between, issuer.key());
-            let shown = issued(issuer, "somebody", serial, &key);
+            let certificate = issued(issuer, "somebody", serial, &key);
             assert_eq!(
-                lists.is_revoked(&shown, &[intermediate]),
+                lists.is_revoked(&certificate, &[intermediate]),
                 is_revoked,
                 "{serial} {between}"
             );

@@ -86,12 +86,12 @@ pub(crate) async fn send(
         tracing::warn!(peer = %target.name, %reason, "failed to send a snapshot; retrying");
     }
     drop(conversation);
-    let refusal = rejection_in(&error);
-    if let Some(RequestRejection::SnapshotDisproved(_)) = refusal {
+    let rejection = rejection_in(&error);
+    if let Some(RequestRejection::SnapshotDisproved(_)) = rejection {
         transport.host.snapshot_disproved();
         diagnose_rejected_snapshot(transport, meta, data).await;
     }
-    if let Some(RequestRejection::SnapshotDisproved(_) | RequestRejection::Snapshot(_)) = refusal {
+    if let Some(RequestRejection::SnapshotDisproved(_) | RequestRejection::Snapshot(_)) = rejection {
         tokio::time::sleep(REJECTION_BACKOFF).await;
     }
     Err(unreachable(error))
@@ -174,9 +174,9 @@ impl SnapshotSender {
             limit: ChunkSizer::minimum(WINDOW_BYTES),
             used_bytes: 0,
         });
-        let (in_flight, mut unanswered) = mpsc::channel::<InFlightChunk>(WINDOW_CHUNKS);
-        let mut acknowledging = pin!(async {
-            while let Some(chunk) = unanswered.recv().await {
+        let (in_flight, mut pending_chunks) = mpsc::channel::<InFlightChunk>(WINDOW_CHUNKS);
+        let mut ack_loop = pin!(async {
+            while let Some(chunk) = pending_chunks.recv().await {
                 read_response(reader, in_force, deadline).await?;
                 window.send_modify(|window| {
                     window.used_bytes -= chunk.bytes;
@@ -190,15 +190,15 @@ impl SnapshotSender {
             io::Result::Ok(())
         });
         // Only the end of `write_chunks` closes the channel, so until then the first branch can only fail.
-        let written = tokio::select! {
+        let write_result = tokio::select! {
             biased;
-            Err(error) = &mut acknowledging => return Err(error),
-            written = write_chunks(writer, data, &window, in_flight, deadline) => written,
+            Err(error) = &mut ack_loop => return Err(error),
+            write_result = write_chunks(writer, data, &window, in_flight, deadline) => write_result,
         };
-        match written {
-            Ok(digest) => acknowledging.await.map(|()| digest),
+        match write_result {
+            Ok(digest) => ack_loop.await.map(|()| digest),
             // A follower that rejects a chunk closes the connection, so a write can fail before its reason is read.
-            Err(error) => match timeout(REJECTION_WAIT, acknowledging).await {
+            Err(error) => match timeout(REJECTION_WAIT, ack_loop).await {
                 Ok(Err(response)) if rejection_in(&response).is_some() => Err(response),
                 _ => Err(error),
             },
@@ -226,13 +226,13 @@ async fn write_chunks(
         Runtime::spawn_blocking(move || (chunks.next_chunk(bytes_max), chunks))
     };
     let mut changes = window.subscribe();
-    let mut reading = read_ahead(SnapshotChunks::new(data));
+    let mut pending_read = read_ahead(SnapshotChunks::new(data));
     loop {
-        let (chunk, chunks) = reading.await?;
+        let (chunk, chunks) = pending_read.await?;
         let Some((chunk, checksum)) = chunk? else {
             return Ok(chunks.finish());
         };
-        reading = read_ahead(chunks);
+        pending_read = read_ahead(chunks);
         let bytes = chunk.len();
         let fits =
             |window: &Window| window.used_bytes == 0 || window.used_bytes + bytes <= window.limit.bytes();
@@ -267,15 +267,15 @@ async fn write_frame(
 /// Reads the response to one frame. Each `Working` response resets the timeout.
 async fn read_response(
     reader: &mut Reader,
-    in_force: &CertificateValidity,
+    validity: &CertificateValidity,
     deadline: Duration,
 ) -> io::Result<SnapshotFrameResponse> {
     loop {
-        let response = reader.read_while_valid::<SnapshotFrameResponse>(in_force);
+        let response = reader.read_while_valid::<SnapshotFrameResponse>(validity);
         match timeout(deadline, response).await??.0 {
             SnapshotFrameResponse::Working => {}
-            SnapshotFrameResponse::Refused(refusal) => return Err(io::Error::other(refusal)),
-            answer => return Ok(answer),
+            SnapshotFrameResponse::Refused(rejection) => return Err(io::Error::other(rejection)),
+            response => return Ok(response),
         }
     }
 }
@@ -392,11 +392,11 @@ mod tests {
         let (far_read, far_write) = split(far);
         let (end_read, end_write) = split(link_end);
         let mut sender = sender_over(near);
-        let mut taken = 0;
+        let mut received_bytes = 0;
         let take = async {
             let (mut reader, mut writer) = (FrameReader::new(far_read), FrameWriter::new(far_write));
             loop {
-                taken += reader.read::<SnapshotFrame>().await?.1.len();
+                received_bytes += reader.read::<SnapshotFrame>().await?.1.len();
                 writer.write(&SnapshotFrameResponse::Continue, &[]).await?;
                 writer.flush().await?;
             }
@@ -407,7 +407,7 @@ mod tests {
             () = copy_at_rate(link_read, end_write, bytes_per_s) => Err(io::ErrorKind::BrokenPipe.into()),
             () = copy_at_rate(end_read, link_write, u32::MAX) => Err(io::ErrorKind::BrokenPipe.into()),
         };
-        sent.map(|()| taken)
+        sent.map(|()| received_bytes)
     }
 
     /// Sends a snapshot to a follower that acknowledges each chunk one round trip after it was sent.
@@ -491,8 +491,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_file_arrives_over_a_slow_link() {
         for bytes_per_s in [8_000, 100_000, 100_000_000] {
-            let taken = send_over(bytes_per_s).await;
-            assert_eq!(taken.ok(), Some(3 * CHUNK_BYTES), "{bytes_per_s} bytes a second");
+            let received_bytes = send_over(bytes_per_s).await;
+            assert_eq!(
+                received_bytes.ok(),
+                Some(3 * CHUNK_BYTES),
+                "{bytes_per_s} bytes a second"
+            );
         }
     }
 

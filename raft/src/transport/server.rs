@@ -48,21 +48,22 @@ const CAPACITY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Accepts connections until the transport stops.
 pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Listener>) {
     let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut strangers = PendingHandshakes::default();
+    let mut handshakes = PendingHandshakes::default();
     loop {
         match listener.accept().await {
             Ok(incoming) => {
-                let (serving, connections) = (Arc::clone(&transport), Arc::clone(&connections));
-                let displaced = strangers.admit();
+                let (task_transport, connections) = (Arc::clone(&transport), Arc::clone(&connections));
+                let eviction = handshakes.admit();
                 transport.spawn(async move {
                     let from = incoming.from.clone();
-                    let (lane, connection) = match greet(&serving, incoming, displaced).await {
-                        Ok(greeted) => greeted,
-                        Err(fault) => return log_rejection(&from, &fault),
+                    let (lane, connection) = match greet(&task_transport, incoming, eviction).await {
+                        Ok(lane_and_connection) => lane_and_connection,
+                        Err(error) => return log_rejection(&from, &error),
                     };
                     let peer = connection.peer.name.clone();
-                    if let Err(fault) = serve_connection(&serving, lane, connection, connections).await {
-                        tracing::info!(%from, peer, reason = %fault, "a node's connection ended");
+                    if let Err(error) = serve_connection(&task_transport, lane, connection, connections).await
+                    {
+                        tracing::info!(%from, peer, reason = %error, "a node's connection ended");
                     }
                 });
             }
@@ -79,10 +80,10 @@ pub(crate) async fn serve(transport: Arc<Transport>, mut listener: Box<dyn Liste
 static LOG_THROTTLE: LogThrottleByKind = LogThrottleByKind::new();
 
 /// Logs why a connection was rejected. Unauthenticated ones get at most one line per minute and kind.
-fn log_rejection(from: &str, fault: &ConnectError) {
-    let kind = match fault {
+fn log_rejection(from: &str, error: &ConnectError) {
+    let kind = match error {
         ConnectError::Refused { .. } | ConnectError::RefusedBy { .. } => {
-            tracing::warn!(%from, reason = %fault, "a node's connection was refused");
+            tracing::warn!(%from, reason = %error, "a node's connection was refused");
             return;
         }
         ConnectError::Certificate(_) | ConnectError::OtherNode { .. } => "certificate",
@@ -92,12 +93,12 @@ fn log_rejection(from: &str, fault: &ConnectError) {
     };
     match LOG_THROTTLE.count(kind, Instant::now()) {
         Some(times) if kind == "certificate" => {
-            tracing::warn!(%from, reason = %fault, times, "a certificate was refused: it is not a valid node certificate of this cluster");
+            tracing::warn!(%from, reason = %error, times, "a certificate was refused: it is not a valid node certificate of this cluster");
         }
         Some(times) => {
-            tracing::info!(%from, reason = %fault, times, "a connection ended before it authenticated as a node");
+            tracing::info!(%from, reason = %error, times, "a connection ended before it authenticated as a node");
         }
-        None => tracing::debug!(%from, reason = %fault, "a connection was rejected"),
+        None => tracing::debug!(%from, reason = %error, "a connection was rejected"),
     }
 }
 
@@ -112,26 +113,26 @@ impl PendingHandshakes {
     /// the greeting.
     fn admit(&mut self) -> oneshot::Receiver<()> {
         if self.here.len() >= PENDING_HANDSHAKES_MAX {
-            self.here.retain(|stranger| !stranger.is_closed());
+            self.here.retain(|sender| !sender.is_closed());
         }
         if self.here.len() >= PENDING_HANDSHAKES_MAX {
             self.here.pop_front();
         }
-        let (stays, displaced) = oneshot::channel();
-        self.here.push_back(stays);
-        displaced
+        let (sender, eviction) = oneshot::channel();
+        self.here.push_back(sender);
+        eviction
     }
 }
 
 async fn greet(
     transport: &Arc<Transport>,
     incoming: Incoming,
-    displaced: oneshot::Receiver<()>,
+    eviction: oneshot::Receiver<()>,
 ) -> Result<(Lane, Connection), ConnectError> {
     tokio::select! {
         biased;
         accepted = accept(transport, incoming) => accepted,
-        _ = displaced => Err(ConnectError::Displaced),
+        _ = eviction => Err(ConnectError::Displaced),
     }
 }
 
@@ -141,16 +142,16 @@ async fn serve_connection(
     connection: Connection,
     connections: Arc<Semaphore>,
 ) -> Result<(), ConnectError> {
-    let _place = connections
+    let _permit = connections
         .try_acquire_owned()
         .map_err(|_| ConnectError::TooMany)?;
     tracing::debug!(peer = %connection.peer.name, ?lane, "a node connected");
-    let served = match lane {
+    let outcome = match lane {
         Lane::Control | Lane::Service => serve_requests(transport, connection).await,
         Lane::Append => serve_appends(transport, connection).await,
         Lane::Snapshot => receiving_snapshot::receive(transport, connection).await,
     };
-    match served {
+    match outcome {
         Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => Err(error.into()),
         _ => Ok(()),
     }
@@ -164,39 +165,40 @@ async fn serve_requests(transport: &Arc<Transport>, connection: Connection) -> i
         in_force,
     } = connection;
     let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
-    let (answered, answers) = mpsc::channel(REQUESTS_MAX);
+    let (response_sender, responses) = mpsc::channel(REQUESTS_MAX);
     let read = async {
         loop {
             let (request, body) = reader.read_while_valid::<LinkRequest>(&in_force).await?;
             let permit = wait_for_capacity(Arc::clone(&requests).acquire_owned()).await?;
-            let (serving, peer, answered) = (Arc::clone(transport), peer.clone(), answered.clone());
+            let (task_transport, peer, response_sender) =
+                (Arc::clone(transport), peer.clone(), response_sender.clone());
             transport.spawn(async move {
-                let (reply, body) = handle_request(&serving, peer, request.question, body).await;
-                let answer = LinkResponse {
+                let (reply, body) = handle_request(&task_transport, peer, request.question, body).await;
+                let response = LinkResponse {
                     id: request.id,
                     reply,
                 };
                 // The connection may be gone.
-                let _ = answered.send((answer, body, permit)).await;
+                let _ = response_sender.send((response, body, permit)).await;
             });
         }
     };
     tokio::select! {
         biased;
-        ended = write_responses(writer, answers) => ended,
-        ended = read => ended,
+        outcome = write_responses(writer, responses) => outcome,
+        outcome = read => outcome,
     }
 }
 
 async fn write_responses(
     mut writer: Writer,
-    mut answers: mpsc::Receiver<(LinkResponse, Bytes, OwnedSemaphorePermit)>,
+    mut responses: mpsc::Receiver<(LinkResponse, Bytes, OwnedSemaphorePermit)>,
 ) -> io::Result<()> {
-    while let Some(first) = answers.recv().await {
+    while let Some(first) = responses.recv().await {
         let mut next = Some(first);
-        while let Some((answer, body, _permit)) = next {
-            writer.write(&answer, &[body]).await?;
-            next = answers.try_recv().ok();
+        while let Some((response, body, _permit)) = next {
+            writer.write(&response, &[body]).await?;
+            next = responses.try_recv().ok();
         }
         writer.flush().await?;
     }
@@ -218,8 +220,8 @@ async fn handle_request(
             };
         }
         RequestMessage::Formation(request) => {
-            let answer = Arc::clone(host).form(peer, request).await;
-            return (ResponseMessage::Formation(answer), Bytes::new());
+            let response = Arc::clone(host).form(peer, request).await;
+            return (ResponseMessage::Formation(response), Bytes::new());
         }
         _ => {}
     }
@@ -237,7 +239,7 @@ async fn handle_raft_request(
     raft: &Endpoint,
     question: RequestMessage,
 ) -> Result<ResponseMessage, RequestRejection> {
-    let in_own_name = |node: u64| {
+    let check_sender = |node: u64| {
         if node == peer.0 {
             Ok(())
         } else {
@@ -246,51 +248,56 @@ async fn handle_raft_request(
     };
     // A removed node may not stand for election. It may still send appends: a leader that removes itself must
     // replicate that entry, and only a quorum can make it leader.
-    let stands = |node: u64| {
-        in_own_name(node)?;
+    let check_candidate = |node: u64| {
+        check_sender(node)?;
         if transport.host.was_removed(peer) {
             return Err(RequestRejection::Removed);
         }
         Ok(())
     };
-    let stopping = |_| RequestRejection::Stopping;
+    let stopping_rejection = |_| RequestRejection::Stopping;
     Ok(match question {
         RequestMessage::Vote(ballot) => {
-            stands(ballot.vote.node)?;
+            check_candidate(ballot.vote.node)?;
             // A candidate has stored its vote before it asks for another's.
             transport.acknowledged.record_vote(peer, ballot.vote.term);
-            ResponseMessage::Vote(raft.vote(ballot.into()).await.map_err(stopping)?.into())
+            ResponseMessage::Vote(raft.vote(ballot.into()).await.map_err(stopping_rejection)?.into())
         }
         RequestMessage::PreVote(ballot) => {
-            stands(ballot.vote.node)?;
-            ResponseMessage::Vote(raft.pre_vote(ballot.into()).await.map_err(stopping)?.into())
+            check_candidate(ballot.vote.node)?;
+            ResponseMessage::Vote(
+                raft.pre_vote(ballot.into())
+                    .await
+                    .map_err(stopping_rejection)?
+                    .into(),
+            )
         }
         RequestMessage::Heartbeat(append) => {
-            in_own_name(append.vote.node)?;
+            check_sender(append.vote.node)?;
             if !append.entries.is_empty() {
                 return Err(RequestRejection::Malformed);
             }
             let request = append
                 .into_request(Bytes::new())
                 .map_err(|_| RequestRejection::Malformed)?;
-            let outcome = raft.heartbeat(request).await.map_err(stopping)?;
+            let outcome = raft.heartbeat(request).await.map_err(stopping_rejection)?;
             ResponseMessage::Heartbeat {
                 outcome,
                 out_of_space: transport.host.out_of_space(),
             }
         }
         RequestMessage::TransferLeader(transfer) => {
-            in_own_name(transfer.from.node)?;
-            let to_this = transport
+            check_sender(transfer.from.node)?;
+            let is_to_this_node = transport
                 .host
                 .incarnation()
                 .is_some_and(|(_, raft_id)| raft_id.0 == transfer.to);
-            if to_this && !transport.host.may_lead() {
+            if is_to_this_node && !transport.host.may_lead() {
                 return Err(RequestRejection::MayNotLead);
             }
             let Transfer { from, to, last_log } = transfer;
             let request = TransferLeaderRequest::new(from.into(), to, last_log.map(LogId::from));
-            let response = raft.transfer(request).await.map_err(stopping)?;
+            let response = raft.transfer(request).await.map_err(stopping_rejection)?;
             ResponseMessage::TransferLeader(response.map_err(Into::into))
         }
         RequestMessage::Service | RequestMessage::Formation(_) => return Err(RequestRejection::Malformed),
@@ -321,9 +328,9 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
         return Err(io::Error::other("a node without a Raft ID cannot send entries"));
     };
     let window = Arc::new(Semaphore::new(APPEND_BYTES));
-    let (outgoing, going) = mpsc::channel(4);
+    let (outgoing, responses) = mpsc::channel(4);
     let read = async {
-        let mut present = None::<AppendSession>;
+        let mut current_session = None::<AppendSession>;
         loop {
             let (AppendFrame { session, append }, body) =
                 reader.read_while_valid::<AppendFrame>(&in_force).await?;
@@ -332,26 +339,45 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
                     "an append names a different leader than its sender",
                 ));
             }
-            if present.as_ref().is_none_or(|present| present.session != session) {
+            if current_session
+                .as_ref()
+                .is_none_or(|current| current.session != session)
+            {
                 let Some(raft) = transport.host.raft() else {
-                    let refusal = RequestRejection::Unformed;
-                    send(&outgoing, AppendResponse::Refused { session, refusal }).await?;
+                    let rejection = RequestRejection::Unformed;
+                    send(
+                        &outgoing,
+                        AppendResponse::Refused {
+                            session,
+                            refusal: rejection,
+                        },
+                    )
+                    .await?;
                     continue;
                 };
-                let (started, outcomes) = AppendSession::start(session, &raft, &window);
-                present = Some(started);
+                let (new_session, outcomes) = AppendSession::start(session, &raft, &window);
+                current_session = Some(new_session);
                 send(&outgoing, outcomes).await?;
             }
-            let Some(open) = &mut present else { continue };
-            if let Some(refusal) = open.append(transport, append, body, &window).await? {
-                send(&outgoing, AppendResponse::Refused { session, refusal }).await?;
+            let Some(open) = &mut current_session else {
+                continue;
+            };
+            if let Some(rejection) = open.append(transport, append, body, &window).await? {
+                send(
+                    &outgoing,
+                    AppendResponse::Refused {
+                        session,
+                        refusal: rejection,
+                    },
+                )
+                .await?;
             }
         }
     };
     tokio::select! {
         biased;
-        ended = write_outcomes(writer, going) => ended,
-        ended = read => ended,
+        outcome = write_outcomes(writer, responses) => outcome,
+        outcome = read => outcome,
     }
 }
 
@@ -360,9 +386,9 @@ async fn send(outgoing: &mpsc::Sender<AppendResponse>, message: AppendResponse) 
 }
 
 /// Waits for a permit or a queue slot, up to [`CAPACITY_TIMEOUT`].
-async fn wait_for_capacity<T, E>(waiting: impl Future<Output = Result<T, E>>) -> io::Result<T> {
-    match timeout(CAPACITY_TIMEOUT, waiting).await {
-        Ok(Ok(room)) => Ok(room),
+async fn wait_for_capacity<T, E>(operation: impl Future<Output = Result<T, E>>) -> io::Result<T> {
+    match timeout(CAPACITY_TIMEOUT, operation).await {
+        Ok(Ok(output)) => Ok(output),
         Ok(Err(_)) => Err(io::ErrorKind::BrokenPipe.into()),
         Err(_) => Err(io::Error::new(
             io::ErrorKind::TimedOut,
@@ -388,14 +414,14 @@ struct Input {
 
 impl AppendSession {
     fn start(session: u64, raft: &Endpoint, window: &Arc<Semaphore>) -> (Self, AppendResponse) {
-        let (requests, mut requested) = mpsc::channel(1);
+        let (requests, mut request_receiver) = mpsc::channel(1);
         // Effectively bounded, because each element holds a permit of the window.
-        let (sized, sizes) = mpsc::unbounded_channel();
-        let requested = futures::stream::poll_fn(move |context| requested.poll_recv(context));
-        let outcomes = raft.append(requested.boxed());
+        let (size_sender, sizes) = mpsc::unbounded_channel();
+        let request_stream = futures::stream::poll_fn(move |context| request_receiver.poll_recv(context));
+        let outcomes = raft.append(request_stream.boxed());
         let input = Some(Input {
             requests,
-            sizes: sized,
+            sizes: size_sender,
         });
         let outgoing = AppendResponse::Session {
             session,
@@ -416,19 +442,19 @@ impl AppendSession {
     ) -> io::Result<Option<RequestRejection>> {
         let Some(input) = &self.input else { return Ok(None) };
         let bytes = body.len().clamp(1, APPEND_BYTES) as u32;
-        let draining = append.draining;
+        let is_draining = append.draining;
         let request = append.into_request(body)?;
-        if !request.entries.is_empty() && !transport.host.admits(&request, draining) {
+        if !request.entries.is_empty() && !transport.host.admits(&request, is_draining) {
             self.input = None;
             return Ok(Some(RequestRejection::NoSpace));
         }
         let permit = wait_for_capacity(Arc::clone(window).acquire_many_owned(bytes)).await?;
-        let handed_on = input.sizes.send(permit).is_ok()
+        let is_forwarded = input.sizes.send(permit).is_ok()
             && match wait_for_capacity(input.requests.send(request)).await {
                 Err(error) if error.kind() == io::ErrorKind::TimedOut => return Err(error),
-                handed_on => handed_on.is_ok(),
+                send_result => send_result.is_ok(),
             };
-        if !handed_on {
+        if !is_forwarded {
             self.input = None;
         }
         Ok(None)
@@ -460,8 +486,8 @@ async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<AppendR
     Ok(())
 }
 
-async fn write_outcome(writer: &mut Writer, answer: AppendFrameResponse) -> io::Result<()> {
-    writer.write(&answer, &[]).await?;
+async fn write_outcome(writer: &mut Writer, response: AppendFrameResponse) -> io::Result<()> {
+    writer.write(&response, &[]).await?;
     writer.flush().await
 }
 

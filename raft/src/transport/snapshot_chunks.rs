@@ -39,14 +39,15 @@ impl SnapshotChunks {
     /// Returns up to `bytes_max` of the current file with their checksum, or `None` after the last file. A file
     /// that does not match its checksum marks the snapshot as corrupt.
     pub(super) fn next_chunk(&mut self, bytes_max: usize) -> io::Result<Option<(Bytes, u32)>> {
-        while let Some(recorded) = self.data.files().get(self.position) {
+        while let Some(recorded_file) = self.data.files().get(self.position) {
             let mut open = match self.open.take() {
                 Some(open) => open,
                 None => {
-                    self.digest.begin_file(&recorded.name, recorded.size_bytes);
+                    self.digest
+                        .begin_file(&recorded_file.name, recorded_file.size_bytes);
                     OpenFile {
-                        file: File::open(self.data.directory().join(&recorded.name))?,
-                        left_bytes: recorded.size_bytes,
+                        file: File::open(self.data.directory().join(&recorded_file.name))?,
+                        left_bytes: recorded_file.size_bytes,
                         crc32c: 0,
                     }
                 }
@@ -62,11 +63,11 @@ impl SnapshotChunks {
                 let checksum = crc32c::crc32c(&chunk);
                 return Ok(Some((self.buffers.share(chunk), checksum)));
             }
-            if open.crc32c != recorded.crc32c {
-                self.data.report_damage(&recorded.name);
+            if open.crc32c != recorded_file.crc32c {
+                self.data.report_damage(&recorded_file.name);
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    format!("the snapshot's file {} is damaged", recorded.name),
+                    format!("the snapshot's file {} is damaged", recorded_file.name),
                 ));
             }
             self.position += 1;

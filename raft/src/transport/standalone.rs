@@ -51,17 +51,17 @@ impl StandalonePeer {
         name: &str,
         address: &str,
     ) -> io::Result<StandaloneConnection> {
-        let connecting = async {
-            let dialed = network.dial(address).await.map_err(io::Error::other)?;
-            if dialed.node_name != name {
-                let certified = &dialed.node_name;
+        let handshake = async {
+            let stream = network.dial(address).await.map_err(io::Error::other)?;
+            if stream.node_name != name {
+                let certified_name = &stream.node_name;
                 return Err(io::Error::other(format!(
-                    "the certificate belongs to node {certified:?}"
+                    "the certificate belongs to node {certified_name:?}"
                 )));
             }
-            self.greet(dialed, Some(Lane::Service)).await
+            self.greet(stream, Some(Lane::Service)).await
         };
-        timeout(CONNECT_TIMEOUT, connecting).await?
+        timeout(CONNECT_TIMEOUT, handshake).await?
     }
 
     /// Passes the peer requests that arrive at `listener` to `service`, until the future is dropped.
@@ -80,14 +80,14 @@ impl StandalonePeer {
     }
 
     async fn serve_connection(self, incoming: Incoming, service: Arc<dyn PeerService>) -> io::Result<()> {
-        let accepted = timeout(CONNECT_TIMEOUT, incoming.proving).await?;
-        let accepted = accepted.map_err(io::Error::other)?;
+        let stream = timeout(CONNECT_TIMEOUT, incoming.proving).await?;
+        let stream = stream.map_err(io::Error::other)?;
         let peer = Peer {
-            name: accepted.node_name.clone(),
+            name: stream.node_name.clone(),
             raft_id: None,
             address: incoming.from,
         };
-        let mut connection = timeout(CONNECT_TIMEOUT, self.greet(accepted, None)).await??;
+        let mut connection = timeout(CONNECT_TIMEOUT, self.greet(stream, None)).await??;
         loop {
             let (request, body) = timeout(IDLE_TIMEOUT, connection.reader.read::<LinkRequest>()).await??;
             let (reply, body) = match request.question {

@@ -138,11 +138,15 @@ impl NodeTls {
     ///
     /// # Errors
     /// The error says which file is unusable, and why.
-    pub fn load(files: TlsFiles, own: CertifiedName) -> Result<Self, CertificateLoadError> {
-        let current = TlsConfigs::load(&files, &own)?;
+    pub fn load(files: TlsFiles, local_name: CertifiedName) -> Result<Self, CertificateLoadError> {
+        let current = TlsConfigs::load(&files, &local_name)?;
         current.log_warnings();
         let current = RwLock::new(current);
-        Ok(Self { files, own, current })
+        Ok(Self {
+            files,
+            own: local_name,
+            current,
+        })
     }
 
     /// Reloads the files. Connections that were opened with the old ones are closed.
@@ -150,10 +154,10 @@ impl NodeTls {
     /// # Errors
     /// A file is unusable. The old certificates then stay in use.
     pub fn reload(&self) -> Result<(), CertificateLoadError> {
-        let loaded = TlsConfigs::load(&self.files, &self.own)?;
-        loaded.log_warnings();
+        let new_configs = TlsConfigs::load(&self.files, &self.own)?;
+        new_configs.log_warnings();
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        std::mem::replace(&mut *current, loaded).replaced.cancel();
+        std::mem::replace(&mut *current, new_configs).replaced.cancel();
         Ok(())
     }
 
@@ -193,8 +197,8 @@ pub fn placeholder_server_name() -> ServerName<'static> {
 /// # Errors
 /// Refuses a certificate without exactly one node's name, or whose name is malformed.
 pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName, CertifiedNameError> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
-    let names = parsed
+    let (_, x509) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
+    let names = x509
         .subject_alternative_name()
         .map_err(|_| CertifiedNameError::Malformed)?
         .ok_or(CertifiedNameError::Missing)?;
@@ -224,14 +228,14 @@ pub fn certified_name(certificate: &CertificateDer<'_>) -> Result<CertifiedName,
 
 /// The end of a certificate's validity period.
 fn expiry_time(certificate: &CertificateDer<'_>) -> Result<SystemTime, CertifiedNameError> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
-    let seconds = u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0);
+    let (_, x509) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
+    let seconds = u64::try_from(x509.validity().not_after.timestamp()).unwrap_or(0);
     Ok(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds))
 }
 
 fn public_key(certificate: &CertificateDer<'_>) -> Result<Vec<u8>, CertifiedNameError> {
-    let (_, parsed) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
-    Ok(parsed.public_key().raw.to_vec())
+    let (_, x509) = X509Certificate::from_der(certificate).map_err(|_| CertifiedNameError::Malformed)?;
+    Ok(x509.public_key().raw.to_vec())
 }
 
 fn certified_name_in(
@@ -289,56 +293,61 @@ impl TlsConfigs {
         let end_entity = chain
             .and_then(|chain| chain.first())
             .ok_or(CertifiedNameError::Missing)?;
-        let ends = expiry_time(end_entity)?;
+        let peer_expiry = expiry_time(end_entity)?;
         self.certificates.note_node_key(&public_key(end_entity)?);
-        let shown = self.certificates.in_use(
+        let use_guard = self.certificates.in_use(
             Fingerprint::of(end_entity),
             certified_name(end_entity)?.to_string(),
             CertificatePresenter::Node(peer.to_owned()),
-            ends,
+            peer_expiry,
         );
-        Ok(CertificateValidity::begin(&self.replaced, self.expires.min(ends)).unless_revoked(shown))
+        Ok(
+            CertificateValidity::begin(&self.replaced, self.expires.min(peer_expiry))
+                .unless_revoked(use_guard),
+        )
     }
 
     fn log_warnings(&self) {
-        for remark in &self.lists.remarks {
-            tracing::warn!("{remark}");
+        for warning in &self.lists.remarks {
+            tracing::warn!("{warning}");
         }
         metric_definitions::revocation_lists_expire("nodes", self.lists.expires);
     }
 
-    fn load(files: &TlsFiles, own: &CertifiedName) -> Result<Self, CertificateLoadError> {
+    fn load(files: &TlsFiles, local_name: &CertifiedName) -> Result<Self, CertificateLoadError> {
         let chain = pem::certificates(&files.certificate)?;
         let key = pem::private_key(&files.private_key)?;
-        let authorities = pem::certificates(&files.authority)?;
+        let ca_certificates = pem::certificates(&files.authority)?;
         let lists = files.revocations.lists.as_deref();
         let lists = lists.map_or_else(
             || Ok(RevocationLists::default()),
-            |path| RevocationLists::read(path, &authorities).map_err(CertificateLoadError::Lists),
+            |path| RevocationLists::read(path, &ca_certificates).map_err(CertificateLoadError::Lists),
         )?;
         let mut roots = RootCertStore::empty();
-        for authority in authorities {
-            roots.add(authority).map_err(|error| FileError {
+        for ca in ca_certificates {
+            roots.add(ca).map_err(|error| FileError {
                 path: files.authority.clone(),
                 line: None,
                 reason: error.to_string(),
             })?;
         }
-        let unusable = |reason: String| CertificateLoadError::Unusable {
+        let load_error = |reason: String| CertificateLoadError::Unusable {
             certificate: files.certificate.clone(),
             reason,
         };
-        let name = certified_name(&chain[0]).map_err(|fault| unusable(fault.to_string()))?;
-        if &name != own {
-            return Err(unusable(format!("it names {name}, but this node is {own}")));
+        let name = certified_name(&chain[0]).map_err(|error| load_error(error.to_string()))?;
+        if &name != local_name {
+            return Err(load_error(format!(
+                "it names {name}, but this node is {local_name}"
+            )));
         }
         let trust = Trust {
             roots: Arc::new(roots),
             lists,
             certificates: Arc::clone(&files.revocations.certificates),
-            cluster: own.cluster.clone(),
+            cluster: local_name.cluster.clone(),
         };
-        Self::build(chain, key, trust, files.is_alone).map_err(|error| unusable(describe_tls_error(&error)))
+        Self::build(chain, key, trust, files.is_alone).map_err(|error| load_error(describe_tls_error(&error)))
     }
 
     fn build(
@@ -359,15 +368,15 @@ impl TlsConfigs {
                 )
             )
         };
-        let as_server = nodes.verify_server_cert(
+        let server_check = nodes.verify_server_cert(
             &chain[0],
             &chain[1..],
             &placeholder_server_name(),
             &[],
             UnixTime::now(),
         );
-        let as_client = nodes.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
-        let flaw = match (as_server.map(drop), as_client.map(drop)) {
+        let client_check = nodes.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
+        let flaw = match (server_check.map(drop), client_check.map(drop)) {
             (Ok(()), Err(error)) if is_alone && is_for_one_use(&error) => Some(CertificateFlaw::OneUseAlone),
             (Err(error), _) | (_, Err(error)) if is_for_one_use(&error) => {
                 return Err(CertificateFlaw::OneUseAlone.into());
@@ -375,11 +384,11 @@ impl TlsConfigs {
             (Err(error), _) | (_, Err(error)) => return Err(error),
             (Ok(()), Ok(())) => None,
         };
-        let unnamed = |fault: CertifiedNameError| TlsError::General(fault.to_string());
-        let expires = expiry_time(&chain[0]).map_err(unnamed)?;
-        let name = certified_name(&chain[0]).map_err(unnamed)?.to_string();
-        certificates.note_node_key(&public_key(&chain[0]).map_err(unnamed)?);
-        let own = certificates.in_use(
+        let tls_error = |error: CertifiedNameError| TlsError::General(error.to_string());
+        let expires = expiry_time(&chain[0]).map_err(tls_error)?;
+        let name = certified_name(&chain[0]).map_err(tls_error)?.to_string();
+        certificates.note_node_key(&public_key(&chain[0]).map_err(tls_error)?);
+        let use_guard = certificates.in_use(
             Fingerprint::of(&chain[0]),
             name,
             CertificatePresenter::Itself,
@@ -406,7 +415,7 @@ impl TlsConfigs {
             lists,
             certificates,
             flaw,
-            _own: Arc::new(own),
+            _own: Arc::new(use_guard),
         })
     }
 }
@@ -452,8 +461,8 @@ impl NodeVerifier {
         }
         certified_name_in(end_entity, &self.trust.cluster)
             .map(drop)
-            .map_err(|fault| {
-                TlsError::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(fault))))
+            .map_err(|error| {
+                TlsError::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))))
             })
     }
 }
@@ -473,16 +482,16 @@ impl ServerCertVerifier for NodeVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let explained = |error| explain_error(end_entity, error);
-        let parsed = ParsedCertificate::try_from(end_entity).map_err(explained)?;
+        let explain = |error| explain_error(end_entity, error);
+        let certificate = ParsedCertificate::try_from(end_entity).map_err(explain)?;
         verify_server_cert_signed_by_trust_anchor(
-            &parsed,
+            &certificate,
             &self.trust.roots,
             intermediates,
             now,
             self.algorithms.all,
         )
-        .map_err(explained)?;
+        .map_err(explain)?;
         self.verify_presented(end_entity, intermediates)?;
         Ok(ServerCertVerified::assertion())
     }
@@ -521,12 +530,12 @@ impl ClientCertVerifier for NodeVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
-        let verified = self
+        let verification = self
             .chain
             .verify_client_cert(end_entity, intermediates, now)
             .map_err(|error| explain_error(end_entity, error))?;
         self.verify_presented(end_entity, intermediates)?;
-        Ok(verified)
+        Ok(verification)
     }
 
     fn verify_tls12_signature(

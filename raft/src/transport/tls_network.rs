@@ -45,11 +45,11 @@ pub fn over_tcp(tls: NodeTls, listener: net::TcpListener) -> io::Result<(TlsNetw
     listener.set_nonblocking(true)?;
     let listener = TcpListener::from_std(listener)?;
     let tls = Arc::new(tls);
-    let accepting = TlsListener {
+    let tls_listener = TlsListener {
         tls: Arc::clone(&tls),
         listener,
     };
-    Ok((TlsNetwork { tls }, accepting))
+    Ok((TlsNetwork { tls }, tls_listener))
 }
 
 impl TlsNetwork {
@@ -79,7 +79,7 @@ impl Network for TlsNetwork {
     }
 
     fn reload(&self) -> Result<(), String> {
-        self.tls.reload().map_err(|fault| fault.to_string())
+        self.tls.reload().map_err(|error| error.to_string())
     }
 
     fn expires(&self) -> Option<SystemTime> {
@@ -92,7 +92,7 @@ impl Listener for TlsListener {
         async {
             let (tcp, from) = self.listener.accept().await?;
             let tls = Arc::clone(&self.tls);
-            let proving = async move {
+            let handshake = async move {
                 set_socket_options(&tcp)?;
                 let certificates = tls.current();
                 let tcp = BufReader::with_capacity(READ_BYTES, tcp);
@@ -105,7 +105,7 @@ impl Listener for TlsListener {
             };
             Ok(Incoming {
                 from: from.to_string(),
-                proving: proving.boxed(),
+                proving: handshake.boxed(),
             })
         }
         .boxed()

@@ -257,10 +257,10 @@ async fn a_lagging_follower_does_not_block_log_purging() {
         last = cluster.propose(&payload).await.position.index;
     }
     // With a large snapshot, a responding follower can make the log grow to four times the limit.
-    let held = |status: &RaftStatus| (last - status.purged_index.unwrap_or(0)) * ENTRY_BYTES;
+    let log_bytes = |status: &RaftStatus| (last - status.purged_index.unwrap_or(0)) * ENTRY_BYTES;
     cluster
         .wait(&cluster.leader().await, "a log within its limit", |status| {
-            held(status) < 4 * 300_000 + 200_000
+            log_bytes(status) < 4 * 300_000 + 200_000
         })
         .await;
     assert!(cluster.status(slow).applied_index < Some(last / 2));

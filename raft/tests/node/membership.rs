@@ -245,7 +245,7 @@ async fn reject_snapshot_once(bad_at_its_sender: bool) {
     let settled = |status: &RaftStatus| status.snapshot_index.is_some_and(|index| last - index < 20);
     cluster.wait(&leader, "its last snapshot", settled).await;
     let journal = cluster.node(&leader).journal.clone();
-    let taken = journal.checkpoints.load(Ordering::SeqCst);
+    let checkpoints_before = journal.checkpoints.load(Ordering::SeqCst);
     journal
         .disproves
         .store(u32::from(bad_at_its_sender), Ordering::SeqCst);
@@ -262,7 +262,7 @@ async fn reject_snapshot_once(bad_at_its_sender: bool) {
     cluster.wait_applied(&behind, last).await;
     assert_eq!(cluster.node(&behind).journal.proposals().len(), 100);
     assert_eq!(cluster.status(&behind).halted, None);
-    let taken_since = journal.checkpoints.load(Ordering::SeqCst) - taken;
+    let taken_since = journal.checkpoints.load(Ordering::SeqCst) - checkpoints_before;
     assert_eq!(taken_since, u32::from(bad_at_its_sender));
     cluster.stop().await;
 }

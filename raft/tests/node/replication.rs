@@ -193,11 +193,11 @@ async fn nodes_respond_to_each_others_calls() {
     let cluster = TestCluster::start_formed(3).await;
     let to = cluster.raft_id("n2");
     let caller = &cluster.node("n1").raft;
-    let answer = caller
+    let response = caller
         .call(to, Bytes::from_static(b"hello"), test_deadline())
         .await
         .unwrap();
-    assert_eq!(answer, "n1:hello");
+    assert_eq!(response, "n1:hello");
     cluster.stop().await;
 }
 

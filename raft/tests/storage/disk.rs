@@ -42,7 +42,7 @@ fn segments(directory: &Path) -> Vec<PathBuf> {
     let mut files: Vec<_> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
-        .filter(|path| path.extension().is_some_and(|found| found == "segment"))
+        .filter(|path| path.extension().is_some_and(|extension| extension == "segment"))
         .collect();
     files.sort();
     files

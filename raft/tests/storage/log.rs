@@ -184,8 +184,8 @@ async fn without_syncing_a_power_cut_loses_what_was_acknowledged() {
 #[tokio::test]
 async fn a_failed_sync_is_fatal_and_never_retried() {
     let engine = SimulatedEngine::default();
-    let (said, heard) = mpsc::channel();
-    let on_fatal = OnFatal::new(move |reason| said.send(reason.to_owned()).unwrap());
+    let (sender, receiver) = mpsc::channel();
+    let on_fatal = OnFatal::new(move |reason| sender.send(reason.to_owned()).unwrap());
     let failing = LogStoreOptions {
         on_fatal,
         ..options()
@@ -199,7 +199,7 @@ async fn a_failed_sync_is_fatal_and_never_retried() {
             .unwrap()
             .is_err()
     );
-    assert!(heard.recv().unwrap().contains("could not be written"));
+    assert!(receiver.recv().unwrap().contains("could not be written"));
     assert!(store.save_vote(&Vote::new(1, 1)).await.is_err());
     assert!(
         store
@@ -209,7 +209,7 @@ async fn a_failed_sync_is_fatal_and_never_retried() {
             .await
             .is_err()
     );
-    assert!(heard.try_recv().is_err(), "it is said once");
+    assert!(receiver.try_recv().is_err(), "it is said once");
     assert_eq!(engine.syncs(), 0);
 }
 
@@ -217,8 +217,8 @@ async fn a_failed_sync_is_fatal_and_never_retried() {
 async fn a_failed_sync_is_fatal_while_reclaiming_space() {
     let gated = GatedEngine::default();
     gated.open_gate();
-    let (said, heard) = mpsc::channel();
-    let on_fatal = OnFatal::new(move |reason| said.send(reason.to_owned()).unwrap());
+    let (sender, receiver) = mpsc::channel();
+    let on_fatal = OnFatal::new(move |reason| sender.send(reason.to_owned()).unwrap());
     let failing = LogStoreOptions {
         on_fatal,
         ..options()
@@ -230,7 +230,7 @@ async fn a_failed_sync_is_fatal_while_reclaiming_space() {
     store.purge(log_id).await.unwrap();
     gated.engine.fail_next_sync();
     assert!(store.reclaim().await.is_err());
-    assert!(heard.try_recv().unwrap().contains("could not be written"));
+    assert!(receiver.try_recv().unwrap().contains("could not be written"));
 }
 
 #[tokio::test]

@@ -66,8 +66,8 @@ async fn a_failed_flush_of_the_state_is_fatal_and_never_retried() {
     let folder = tempfile::tempdir().unwrap();
     let journal = Arc::new(Journal::default());
     journal.failing_flushes.store(1, Ordering::SeqCst);
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let telling = Arc::clone(&told);
+    let reasons = Arc::new(Mutex::new(Vec::new()));
+    let telling = Arc::clone(&reasons);
     let on_fatal = OnFatal::new(move |reason| telling.lock().unwrap().push(reason.to_owned()));
     let thread = StateMachineThread::start(journal.clone(), on_fatal).unwrap();
     let snapshots = SnapshotStore::open(folder.path()).unwrap();
@@ -79,7 +79,7 @@ async fn a_failed_flush_of_the_state_is_fatal_and_never_retried() {
     thread.flush().await.unwrap_err();
     assert_eq!(journal.flushes.load(Ordering::SeqCst), 1);
     assert_eq!(
-        *told.lock().unwrap(),
+        *reasons.lock().unwrap(),
         ["the state could not be made durable: the disk refuses"]
     );
     let entry = Ok((proposal(1, 1, "b"), None));

@@ -65,11 +65,11 @@ impl ShareAttempts {
 
     /// Returns the unseal progress for this key.
     pub fn unseal_progress(&self, key: &ShamirKeyInfo) -> ShareProgress {
-        let opening = lock(&self.opening);
-        let entering = opening.as_ref().filter(|entering| entering.key() == key);
-        let gathering = entering.map(ShareCollector::progress);
-        gathering
-            .filter(|gathering| gathering.progress > 0)
+        let attempt = lock(&self.opening);
+        let collector = attempt.as_ref().filter(|collector| collector.key() == key);
+        let progress = collector.map(ShareCollector::progress);
+        progress
+            .filter(|progress| progress.progress > 0)
             .unwrap_or(ShareProgress {
                 nonce: String::new(),
                 sharing: key.sharing(),
@@ -84,11 +84,11 @@ impl ShareAttempts {
         share: Share,
         from: IpAddr,
     ) -> Result<Option<Key>, ShareError> {
-        let mut opening = lock(&self.opening);
-        opening.take_if(|entering| entering.key() != key);
-        let entering = opening.get_or_insert_with(|| ShareCollector::of(key.clone()));
-        let combined = entering.submit(share, from)?;
-        Ok(combined.inspect(|_| self.record_entered(key)))
+        let mut attempt = lock(&self.opening);
+        attempt.take_if(|collector| collector.key() != key);
+        let collector = attempt.get_or_insert_with(|| ShareCollector::of(key.clone()));
+        let seal_key = collector.submit(share, from)?;
+        Ok(seal_key.inspect(|_| self.record_entered(key)))
     }
 
     /// Records that a threshold of this key's shares was entered.
@@ -103,8 +103,8 @@ impl ShareAttempts {
 
     /// Discards the unseal keys that were submitted from an address.
     pub fn discard_from(&self, from: IpAddr) {
-        if let Some(entering) = &mut *lock(&self.opening) {
-            entering.discard_from(from);
+        if let Some(collector) = &mut *lock(&self.opening) {
+            collector.discard_from(from);
         }
     }
 
@@ -118,10 +118,13 @@ impl ShareAttempts {
         if proof.is_some() {
             return Err(ShareError::AlreadyBegun);
         }
-        let entering = ShareCollector::of(key);
-        let gathering = entering.progress();
-        *proof = Some(RootTokenAttempt { entering, to });
-        Ok(gathering)
+        let collector = ShareCollector::of(key);
+        let progress = collector.progress();
+        *proof = Some(RootTokenAttempt {
+            entering: collector,
+            to,
+        });
+        Ok(progress)
     }
 
     /// Returns the progress and the request of the root token generation.
@@ -195,9 +198,9 @@ impl ShareAttempts {
             approval.get_or_insert_with(|| (change.to_owned(), self.expiring_collector(key.clone())));
         for share in shares {
             match collector.submit(share, from) {
-                Ok(Some(combined)) => {
+                Ok(Some(seal_key)) => {
                     self.record_entered(key);
-                    return Ok(Approval::Given(Box::new(combined)));
+                    return Ok(Approval::Given(Box::new(seal_key)));
                 }
                 Ok(None) | Err(ShareError::SameShare) => {}
                 Err(error) => return Err(error),
@@ -235,11 +238,11 @@ impl ShareAttempts {
         if let Some(rekey) = self.rekey().as_mut().filter(is_meant) {
             rekey.answer();
         }
-        let (in_hand, nonce) = (Arc::downgrade(self), nonce.to_owned());
+        let (attempts, nonce) = (Arc::downgrade(self), nonce.to_owned());
         tokio::spawn(async move {
             tokio::time::sleep(SHARE_RETENTION).await;
-            if let Some(in_hand) = in_hand.upgrade() {
-                in_hand.end_rekey(&nonce);
+            if let Some(attempts) = attempts.upgrade() {
+                attempts.end_rekey(&nonce);
             }
         });
     }
@@ -257,6 +260,6 @@ impl ShareAttempts {
     }
 }
 
-fn lock<T>(held: &Mutex<T>) -> MutexGuard<'_, T> {
-    held.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -67,7 +67,7 @@ impl ShareCollector {
         if !self.key.contains(&share) {
             return Err(ShareError::WrongShare);
         }
-        let is_same = |(entered, _): &(Share, IpAddr)| entered.number() == share.number();
+        let is_same = |(existing_share, _): &(Share, IpAddr)| existing_share.number() == share.number();
         if self.entered.iter().any(is_same) {
             return Err(ShareError::SameShare);
         }
@@ -118,7 +118,7 @@ mod tests {
         let (_, _, foreign) = ShamirKeyInfo::generate(sharing);
         let mut entering = ShareCollector::of(dealt);
         let nonce = entering.nonce().to_owned();
-        for (share, progress, refusal) in [
+        for (share, progress, expected_error) in [
             (&shares[0], 1, None),
             (&shares[0], 1, Some("already entered")),
             (&foreign[1], 1, Some("does not belong to the current")),
@@ -126,8 +126,12 @@ mod tests {
         ] {
             let entered = entering.submit(copy_share(share), LOCAL_ADDRESS);
             let refused = entered.err().map(|error| error.to_string());
-            assert_eq!(refused.is_some(), refusal.is_some(), "{refused:?}");
-            assert!(refused.unwrap_or_default().contains(refusal.unwrap_or_default()));
+            assert_eq!(refused.is_some(), expected_error.is_some(), "{refused:?}");
+            assert!(
+                refused
+                    .unwrap_or_default()
+                    .contains(expected_error.unwrap_or_default())
+            );
             let gathering = entering.progress();
             assert_eq!((gathering.progress, gathering.nonce), (progress, nonce.clone()));
         }

@@ -16,22 +16,26 @@ pub struct ShamirKeyInfo {
 
 impl ShamirKeyInfo {
     /// Generates a key and splits it into shares.
-    pub fn generate(sharing: ShamirParameters) -> (Self, Key, Vec<Share>) {
+    pub fn generate(parameters: ShamirParameters) -> (Self, Key, Vec<Share>) {
         let key = Key::random();
-        let shares = scheme::split(&key, sharing);
-        let dealt = Self {
-            id: id(&key, sharing),
-            sharing,
+        let shares = scheme::split(&key, parameters);
+        let key_info = Self {
+            id: id(&key, parameters),
+            sharing: parameters,
             shares: shares.iter().map(Share::digest).collect(),
         };
-        (dealt, key, shares)
+        (key_info, key, shares)
     }
 
     /// Rebuilds the description from a stored ID and share digests.
     pub fn read(id: &str, shares: Vec<Digest>) -> Option<Self> {
-        let sharing = parameters_from_id(id)?;
+        let parameters = parameters_from_id(id)?;
         let id = id.to_owned();
-        (shares.len() == usize::from(sharing.shares())).then_some(Self { id, sharing, shares })
+        (shares.len() == usize::from(parameters.shares())).then_some(Self {
+            id,
+            sharing: parameters,
+            shares,
+        })
     }
 
     /// The seal key's ID.
@@ -67,15 +71,22 @@ impl ShamirKeyInfo {
 pub fn parameters_from_id(id: &str) -> Option<ShamirParameters> {
     let mut parts = id.strip_prefix("shared-")?.splitn(4, '-');
     let threshold = parts.next()?.parse().ok()?;
-    let shares = parts.next().filter(|of| *of == "of").and_then(|_| parts.next())?;
-    let sharing = ShamirParameters::new(shares.parse().ok()?, threshold).ok()?;
-    parts.next().map(|_| sharing)
+    let shares = parts
+        .next()
+        .filter(|part| *part == "of")
+        .and_then(|_| parts.next())?;
+    let parameters = ShamirParameters::new(shares.parse().ok()?, threshold).ok()?;
+    parts.next().map(|_| parameters)
 }
 
-fn id(key: &Key, sharing: ShamirParameters) -> String {
+fn id(key: &Key, parameters: ShamirParameters) -> String {
     let hash = Sha256::new_with_prefix(b"conclave shared seal key id 1\0").chain_update(key.as_bytes());
     let hash = hex::encode(&hash.finalize()[..8]);
-    format!("shared-{}-of-{}-{hash}", sharing.threshold(), sharing.shares())
+    format!(
+        "shared-{}-of-{}-{hash}",
+        parameters.threshold(),
+        parameters.shares()
+    )
 }
 
 #[cfg(test)]

@@ -39,24 +39,30 @@ struct StoredShareLock {
 
 impl ShareLock {
     /// Wraps the holders' key of `keyring` with the seal key.
-    pub fn new(dealt: ShamirKeyInfo, key: &Key, keyring: &Keyring) -> Self {
-        let holders_key = wrap(key, &keyring.holders_key(), &context(&dealt));
-        Self { dealt, holders_key }
+    pub fn new(key_info: ShamirKeyInfo, key: &Key, keyring: &Keyring) -> Self {
+        let holders_key = wrap(key, &keyring.holders_key(), &context(&key_info));
+        Self {
+            dealt: key_info,
+            holders_key,
+        }
     }
 
     /// Decodes the lock from the fields of a keyring's envelope. Returns `None` if it is not a Shamir seal.
     pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
         parameters_from_id(seal_key_id)?;
-        let written: StoredShareLock = codec::decode(wrapped_key).ok()?;
+        let stored_lock: StoredShareLock = codec::decode(wrapped_key).ok()?;
         Some(Self {
-            dealt: ShamirKeyInfo::read(seal_key_id, written.shares)?,
-            holders_key: written.holders_key,
+            dealt: ShamirKeyInfo::read(seal_key_id, stored_lock.shares)?,
+            holders_key: stored_lock.holders_key,
         })
     }
 
     /// Rebuilds the lock from a seal slot.
-    pub fn from_parts(dealt: ShamirKeyInfo, holders_key: Vec<u8>) -> Self {
-        Self { dealt, holders_key }
+    pub fn from_parts(key_info: ShamirKeyInfo, holders_key: Vec<u8>) -> Self {
+        Self {
+            dealt: key_info,
+            holders_key,
+        }
     }
 
     /// The holders' key, wrapped with the seal key.
@@ -94,13 +100,13 @@ impl UnlockedShareLock {
 }
 
 /// The associated data covers all unencrypted fields, so the share digests cannot be replaced.
-fn context(dealt: &ShamirKeyInfo) -> Vec<u8> {
+fn context(key_info: &ShamirKeyInfo) -> Vec<u8> {
     let label: &[u8] = b"conclave holders key under shares 1\0";
     [
         label,
-        dealt.id().as_bytes(),
+        key_info.id().as_bytes(),
         b"\0",
-        &dealt.share_digests().concat(),
+        &key_info.share_digests().concat(),
     ]
     .concat()
 }
@@ -111,21 +117,22 @@ impl SealProvider for UnlockedShareLock {
     }
 
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
-        let written = StoredShareLock {
+        let stored_lock = StoredShareLock {
             shares: self.lock.dealt.share_digests().to_vec(),
             holders_key: self.lock.holders_key.clone(),
             wrapped: wrap(&self.holders_key, key, context),
         };
-        std::future::ready(Ok(codec::encode(&written))).boxed()
+        std::future::ready(Ok(codec::encode(&stored_lock))).boxed()
     }
 
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
-        let written = codec::decode::<StoredShareLock>(wrapped).ok();
-        let key = written.and_then(|written| unwrap(&self.holders_key, &written.wrapped, context).ok());
+        let stored_lock = codec::decode::<StoredShareLock>(wrapped_key).ok();
+        let key =
+            stored_lock.and_then(|stored_lock| unwrap(&self.holders_key, &stored_lock.wrapped, context).ok());
         let cannot = || ProviderError::CannotUnwrap {
             id: self.id().to_owned(),
         };
@@ -157,18 +164,18 @@ mod tests {
         // On another node, after a rotation.
         let rotated = keyring.with_next_term();
         let read = |wrapped: &[u8]| ShareLock::read(lock.key_info().id(), wrapped).unwrap();
-        let held = read(&wrapped).unlock_with_keyring(&rotated);
-        assert!(held.unwrap(&wrapped, b"context").await.unwrap() == first);
-        assert!(held.unwrap(&wrapped, b"another").await.is_err());
+        let node_provider = read(&wrapped).unlock_with_keyring(&rotated);
+        assert!(node_provider.unwrap(&wrapped, b"context").await.unwrap() == first);
+        assert!(node_provider.unwrap(&wrapped, b"another").await.is_err());
         let second = Key::random();
-        let wrapped = held.wrap(&second, b"context").await.unwrap();
+        let wrapped = node_provider.wrap(&second, b"context").await.unwrap();
         let opened = read(&wrapped).unlock(&key).unwrap();
         assert!(opened.unwrap(&wrapped, b"context").await.unwrap() == second);
         assert!(read(&wrapped).unlock(&Key::random()).is_err());
         // Leaked keys do not decrypt later keyrings.
         let after = read(&wrapped).unlock_with_keyring(&rotated.with_keys_replaced());
         let wrapped = after.wrap(&second, b"context").await.unwrap();
-        assert!(held.unwrap(&wrapped, b"context").await.is_err());
+        assert!(node_provider.unwrap(&wrapped, b"context").await.is_err());
     }
 
     #[tokio::test]

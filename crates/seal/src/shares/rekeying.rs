@@ -111,10 +111,10 @@ pub enum RekeyStep {
 
 impl Rekey {
     /// Starts an attempt with no shares.
-    pub fn new(wanted: RekeyRequest, present: ShamirKeyInfo) -> Self {
+    pub fn new(request: RekeyRequest, current_key: ShamirKeyInfo) -> Self {
         Self {
-            wanted,
-            present: ShareCollector::of(present),
+            wanted: request,
+            present: ShareCollector::of(current_key),
             stage: Stage::Begun,
             unresolved_writes: 0,
         }
@@ -134,7 +134,7 @@ impl Rekey {
             progress,
             is_verified: self.wanted.replacing != RekeyMode::AtOnce,
             verifying: match &self.stage {
-                Stage::Verifying(entering) => Some(entering.progress()),
+                Stage::Verifying(collector) => Some(collector.progress()),
                 _ => None,
             },
             fingerprints: self.wanted.dealing.fingerprints(),
@@ -200,9 +200,9 @@ impl Rekey {
 
     /// Adds a share of the key that is being, or has just been, replaced.
     pub fn enter(&mut self, nonce: &str, share: Share, from: IpAddr) -> Result<RekeyStep, ShareError> {
-        if let Stage::Verifying(verifying) = &self.stage {
+        if let Stage::Verifying(collector) = &self.stage {
             return Err(ShareError::AwaitsVerification {
-                nonce: verifying.nonce().to_owned(),
+                nonce: collector.nonce().to_owned(),
             });
         }
         self.present.check_nonce(nonce)?;
@@ -218,9 +218,9 @@ impl Rekey {
             self.stage = Stage::Storing(new.clone());
             return Ok(RekeyStep::Store(new));
         }
-        let verifying = ShareCollector::of(new.dealt);
-        let verification_nonce = Some(verifying.nonce().to_owned());
-        self.stage = Stage::Verifying(verifying);
+        let collector = ShareCollector::of(new.dealt);
+        let verification_nonce = Some(collector.nonce().to_owned());
+        self.stage = Stage::Verifying(collector);
         Ok(RekeyStep::Tell(RekeyResult::Dealt {
             shares: new.shares,
             verification_nonce,
@@ -230,17 +230,21 @@ impl Rekey {
     /// Returns the collector of the new shares, during verification.
     pub fn verifying(&mut self) -> Result<&mut ShareCollector, ShareError> {
         match &mut self.stage {
-            Stage::Verifying(entering) => Ok(entering),
+            Stage::Verifying(collector) => Ok(collector),
             _ => Err(ShareError::NoVerification),
         }
     }
 }
 
 impl NewKey {
-    fn generate(dealing: &SplitRequest) -> Result<Self, ShareError> {
-        let (dealt, key, shares) = dealing.deal()?;
+    fn generate(split_request: &SplitRequest) -> Result<Self, ShareError> {
+        let (key_info, key, shares) = split_request.deal()?;
         let shares = Arc::new(shares);
-        Ok(Self { dealt, key, shares })
+        Ok(Self {
+            dealt: key_info,
+            key,
+            shares,
+        })
     }
 
     /// The response once the key is stored.

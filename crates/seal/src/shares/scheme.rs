@@ -11,9 +11,9 @@ use crate::Key;
 use zeroize::Zeroizing;
 
 /// Splits a key into shares.
-pub fn split(key: &Key, sharing: ShamirParameters) -> Vec<Share> {
-    let coefficients: Vec<Key> = (1..sharing.threshold()).map(|_| Key::random()).collect();
-    split_with_coefficients(key, &coefficients, sharing.shares())
+pub fn split(key: &Key, parameters: ShamirParameters) -> Vec<Share> {
+    let coefficients: Vec<Key> = (1..parameters.threshold()).map(|_| Key::random()).collect();
+    split_with_coefficients(key, &coefficients, parameters.shares())
 }
 
 /// `coefficients`: those of x, x² and so on, for all bytes of the key.
@@ -39,10 +39,13 @@ pub fn combine(shares: &[Share]) -> Key {
             .iter()
             .map(Share::number)
             .filter(|other| *other != share.number());
-        let (above, below) = others.fold((1, 1), |(above, below), other| {
-            (multiply(above, other), multiply(below, other ^ share.number()))
+        let (numerator, denominator) = others.fold((1, 1), |(numerator, denominator), other| {
+            (
+                multiply(numerator, other),
+                multiply(denominator, other ^ share.number()),
+            )
         });
-        let weight = multiply(above, inverse(below));
+        let weight = multiply(numerator, inverse(denominator));
         for (byte, value) in key.iter_mut().zip(share.value()) {
             *byte ^= multiply(*value, weight);
         }
@@ -51,17 +54,17 @@ pub fn combine(shares: &[Share]) -> Key {
 }
 
 /// The product modulo x^8 + x^4 + x^3 + x + 1.
-fn multiply(one: u8, other: u8) -> u8 {
+fn multiply(factor: u8, other: u8) -> u8 {
     let all_bits_if = |bit: u8| (bit & 1).wrapping_neg();
     (0..8).rev().fold(0, |product: u8, bit| {
-        let doubled = (product << 1) ^ (all_bits_if(product >> 7) & 0x1b);
-        doubled ^ (all_bits_if(other >> bit) & one)
+        let shifted_product = (product << 1) ^ (all_bits_if(product >> 7) & 0x1b);
+        shifted_product ^ (all_bits_if(other >> bit) & factor)
     })
 }
 
 /// The 254th power: the inverse, and 0 for 0.
-fn inverse(of: u8) -> u8 {
-    let (mut power, mut product) = (of, 1);
+fn inverse(element: u8) -> u8 {
+    let (mut power, mut product) = (element, 1);
     for _ in 0..7 {
         power = multiply(power, power);
         product = multiply(product, power);

@@ -87,7 +87,7 @@ impl Delivery<Share> {
     pub fn to_base64(&self) -> Zeroizing<String> {
         let bytes = match self {
             Self::InClear(share) => share.as_bytes().as_slice(),
-            Self::Encrypted(encrypted) => encrypted.message.as_slice(),
+            Self::Encrypted(pgp_message) => pgp_message.message.as_slice(),
         };
         // Reserve the full length, because a reallocation would leave a copy in freed memory.
         let mut text = Zeroizing::new(String::with_capacity(bytes.len().div_ceil(3) * 4));
@@ -101,8 +101,8 @@ const KEY_BYTES: usize = 32;
 fn decode_hex(text: &str) -> Option<Zeroizing<Vec<u8>>> {
     let is_plain = text.len().is_multiple_of(2) && text.bytes().all(|digit| digit.is_ascii_hexdigit());
     let mut bytes = Zeroizing::new(Vec::with_capacity(text.len() / 2));
-    for at in (0..text.len()).step_by(2).filter(|_| is_plain) {
-        bytes.push(u8::from_str_radix(&text[at..at + 2], 16).ok()?);
+    for offset in (0..text.len()).step_by(2).filter(|_| is_plain) {
+        bytes.push(u8::from_str_radix(&text[offset..offset + 2], 16).ok()?);
     }
     is_plain.then_some(bytes)
 }

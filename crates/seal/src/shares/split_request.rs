@@ -13,25 +13,28 @@ pub struct SplitRequest {
 
 impl SplitRequest {
     /// Returns all shares in plaintext to the requester, who distributes them.
-    pub fn in_clear(sharing: ShamirParameters) -> Self {
+    pub fn in_clear(parameters: ShamirParameters) -> Self {
         Self {
-            sharing,
+            sharing: parameters,
             holders: Vec::new(),
         }
     }
 
     /// Encrypts each share to the PGP key at the same index.
-    pub fn encrypted(sharing: ShamirParameters, holders: Vec<PgpKey>) -> Result<Self, ShareError> {
-        let (shares, keys) = (sharing.shares(), holders.len());
+    pub fn encrypted(parameters: ShamirParameters, pgp_keys: Vec<PgpKey>) -> Result<Self, ShareError> {
+        let (shares, keys) = (parameters.shares(), pgp_keys.len());
         if usize::from(shares) != keys {
             return Err(ShareError::Holders { shares, keys });
         }
-        Ok(Self { sharing, holders })
+        Ok(Self {
+            sharing: parameters,
+            holders: pgp_keys,
+        })
     }
 
     /// Like [`Self::encrypted`] with keys in base64, or like [`Self::in_clear`] if there are none. Parsing takes CPU time.
-    pub fn for_base64_keys(sharing: ShamirParameters, keys: &[String]) -> Result<Self, String> {
-        let shares = sharing.shares();
+    pub fn for_base64_keys(parameters: ShamirParameters, keys: &[String]) -> Result<Self, String> {
+        let shares = parameters.shares();
         if !keys.is_empty() && keys.len() != usize::from(shares) {
             return Err(ShareError::Holders {
                 shares,
@@ -39,16 +42,19 @@ impl SplitRequest {
             }
             .to_string());
         }
-        let mut holders = Vec::new();
+        let mut pgp_keys = Vec::new();
         for (number, key) in (1_usize..).zip(keys) {
             // The `base64` command wraps lines.
             let text: String = key.split_ascii_whitespace().collect();
             let bytes = STANDARD
                 .decode(text)
                 .map_err(|_| format!("key {number}: it is not valid base64"))?;
-            holders.push(PgpKey::read(&bytes).map_err(|error| format!("key {number}: {error}"))?);
+            pgp_keys.push(PgpKey::read(&bytes).map_err(|error| format!("key {number}: {error}"))?);
         }
-        Ok(Self { sharing, holders })
+        Ok(Self {
+            sharing: parameters,
+            holders: pgp_keys,
+        })
     }
 
     /// The number of shares and the threshold.
@@ -65,17 +71,15 @@ impl SplitRequest {
     /// Generates and splits a key. The shares are encrypted here, so that this cannot fail after the key has
     /// taken effect.
     pub fn deal(&self) -> Result<(ShamirKeyInfo, Key, Vec<Delivery<Share>>), ShareError> {
-        let (dealt, key, shares) = ShamirKeyInfo::generate(self.sharing);
-        let given = if self.holders.is_empty() {
+        let (key_info, key, shares) = ShamirKeyInfo::generate(self.sharing);
+        let deliveries = if self.holders.is_empty() {
             shares.into_iter().map(Delivery::InClear).collect()
         } else {
-            let encrypted = self.holders.iter().zip(&shares);
-            let encrypted = encrypted.map(|(holder, share)| holder.encrypt(&share.to_digits()));
-            let given: Result<_, _> = encrypted
-                .map(|encrypted| encrypted.map(Delivery::Encrypted))
-                .collect();
-            given?
+            let pairs = self.holders.iter().zip(&shares);
+            let messages = pairs.map(|(pgp_key, share)| pgp_key.encrypt(&share.to_digits()));
+            let deliveries: Result<_, _> = messages.map(|message| message.map(Delivery::Encrypted)).collect();
+            deliveries?
         };
-        Ok((dealt, key, given))
+        Ok((key_info, key, deliveries))
     }
 }

@@ -19,26 +19,26 @@ impl Sealer {
     ///
     /// A slot opens the backup if it returns the holders' key, and that unwraps the key of the backup's keyring.
     pub async fn check_backup_slots(&self, value: &Ciphertext) -> Result<Vec<BackupSlotCheck>, SealedReason> {
-        let loaded = self.loaded_keyring()?;
-        let damaged = |reason: &str| SealedReason::Damaged(reason.to_owned());
-        let envelope = Envelope::read(value).ok_or_else(|| damaged("it cannot be decoded"))?;
-        let (slots, current) = (envelope.slots(), loaded.slots());
+        let loaded_keyring = self.loaded_keyring()?;
+        let corruption_reason = |reason: &str| SealedReason::Damaged(reason.to_owned());
+        let envelope = Envelope::read(value).ok_or_else(|| corruption_reason("it cannot be decoded"))?;
+        let (slots, current) = (envelope.slots(), loaded_keyring.slots());
         let provider = match envelope.lock() {
-            Some(lock) => Some(lock.unlock_with_keyring(&loaded.keyring)),
+            Some(lock) => Some(lock.unlock_with_keyring(&loaded_keyring.keyring)),
             // Without the key file, the check of its slot fails below.
             None => self.source.with_id(envelope.seal_key_id()).ok(),
         };
         if let Some(provider) = provider
             && !envelope.unwraps_with(&*provider).await
         {
-            return Err(damaged("this cluster's keys do not unwrap it"));
+            return Err(corruption_reason("this cluster's keys do not unwrap it"));
         }
-        let mut checking = Vec::new();
+        let mut pending_checks = Vec::new();
         for slot in slots.iter() {
             let is_current = current.get(&slot.name) == Some(slot);
-            checking.push(self.check_backup_slot(slot, is_current, &loaded.keyring));
+            pending_checks.push(self.check_backup_slot(slot, is_current, &loaded_keyring.keyring));
         }
-        Ok(join_all(checking).await)
+        Ok(join_all(pending_checks).await)
     }
 
     async fn check_backup_slot(&self, slot: &Slot, is_current: bool, keyring: &Keyring) -> BackupSlotCheck {

@@ -54,7 +54,7 @@ impl Sealer {
         deadline: Instant,
     ) -> Result<Option<ShareProgress>, ShareError> {
         let slots = self.current_slots(deadline).await?;
-        let Some(configured) = self.source.slots().into_iter().find(|key| key.name == name) else {
+        let Some(configured_slot) = self.source.slots().into_iter().find(|key| key.name == name) else {
             let setting = match name == SlotKind::File.as_str() {
                 true => "seal.key_file".to_owned(),
                 false => format!("[seal.transit.{name}], [seal.awskms.{name}] or [seal.command.{name}]"),
@@ -63,9 +63,9 @@ impl Sealer {
                 "the node has no seal key named {name}; add {setting} to every node's configuration, and reload them"
             )));
         };
-        let unusable = |reason: String| keys::unusable_slot_error(name, &reason);
-        let provider = configured.provider.clone().map_err(unusable)?;
-        let new = Slot::unwrapped(name, configured.kind, provider.id());
+        let slot_error = |reason: String| keys::unusable_slot_error(name, &reason);
+        let provider = configured_slot.provider.clone().map_err(slot_error)?;
+        let new = Slot::unwrapped(name, configured_slot.kind, provider.id());
         if let Some(existing) = slots.get(name) {
             return self.rewrap_slot(&slots, existing, &new).await.map(|()| None);
         }
@@ -77,7 +77,9 @@ impl Sealer {
         } else if has_no_keys {
             // Fail before the key holders are asked.
             let keyring = self.keyring()?;
-            keys::probe(&configured, &keyring).await.map_err(unusable)?;
+            keys::probe(&configured_slot, &keyring)
+                .await
+                .map_err(slot_error)?;
         }
         Ok(pending)
     }
@@ -89,14 +91,14 @@ impl Sealer {
         &self,
         slots: &SlotList,
         existing: &Slot,
-        configured: &Slot,
+        configured_slot: &Slot,
     ) -> Result<(), ShareError> {
         let Slot {
             name, kind, key_id, ..
         } = existing;
-        if *kind == SlotKind::File && configured.kind == SlotKind::File {
+        if *kind == SlotKind::File && configured_slot.kind == SlotKind::File {
             // The ID of a key file is a hash of its key, which has no versions.
-            return match configured.key_id == *key_id {
+            return match configured_slot.key_id == *key_id {
                 true => Ok(()),
                 false => Err(rejection(other_key_file_reason(slots, key_id))),
             };
@@ -118,12 +120,12 @@ impl Sealer {
 
     /// Fails unless this node can wrap and open every automatic slot, as a leak rotation must.
     pub(crate) async fn require_every_slot(&self) -> Result<(), SealError> {
-        let loaded = self.loaded_keyring()?;
-        let (slots, configured) = (loaded.slots(), self.source.slots());
+        let loaded_keyring = self.loaded_keyring()?;
+        let (slots, configured_slots) = (loaded_keyring.slots(), self.source.slots());
         let mut attempts = Vec::new();
         for slot in slots.automatic() {
-            let key = configured.iter().find(|key| key.name == slot.name);
-            attempts.push(self.slot_problem(slot, key, &loaded.keyring));
+            let key = configured_slots.iter().find(|key| key.name == slot.name);
+            attempts.push(self.slot_problem(slot, key, &loaded_keyring.keyring));
         }
         let problems: Vec<String> = join_all(attempts).await.into_iter().flatten().collect();
         if problems.is_empty() {
@@ -156,7 +158,7 @@ impl Sealer {
     /// slot whose keys were lost with a response would block every later change.
     pub async fn deal_slot_shares(
         &self,
-        dealing: &SplitRequest,
+        split_request: &SplitRequest,
         deadline: Instant,
     ) -> Result<(Vec<Delivery<Share>>, ShareProgress), ShareError> {
         let slots = self.current_slots(deadline).await?;
@@ -166,7 +168,7 @@ impl Sealer {
             ));
         }
         require_room(&slots)?;
-        let (info, _, shares) = dealing.deal()?;
+        let (info, _, shares) = split_request.deal()?;
         Ok((shares, self.in_hand.begin_approval(ADD_SHARES, info)))
     }
 
@@ -209,7 +211,7 @@ impl Sealer {
         deadline: Instant,
     ) -> Result<Option<ShareProgress>, ShareError> {
         let slots = self.current_slots(deadline).await?;
-        let Some(removed) = slots.get(name) else {
+        let Some(removed_slot) = slots.get(name) else {
             return Err(rejection(format!(
                 "there is no seal slot named {name}; `conclave seal list` shows them"
             )));
@@ -221,11 +223,16 @@ impl Sealer {
             )));
         }
         let has_no_keys = shares.is_empty();
-        let pending = self.approve(&slots, &format!("remove {name} {}", removed.key_id), shares, from)?;
+        let pending = self.approve(
+            &slots,
+            &format!("remove {name} {}", removed_slot.key_id),
+            shares,
+            from,
+        )?;
         // If only unseal keys remain, the approval proves that they work, and they work on every member.
         if (pending.is_none() || has_no_keys) && remaining.automatic().next().is_some() {
             let overview = self.test_slots(deadline).await?;
-            require_remaining_slot(&overview, removed, &remaining).map_err(rejection)?;
+            require_remaining_slot(&overview, removed_slot, &remaining).map_err(rejection)?;
         }
         if pending.is_none() {
             self.edit_slots(&slots, SlotEdit::Remove(name.to_owned())).await?;
@@ -259,7 +266,9 @@ impl Sealer {
         self.cluster.read_barrier(deadline).await?;
         self.require_slot_support()?;
         match self.look_up_keyring()?.found {
-            KeyringSlot::Keyring(stored) if stored.verify_writer(&keyring) => Ok(stored.slots()),
+            KeyringSlot::Keyring(stored_keyring) if stored_keyring.verify_writer(&keyring) => {
+                Ok(stored_keyring.slots())
+            }
             // The keyring is lost, and the unseal loop is about to restore it.
             _ => Err(SealError::Contended),
         }
@@ -315,7 +324,7 @@ fn require_room(slots: &SlotList) -> Result<(), ShareError> {
 /// removed slot either: otherwise two broken slots would each prevent the other's removal.
 fn require_remaining_slot(
     overview: &SlotOverview,
-    removed: &Slot,
+    removed_slot: &Slot,
     remaining: &SlotList,
 ) -> Result<(), String> {
     let has_shares = remaining.iter().any(|slot| !slot.is_automatic());
@@ -323,10 +332,13 @@ fn require_remaining_slot(
         if member.checked_ms.is_none() {
             return Some(format!("{} did not respond, or is sealed", member.name));
         }
-        if remaining.iter().any(|slot| member.opens(slot)) || has_shares && !member.opens(removed) {
+        if remaining.iter().any(|slot| member.opens(slot)) || has_shares && !member.opens(removed_slot) {
             return None;
         }
-        let checks = member.checks.iter().filter(|check| check.slot != removed.name);
+        let checks = member
+            .checks
+            .iter()
+            .filter(|check| check.slot != removed_slot.name);
         let failures = SlotCheck::describe_failures(checks);
         Some(format!("{} opens no remaining slot ({failures})", member.name))
     };
@@ -336,7 +348,7 @@ fn require_remaining_slot(
     }
     Err(format!(
         "the seal slot {} was not removed, because a member might not unseal again: {}",
-        removed.name,
+        removed_slot.name,
         problems.join("; ")
     ))
 }

@@ -164,45 +164,45 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// Checks the slots while the node is unsealed, until the sealer is dropped.
-pub async fn run_checks(sealer: Weak<Sealer>, every: Duration) {
-    let mut seen = None;
+pub async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
+    let mut last_trigger = None;
     let (mut check_at, mut report_at, mut retry_at) = (Instant::now(), Instant::now(), Instant::now());
-    let mut unreported = None;
+    let mut pending_report = None;
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(sealer) = sealer.upgrade() else { return };
         let Some(state) = &sealer.slot_state else { return };
         let Some(trigger) = sealer.check_trigger(state) else {
-            (seen, unreported) = (None, None);
+            (last_trigger, pending_report) = (None, None);
             continue;
         };
-        let is_triggered = seen != Some(trigger);
+        let is_triggered = last_trigger != Some(trigger);
         if is_triggered || Instant::now() >= check_at {
-            let checked = tokio::select! {
-                checked = sealer.check_slots(state, is_triggered) => checked,
+            let check_result = tokio::select! {
+                check_result = sealer.check_slots(state, is_triggered) => check_result,
                 // A slow key must not delay the response to a newer request, or keep the keys of a node that was sealed.
                 () = sealer.trigger_changed(state, trigger) => None,
             };
-            let Some((report, has_changed)) = checked else {
+            let Some((report, has_changed)) = check_result else {
                 continue;
             };
             let has_failure =
                 (report.checks.iter()).any(|check| matches!(check.outcome, CheckOutcome::Failed(_)));
             check_at = Instant::now()
                 + if has_failure {
-                    every.min(RECHECK_MAX)
+                    interval.min(RECHECK_MAX)
                 } else {
-                    every
+                    interval
                 };
-            seen = Some(trigger);
-            let is_wanted = trigger.request.is_some() || trigger.must_report;
-            if is_wanted && (is_triggered || has_changed || Instant::now() >= report_at) {
-                unreported = Some(report);
+            last_trigger = Some(trigger);
+            let needs_report = trigger.request.is_some() || trigger.must_report;
+            if needs_report && (is_triggered || has_changed || Instant::now() >= report_at) {
+                pending_report = Some(report);
             }
         }
-        if let Some(report) = unreported.as_ref().filter(|_| Instant::now() >= retry_at) {
+        if let Some(report) = pending_report.as_ref().filter(|_| Instant::now() >= retry_at) {
             match reports::publish(&sealer, report).await {
-                Ok(()) => (unreported, report_at) = (None, Instant::now() + REPORT_INTERVAL),
+                Ok(()) => (pending_report, report_at) = (None, Instant::now() + REPORT_INTERVAL),
                 Err(error) => {
                     tracing::debug!(target: LOG_TARGET, %error, "failed to report the check of the seal slots; will retry");
                     retry_at = Instant::now() + Sealer::QUORUM_TIMEOUT;
@@ -243,7 +243,10 @@ impl Sealer {
     /// Whether this member reports its checks without a request. Without slots only a standby does: clients rarely use it, so only a
     /// missing report shows that it is sealed.
     pub(super) fn must_report(&self, member_name: &str) -> bool {
-        if self.loaded_keyring().is_ok_and(|held| held.has_slots()) {
+        if self
+            .loaded_keyring()
+            .is_ok_and(|loaded_keyring| loaded_keyring.has_slots())
+        {
             return true;
         }
         let receiver = self.cluster.status();
@@ -272,25 +275,25 @@ impl Sealer {
     /// results have changed.
     async fn check_slots(&self, state: &SlotState, tries_unused: bool) -> Option<(SlotReport, bool)> {
         let index = self.cluster.view().applied_index()?;
-        let held = self.loaded_keyring().ok()?;
+        let loaded_keyring = self.loaded_keyring().ok()?;
         // The report claims to cover everything up to `index`, so wait for the unseal loop to load a newer keyring.
-        if self.is_about_to_load_keyring(&held) {
+        if self.is_about_to_load_keyring(&loaded_keyring) {
             return None;
         }
-        let slots = held.slots();
-        let mut checking = Vec::new();
+        let slots = loaded_keyring.slots();
+        let mut pending_checks = Vec::new();
         for slot in slots.automatic() {
-            checking.push(keys::check_slot(&*self.source, slot, &held.keyring));
+            pending_checks.push(keys::check_slot(&*self.source, slot, &loaded_keyring.keyring));
         }
-        let unused = self.check_unused_keys(&slots, &held.keyring, tries_unused);
-        let (mut checks, unused) = join(join_all(checking), unused).await;
-        let opens =
+        let unused_checks = self.check_unused_keys(&slots, &loaded_keyring.keyring, tries_unused);
+        let (mut checks, unused_checks) = join(join_all(pending_checks), unused_checks).await;
+        let can_unseal =
             slots.share_lock().is_some() || checks.iter().any(|check| check.outcome == CheckOutcome::Usable);
-        let warning = (held.has_slots() && !opens).then(|| {
+        let warning = (loaded_keyring.has_slots() && !can_unseal).then(|| {
             let failures = SlotCheck::describe_failures(&checks);
             format!("no seal slot opens ({failures}); this node still has the keys in memory, but will start sealed")
         });
-        checks.extend(unused);
+        checks.extend(unused_checks);
         let before = state.record(checks.clone(), warning.clone());
         log_changes(&before.checks, &checks);
         if before.warning != warning {
@@ -308,23 +311,25 @@ impl Sealer {
         Some((report, has_changed))
     }
 
-    fn is_about_to_load_keyring(&self, held: &LoadedKeyring) -> bool {
+    fn is_about_to_load_keyring(&self, loaded_keyring: &LoadedKeyring) -> bool {
         self.look_up_keyring().is_ok_and(|lookup| match lookup.found {
-            KeyringSlot::Keyring(stored) => {
-                stored.number != held.number && stored.lock().is_some() && stored.verify_writer(&held.keyring)
+            KeyringSlot::Keyring(stored_keyring) => {
+                stored_keyring.number != loaded_keyring.number
+                    && stored_keyring.lock().is_some()
+                    && stored_keyring.verify_writer(&loaded_keyring.keyring)
             }
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => false,
         })
     }
 
     async fn check_unused_keys(&self, slots: &SlotList, keyring: &Keyring, tries: bool) -> Vec<SlotCheck> {
-        let mut unused = self.source.slots();
-        unused.retain(|key| slots.get(&key.name).is_none());
+        let mut unused_keys = self.source.slots();
+        unused_keys.retain(|key| slots.get(&key.name).is_none());
         let earlier = self.slot_checks();
-        let mut checking = Vec::new();
-        for key in &unused {
+        let mut pending_checks = Vec::new();
+        for key in &unused_keys {
             let earlier = earlier.iter().find(|check| check.slot == key.name);
-            checking.push(async move {
+            pending_checks.push(async move {
                 let error = match tries {
                     true => keys::probe(key, keyring).await.err(),
                     false => earlier.and_then(|check| check.outcome.error()).map(str::to_owned),
@@ -336,7 +341,7 @@ impl Sealer {
                 }
             });
         }
-        join_all(checking).await
+        join_all(pending_checks).await
     }
 }
 

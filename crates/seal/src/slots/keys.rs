@@ -15,17 +15,19 @@ const WRONG_KEY: &str = "it returned a different key than the one that it wrappe
 
 /// Finds the configured key of a slot. The error is [`CheckOutcome::NotConfigured`] or [`CheckOutcome::Failed`].
 fn provider_of(source: &dyn SealSource, slot: &Slot) -> Result<Arc<dyn SealProvider>, CheckOutcome> {
-    let configured = source.slots().into_iter().find(|key| key.name == slot.name);
+    let configured_slot = source.slots().into_iter().find(|key| key.name == slot.name);
     if slot.kind == SlotKind::File {
         // By ID, which also finds a file that was passed to `rekey`.
-        return source.with_id(&slot.key_id).map_err(|reason| match configured {
-            Some(_) => CheckOutcome::Failed(reason.to_string()),
-            None => CheckOutcome::NotConfigured,
-        });
+        return source
+            .with_id(&slot.key_id)
+            .map_err(|reason| match configured_slot {
+                Some(_) => CheckOutcome::Failed(reason.to_string()),
+                None => CheckOutcome::NotConfigured,
+            });
     }
-    let configured = configured.ok_or(CheckOutcome::NotConfigured)?;
-    let provider = configured.provider.map_err(CheckOutcome::Failed)?;
-    if configured.kind != slot.kind || !provider.is_same_key(&slot.key_id) {
+    let configured_slot = configured_slot.ok_or(CheckOutcome::NotConfigured)?;
+    let provider = configured_slot.provider.map_err(CheckOutcome::Failed)?;
+    if configured_slot.kind != slot.kind || !provider.is_same_key(&slot.key_id) {
         return Err(CheckOutcome::Failed(format!(
             "the slot needs the key {}, but the configuration names {}",
             slot.key_id,
@@ -55,15 +57,15 @@ async fn wrap_verified(
 ) -> Result<Vec<u8>, String> {
     let context = context(keyring);
     bounded(async {
-        let wrapped = provider.wrap(key, &context).await?;
-        let problem = if !(1..=WRAPPED_BYTES_MAX).contains(&wrapped.len()) {
+        let wrapped_key = provider.wrap(key, &context).await?;
+        let problem = if !(1..=WRAPPED_BYTES_MAX).contains(&wrapped_key.len()) {
             format!("the wrapped key must have 1 to {WRAPPED_BYTES_MAX} bytes")
-        } else if wrapped.windows(32).any(|part| part == key.as_bytes()) {
+        } else if wrapped_key.windows(32).any(|part| part == key.as_bytes()) {
             "it returned the key unencrypted".to_owned()
-        } else if provider.unwrap(&wrapped, &context).await? != *key {
+        } else if provider.unwrap(&wrapped_key, &context).await? != *key {
             WRONG_KEY.to_owned()
         } else {
-            return Ok(wrapped);
+            return Ok(wrapped_key);
         };
         Err(ProviderError::Unavailable(problem))
     })
@@ -71,10 +73,10 @@ async fn wrap_verified(
 }
 
 /// Tries a configured key with a random value.
-pub(super) async fn probe(configured: &ConfiguredSlot, keyring: &Keyring) -> Result<(), String> {
-    let provider = configured.provider.clone()?;
-    let wrapped = wrap_verified(&*provider, &Key::random(), keyring.id()).await;
-    wrapped.map(drop)
+pub(super) async fn probe(configured_slot: &ConfiguredSlot, keyring: &Keyring) -> Result<(), String> {
+    let provider = configured_slot.provider.clone()?;
+    let wrapped_key = wrap_verified(&*provider, &Key::random(), keyring.id()).await;
+    wrapped_key.map(drop)
 }
 
 pub fn unusable_slot_error(name: &str, reason: &str) -> SealError {
@@ -89,9 +91,9 @@ pub async fn wrap_slot(
     provider: &dyn SealProvider,
     keyring: &Keyring,
 ) -> Result<Slot, SealError> {
-    let wrapped = wrap_verified(provider, &keyring.holders_key(), keyring.id()).await;
+    let wrapped_key = wrap_verified(provider, &keyring.holders_key(), keyring.id()).await;
     let mut slot = slot.clone();
-    slot.wrapped = wrapped.map_err(|reason| unusable_slot_error(&slot.name, &reason))?;
+    slot.wrapped = wrapped_key.map_err(|reason| unusable_slot_error(&slot.name, &reason))?;
     Ok(slot)
 }
 
@@ -106,11 +108,11 @@ pub async fn wrap_missing(
             "there must be 1 to {SLOTS_MAX} seal slots, with different and valid names"
         )));
     }
-    let mut wrapping = Vec::new();
+    let mut pending_wraps = Vec::new();
     for slot in slots.iter() {
-        wrapping.push(wrap_if_missing(source, slot, keyring));
+        pending_wraps.push(wrap_if_missing(source, slot, keyring));
     }
-    Ok(SlotList::new(try_join_all(wrapping).await?))
+    Ok(SlotList::new(try_join_all(pending_wraps).await?))
 }
 
 async fn wrap_if_missing(source: &dyn SealSource, slot: &Slot, keyring: &Keyring) -> Result<Slot, SealError> {
@@ -147,16 +149,16 @@ pub(super) async fn check_slot(source: &dyn SealSource, slot: &Slot, keyring: &K
 /// None opens. The error has the result for each.
 pub async fn open_any(
     source: &dyn SealSource,
-    stored: &StoredKeyring,
+    stored_keyring: &StoredKeyring,
     slots: &SlotList,
 ) -> Result<Keyring, Vec<SlotCheck>> {
     let mut attempts = FuturesUnordered::new();
     for slot in slots.automatic() {
-        attempts.push(open(source, stored, slots, slot));
+        attempts.push(open(source, stored_keyring, slots, slot));
     }
     let mut failures = Vec::new();
-    while let Some(opened) = attempts.next().await {
-        match opened {
+    while let Some(outcome) = attempts.next().await {
+        match outcome {
             Ok(keyring) => return Ok(keyring),
             Err(failure) => failures.push(failure),
         }
@@ -167,14 +169,14 @@ pub async fn open_any(
 
 async fn open(
     source: &dyn SealSource,
-    stored: &StoredKeyring,
+    stored_keyring: &StoredKeyring,
     slots: &SlotList,
     slot: &Slot,
 ) -> Result<Keyring, SlotCheck> {
-    let failed = |reason: String| SlotCheck::of(slot, CheckOutcome::Failed(reason));
+    let failed_check = |reason: String| SlotCheck::of(slot, CheckOutcome::Failed(reason));
     let provider = provider_of(source, slot).map_err(|outcome| SlotCheck::of(slot, outcome))?;
-    let holders_key = bounded(provider.unwrap(&slot.wrapped, &context(stored.keyring_id()))).await;
-    let unlocked = slots.clone().unlock(holders_key.map_err(failed)?);
-    let keyring = stored.decrypt(&*unlocked).await;
-    keyring.map_err(|_| failed("the key that it returned does not decrypt the keyring".to_owned()))
+    let holders_key = bounded(provider.unwrap(&slot.wrapped, &context(stored_keyring.keyring_id()))).await;
+    let unlocked_slots = slots.clone().unlock(holders_key.map_err(failed_check)?);
+    let keyring = stored_keyring.decrypt(&*unlocked_slots).await;
+    keyring.map_err(|_| failed_check("the key that it returned does not decrypt the keyring".to_owned()))
 }

@@ -104,8 +104,8 @@ impl SlotList {
     /// Decodes the list from the fields of a keyring's envelope. Returns `None` if they hold no valid list.
     pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
         seal_key_id.strip_prefix(ID_PREFIX)?;
-        let stored: StoredSlots = codec::decode(wrapped_key).ok()?;
-        let list = Self::new(stored.slots);
+        let stored_slots: StoredSlots = codec::decode(wrapped_key).ok()?;
+        let list = Self::new(stored_slots.slots);
         // The bytes go to a KMS or a program before anything has verified them.
         let is_wrapped = list
             .iter()
@@ -195,22 +195,24 @@ impl SealProvider for UnlockedSlots {
     }
 
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
-        let stored = StoredSlots {
+        let stored_slots = StoredSlots {
             slots: self.slots.0.to_vec(),
             wrapped: wrap(&self.holders_key, key, &bind_to_slots(context, &self.slots.0)),
         };
-        std::future::ready(Ok(codec::encode(&stored))).boxed()
+        std::future::ready(Ok(codec::encode(&stored_slots))).boxed()
     }
 
     fn unwrap<'a>(
         &'a self,
-        wrapped: &'a [u8],
+        wrapped_key: &'a [u8],
         context: &'a [u8],
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
-        let key = codec::decode::<StoredSlots>(wrapped).ok().and_then(|stored| {
-            let context = bind_to_slots(context, &stored.slots);
-            unwrap(&self.holders_key, &stored.wrapped, &context).ok()
-        });
+        let key = codec::decode::<StoredSlots>(wrapped_key)
+            .ok()
+            .and_then(|stored_slots| {
+                let context = bind_to_slots(context, &stored_slots.slots);
+                unwrap(&self.holders_key, &stored_slots.wrapped, &context).ok()
+            });
         let cannot = || ProviderError::CannotUnwrap { id: self.id.clone() };
         std::future::ready(key.ok_or_else(cannot)).boxed()
     }

@@ -85,7 +85,7 @@ impl SlotOverview {
                 ));
             }
         }
-        let mut unused: BTreeSet<&String> = BTreeSet::new();
+        let mut unused_keys: BTreeSet<&String> = BTreeSet::new();
         for member in &self.members {
             let name = &member.name;
             for SlotCheck { slot, outcome, .. } in &member.checks {
@@ -93,7 +93,7 @@ impl SlotOverview {
                     CheckOutcome::Failed(reason) => {
                         warnings.push(format!("{name} cannot open the seal slot {slot}: {reason}"));
                     }
-                    CheckOutcome::NotAdded(_) => unused.extend([slot]),
+                    CheckOutcome::NotAdded(_) => unused_keys.extend([slot]),
                     CheckOutcome::Usable | CheckOutcome::NotConfigured => {}
                 }
             }
@@ -104,7 +104,7 @@ impl SlotOverview {
                 ));
             }
         }
-        warnings.extend(unused.into_iter().map(|slot| {
+        warnings.extend(unused_keys.into_iter().map(|slot| {
             format!(
                 "the seal key {slot} is configured, but has no slot. Run `conclave seal add {slot}`, or remove it from the \
                  configuration"
@@ -119,13 +119,13 @@ impl Sealer {
     pub fn slot_overview(&self) -> Result<SlotOverview, SealedReason> {
         let mut overview = self.reported_since(0)?;
         if let Some(state) = &self.slot_state
-            && let Some(own) = overview
+            && let Some(local_member) = overview
                 .members
                 .iter_mut()
                 .find(|member| member.name == state.node_name)
         {
             let latest = state.latest().clone();
-            (own.checked_ms, own.checks) = (latest.checked_ms, latest.checks);
+            (local_member.checked_ms, local_member.checks) = (latest.checked_ms, latest.checks);
         }
         // Results from before the last change of the slots would mislead.
         let slots = &overview.slots;
@@ -167,8 +167,8 @@ impl Sealer {
     /// Returns the overview after a change of the slots, with new results from the members that respond quickly.
     pub async fn slot_overview_after_change(&self, deadline: Instant) -> SlotOverview {
         // The change is stored, so a failure here must not fail it.
-        let tested = self.test_slots_within(CHANGE_RESPONSE_TIMEOUT, deadline).await;
-        tested.unwrap_or_else(|_| self.slot_overview().unwrap_or_default())
+        let overview = self.test_slots_within(CHANGE_RESPONSE_TIMEOUT, deadline).await;
+        overview.unwrap_or_else(|_| self.slot_overview().unwrap_or_default())
     }
 
     async fn test_slots_within(
@@ -179,7 +179,7 @@ impl Sealer {
         self.require_slot_support()?;
         let index = reports::request(self, deadline).await?;
         self.cluster.wait_applied(index, deadline).await;
-        let began = Instant::now();
+        let start = Instant::now();
         let mut silent = None;
         loop {
             let overview = self.reported_since(index)?;
@@ -187,10 +187,10 @@ impl Sealer {
                 let is_silent = |silent: &BTreeSet<String>| silent.contains(&member.name);
                 member.checked_ms.is_some() || silent.as_ref().is_some_and(is_silent)
             };
-            if overview.members.iter().all(is_settled) || began.elapsed() >= timeout {
+            if overview.members.iter().all(is_settled) || start.elapsed() >= timeout {
                 return Ok(overview);
             }
-            if silent.is_none() && began.elapsed() >= SILENCE_MAX + POLL_INTERVAL * 10 {
+            if silent.is_none() && start.elapsed() >= SILENCE_MAX + POLL_INTERVAL * 10 {
                 silent = Some(self.silent_members().await);
             }
             sleep(POLL_INTERVAL).await;
@@ -203,7 +203,7 @@ impl Sealer {
         if self.source.is_held_by_people() {
             return None;
         }
-        let slots = self.loaded_keyring().map(|held| held.slots());
+        let slots = self.loaded_keyring().map(|loaded_keyring| loaded_keyring.slots());
         let kinds: Vec<SlotKind> = match slots.ok().or_else(|| self.stored_slots().ok().flatten()) {
             Some(slots) => slots.automatic().map(|slot| slot.kind).collect(),
             None => self.source.slots().iter().map(|key| key.kind).collect(),
@@ -213,7 +213,7 @@ impl Sealer {
 
     fn stored_slots(&self) -> Result<Option<SlotList>, SealedReason> {
         Ok(match self.look_up_keyring()?.found {
-            KeyringSlot::Keyring(stored) => Some(stored.slots()),
+            KeyringSlot::Keyring(stored_keyring) => Some(stored_keyring.slots()),
             KeyringSlot::Nothing | KeyringSlot::NoKeyring(_) => None,
         })
     }
@@ -236,13 +236,13 @@ impl Sealer {
             }
         });
         let members: Vec<MemberChecks> = members.collect();
-        let unreported = members.iter().filter(|member| member.checked_ms.is_none());
-        let unreported = unreported.map(|member| member.name.clone()).collect();
+        let silent_members = members.iter().filter(|member| member.checked_ms.is_none());
+        let silent_members = silent_members.map(|member| member.name.clone()).collect();
         let slots = self.stored_slots()?;
         Ok(SlotOverview {
             slots: slots.iter().flat_map(SlotList::iter).cloned().collect(),
             members,
-            unreported,
+            unreported: silent_members,
             were_unseal_keys_entered: self.were_unseal_keys_entered(),
         })
     }

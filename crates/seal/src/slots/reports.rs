@@ -104,14 +104,14 @@ fn read_record<T: DeserializeOwned>(
 
 pub async fn publish_entered_keys(sealer: &Sealer, keys: &EnteredKeys) -> Result<(), SealError> {
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
-    let written = write(sealer, ENTERED_KEYS_RECORD, codec::encode(keys), deadline).await;
-    written.map(drop)
+    let write_result = write(sealer, ENTERED_KEYS_RECORD, codec::encode(keys), deadline).await;
+    write_result.map(drop)
 }
 
 pub async fn publish(sealer: &Sealer, report: &SlotReport) -> Result<(), SealError> {
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
-    let written = write(sealer, &report.node, codec::encode(report), deadline).await;
-    written.map(drop)
+    let write_result = write(sealer, &report.node, codec::encode(report), deadline).await;
+    write_result.map(drop)
 }
 
 /// Asks every member to check its slots. A report responds to the request if its index is at least the returned one.
@@ -125,13 +125,13 @@ async fn write(sealer: &Sealer, node: &str, content: Vec<u8>, deadline: Instant)
     // A second attempt is needed if another node created the record first.
     for _ in 0..2 {
         sealer.cluster.read_barrier(deadline).await?;
-        let present = secret_of(&sealer.cluster.view(), node).map_err(unreadable_keyring_reason)?;
-        let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
+        let existing_id = secret_of(&sealer.cluster.view(), node).map_err(unreadable_keyring_reason)?;
+        let secret = existing_id.unwrap_or_else(|| SecretId(random_bytes()));
         let (value, digest) = sealer.keyring()?.encrypt_value(secret, &content);
         let put = Put {
             place: name_key(node),
             secret,
-            create: present.is_none().then(|| Create {
+            create: existing_id.is_none().then(|| Create {
                 name: Ciphertext::nothing(),
                 metadata: None,
                 settings: SecretSettings {

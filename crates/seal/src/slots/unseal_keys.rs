@@ -29,11 +29,13 @@ impl Sealer {
             Approval::Pending(progress) => return Ok(Some(progress)),
             Approval::Given(key) => key,
         };
-        let KeyringSlot::Keyring(stored) = self.look_up_keyring()?.found else {
+        let KeyringSlot::Keyring(stored_keyring) = self.look_up_keyring()?.found else {
             return Err(SealedReason::KeyringGone.into());
         };
-        let unlocked = stored.lock().and_then(|lock| lock.unlock(&key));
-        stored.decrypt(&*unlocked.ok_or(ShareError::KeyReplaced)?).await?;
+        let provider = stored_keyring.lock().and_then(|lock| lock.unlock(&key));
+        stored_keyring
+            .decrypt(&*provider.ok_or(ShareError::KeyReplaced)?)
+            .await?;
         self.store_entered_keys().await?;
         Ok(None)
     }
@@ -50,11 +52,13 @@ impl Sealer {
 
     /// Tells the other members if the current unseal keys were entered on this node.
     pub(super) async fn store_entered_keys(&self) -> Result<(), SealError> {
-        let Some(entered) = self.in_hand.entered() else {
+        let Some(entered_key_id) = self.in_hand.entered() else {
             return Ok(());
         };
         match self.current_unseal_keys() {
-            Some(current) if current.key_id == entered && self.is_entry_stored(&current) == Some(false) => {
+            Some(current)
+                if current.key_id == entered_key_id && self.is_entry_stored(&current) == Some(false) =>
+            {
                 reports::publish_entered_keys(self, &current).await
             }
             _ => Ok(()),
@@ -74,7 +78,7 @@ impl Sealer {
         if self.cluster.state_machine_version() < RECORDED_GAPS {
             return None;
         }
-        let stored = reports::read_entered_keys(&self.cluster.view(), &*self.keyring().ok()?).ok()?;
-        Some(stored.as_ref() == Some(keys))
+        let stored_keys = reports::read_entered_keys(&self.cluster.view(), &*self.keyring().ok()?).ok()?;
+        Some(stored_keys.as_ref() == Some(keys))
     }
 }

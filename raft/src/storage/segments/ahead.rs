@@ -130,15 +130,15 @@ impl Preallocator {
         }
         let shared = self.shared.clone();
         let thread = thread::Builder::new().name("log-ahead".to_owned());
-        let started = thread.spawn(move || shared.preallocate());
-        state.phase = if started.is_ok() {
+        let handle = thread.spawn(move || shared.preallocate());
+        state.phase = if handle.is_ok() {
             Phase::Making
         } else {
             Phase::GivenUp
         };
         drop(state);
         // The previous thread has finished its work.
-        self.thread = started.ok();
+        self.thread = handle.ok();
         Ok(false)
     }
 
@@ -146,7 +146,7 @@ impl Preallocator {
     /// then moves on to the following segment.
     pub(super) fn take(&mut self, number: u32) -> io::Result<(Segment, Filler)> {
         let mut state = self.shared.lock();
-        let made = if matches!(state.phase, Phase::Making) {
+        let ready_segment = if matches!(state.phase, Phase::Making) {
             None
         } else {
             match std::mem::replace(&mut state.phase, Phase::Idle) {
@@ -158,12 +158,12 @@ impl Preallocator {
         };
         // Create it under the lock, before the following segment can be named, so that the numbers have no
         // gap.
-        let taken = match made {
-            Some(made) => made,
+        let next_segment = match ready_segment {
+            Some(ready_segment) => ready_segment,
             None => (Segment::create(&self.shared.directory, number)?, Filler::Nothing),
         };
         state.next = number.saturating_add(1);
-        Ok(taken)
+        Ok(next_segment)
     }
 
     /// Keeps an obsolete segment as a spare, unless there are enough or its size is unusual. Returns whether it did.
@@ -173,12 +173,12 @@ impl Preallocator {
         let usual_bytes = segment_bytes..=segment_bytes + segment_bytes / 16;
         let metadata = fs::metadata(path_of(&self.shared.directory, number));
         let mut spares = self.shared.lock_spares();
-        let is_kept =
+        let is_reusable =
             spares.len() < SPARES_MAX && metadata.is_ok_and(|file| usual_bytes.contains(&file.len()));
-        if is_kept {
+        if is_reusable {
             spares.push((number, Instant::now()));
         }
-        is_kept
+        is_reusable
     }
 
     /// Erases entries that were purged at least `age` ago from the prepared segment. Gives up the spares of that
@@ -191,8 +191,8 @@ impl Preallocator {
             filler.erase_purged(segment, 0, age);
         }
         let mut spares = self.shared.lock_spares();
-        let expired = spares.partition_point(|(_, since)| since.elapsed() >= age);
-        spares.drain(..expired).map(|(number, _)| number).collect()
+        let expired_count = spares.partition_point(|(_, since)| since.elapsed() >= age);
+        spares.drain(..expired_count).map(|(number, _)| number).collect()
     }
 }
 
@@ -224,23 +224,23 @@ impl Shared {
     fn preallocate(&self) {
         // The newest spare is the least likely to expire while it is being overwritten.
         let spare = self.lock_spares().pop();
-        let (unfinished, filler) = match spare {
+        let (source_path, filler) = match spare {
             Some((number, since)) => (path_of(&self.directory, number), Filler::Purged(since)),
             None => (self.directory.join(TEMPORARY_FILE), Filler::Zeros),
         };
-        let filled = match spare {
-            Some(_) => load_into_page_cache(&unfinished),
-            None => self.fill(&unfinished),
+        let fill_result = match spare {
+            Some(_) => load_into_page_cache(&source_path),
+            None => self.fill(&source_path),
         };
         let mut state = self.lock();
-        let named = filled.and_then(|()| {
+        let rename_result = fill_result.and_then(|()| {
             let path = path_of(&self.directory, state.next);
-            fs::rename(&unfinished, path)
+            fs::rename(&source_path, path)
         });
-        state.phase = match named {
+        state.phase = match rename_result {
             Ok(()) => {
-                let synced = sync_directory(&self.directory);
-                match synced.and_then(|()| Segment::open(&self.directory, state.next)) {
+                let sync_result = sync_directory(&self.directory);
+                match sync_result.and_then(|()| Segment::open(&self.directory, state.next)) {
                     Ok(segment) => Phase::Ready(segment, filler),
                     Err(error) => Phase::Failed(error),
                 }
@@ -250,7 +250,7 @@ impl Shared {
                     tracing::warn!(%error, "failed to preallocate a log segment; it will grow as it is written");
                 }
                 // If this fails, the next start removes the file.
-                let _ = fs::remove_file(&unfinished);
+                let _ = fs::remove_file(&source_path);
                 Phase::GivenUp
             }
         };
@@ -266,14 +266,14 @@ impl Shared {
             .open(path)?;
         let zeros = vec![0; CHUNK_BYTES];
         let length = u64::from(self.segment_bytes);
-        let mut at = 0;
-        while at < length {
+        let mut offset = 0;
+        while offset < length {
             self.check_may_continue()?;
-            let portion = (length - at).min(CHUNK_BYTES as u64);
-            file.write_all_at(&zeros[..portion as usize], at)?;
+            let portion = (length - offset).min(CHUNK_BYTES as u64);
+            file.write_all_at(&zeros[..portion as usize], offset)?;
             file.sync_data()?;
-            at += portion;
-            if at < length {
+            offset += portion;
+            if offset < length {
                 thread::sleep(PAUSE);
             }
         }
@@ -284,8 +284,8 @@ impl Shared {
         if self.ends.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::Interrupted.into());
         }
-        let figures = rustix::fs::statvfs(&self.directory)?;
-        if figures.f_bavail.saturating_mul(figures.f_frsize) < FREE_BYTES_MIN {
+        let stats = rustix::fs::statvfs(&self.directory)?;
+        if stats.f_bavail.saturating_mul(stats.f_frsize) < FREE_BYTES_MIN {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())

@@ -40,15 +40,15 @@ impl SegmentIndex {
 
     /// Validates a batch: entries must be appended consecutively, and deleted only at either end.
     pub(super) fn check(&self, batch: &Batch) -> io::Result<()> {
-        let mut held = self.held;
+        let mut entries = self.held;
         for change in batch.changes() {
             let possible = match change {
                 Change::Put { key, value } => match index_of(key) {
-                    Some(index) => held.append(index),
+                    Some(index) => entries.append(index),
                     None if key.starts_with(ENTRY_PREFIX) => None,
                     None => (value.len() <= Self::SMALL_VALUE_LIMIT_BYTES).then_some(()),
                 },
-                Change::DeleteRange { keys } => held.remove(&keys.start, &keys.end).map(drop),
+                Change::DeleteRange { keys } => entries.remove(&keys.start, &keys.end).map(drop),
             };
             possible.ok_or_else(|| {
                 io::Error::new(
@@ -61,15 +61,19 @@ impl SegmentIndex {
         Ok(())
     }
 
-    /// Indexes a written record whose value is at offset `at` of `segment`. Returns `None` if it is
+    /// Indexes a written record whose value is at `offset` of `segment`. Returns `None` if it is
     /// inconsistent with the index.
-    pub(super) fn index_record(&mut self, record: &Record<'_>, segment: u32, at: u32) -> Option<()> {
+    pub(super) fn index_record(&mut self, record: &Record<'_>, segment: u32, offset: u32) -> Option<()> {
         match record {
             Record::Put { key, value } => {
                 if let Some(index) = index_of(key) {
                     self.held.append(index)?;
                     let bytes = u32::try_from(value.len()).ok()?;
-                    self.places.push_back(EntryLocation { segment, at, bytes });
+                    self.places.push_back(EntryLocation {
+                        segment,
+                        at: offset,
+                        bytes,
+                    });
                 } else if key.starts_with(ENTRY_PREFIX) {
                     return None;
                 } else {
@@ -80,9 +84,9 @@ impl SegmentIndex {
             Record::Delete { from, to } => {
                 self.small.retain(|key, _| !(*from..*to).contains(&&key[..]));
                 let before = self.held;
-                let removed = self.held.remove(from, to)?;
-                let count = usize::try_from(removed.end - removed.start).ok()?;
-                if removed.start == before.first {
+                let removed_range = self.held.remove(from, to)?;
+                let count = usize::try_from(removed_range.end - removed_range.start).ok()?;
+                if removed_range.start == before.first {
                     self.places.drain(..count);
                 } else {
                     self.places.truncate(self.places.len() - count);
@@ -108,31 +112,31 @@ impl SegmentIndex {
     /// Returns what a key range contains now: small values that sort before the entries, the entries, and
     /// small values after them.
     pub(super) fn within(&self, keys: &Range<Bytes>) -> RangeContents {
-        let mut found = RangeContents::default();
+        let mut contents = RangeContents::default();
         if keys.is_empty() {
-            return found;
+            return contents;
         }
         for (key, value) in self.small.range(keys.clone()) {
             let part = if key[..] < *ENTRY_PREFIX {
-                &mut found.before
+                &mut contents.before
             } else {
-                &mut found.after
+                &mut contents.after
             };
             part.push((key.clone(), value.clone()));
         }
         let entries = self.held.within(&keys.start, &keys.end);
-        found.first = entries.start;
-        let from_first = |index: u64| usize::try_from(index - self.held.first).unwrap_or(usize::MAX);
-        let places = self
+        contents.first = entries.start;
+        let location_index = |index: u64| usize::try_from(index - self.held.first).unwrap_or(usize::MAX);
+        let locations = self
             .places
-            .range(from_first(entries.start)..from_first(entries.end));
-        found.places = places.copied().collect();
-        found
+            .range(location_index(entries.start)..location_index(entries.end));
+        contents.places = locations.copied().collect();
+        contents
     }
 
     /// The segment that contains the first entry.
     pub(super) fn first_live_segment(&self) -> Option<u32> {
-        self.places.front().map(|place| place.segment)
+        self.places.front().map(|location| location.segment)
     }
 }
 
@@ -168,15 +172,15 @@ impl EntryRange {
 
     /// Returns the removed range, or `None` if the removal would leave a gap.
     fn remove(&mut self, from: &[u8], to: &[u8]) -> Option<Range<u64>> {
-        let removed = self.within(from, to);
-        if removed.start == self.first {
-            self.first = removed.end;
-        } else if removed.end == self.end {
-            self.end = removed.start;
-        } else if !removed.is_empty() {
+        let removed_range = self.within(from, to);
+        if removed_range.start == self.first {
+            self.first = removed_range.end;
+        } else if removed_range.end == self.end {
+            self.end = removed_range.start;
+        } else if !removed_range.is_empty() {
             return None;
         }
-        Some(removed)
+        Some(removed_range)
     }
 
     /// The indexes whose keys are in `from..to`.

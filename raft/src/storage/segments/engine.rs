@@ -70,8 +70,8 @@ impl LogDisk for SegmentDisk {
         peek(&self.directory, key)
     }
 
-    fn set_aside(&self, folder: &Path) -> io::Result<()> {
-        fs::rename(&self.directory, folder.join(Self::DIRECTORY))
+    fn set_aside(&self, destination: &Path) -> io::Result<()> {
+        fs::rename(&self.directory, destination.join(Self::DIRECTORY))
     }
 }
 
@@ -104,18 +104,18 @@ impl SegmentEngine {
         create_directory_durably(directory)?;
         let lock = DirectoryLock::take_with_file(directory, Self::LOCK)?;
         let log = layout::prepare(directory, sizes)?;
-        let recovered = recover(directory, log)?;
+        let recovered_log = recover(directory, log)?;
         // Delete RocksDB's files only now: the copy has been read back, and `CURRENT` is durable even if an
         // earlier start was killed while writing it.
         takeover::remove_rocksdb(directory)?;
-        let content = Arc::new(Mutex::new(recovered.content));
+        let content = Arc::new(Mutex::new(recovered_log.content));
         let writer = Writer::new(
             directory,
             sizes,
             log,
             content.clone(),
-            recovered.newest,
-            recovered.end,
+            recovered_log.newest,
+            recovered_log.end,
         );
         Ok(Self {
             directory: directory.to_owned(),
@@ -144,39 +144,39 @@ impl LogEngine for SegmentEngine {
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
         let keys = Bytes::copy_from_slice(key)..[key, &[0]].concat().into();
         let mut value = None;
-        self.scan(keys, &mut |_, found| {
-            value = Some(Bytes::copy_from_slice(found));
+        self.scan(keys, &mut |_, bytes| {
+            value = Some(Bytes::copy_from_slice(bytes));
             Ok(false)
         })?;
         Ok(value)
     }
 
     fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
-        let _scanning = self.scanning.read().expect("no holder of the lock panics");
-        let found = self.content().within(&keys);
-        for (key, value) in &found.before {
+        let _scan_guard = self.scanning.read().expect("no holder of the lock panics");
+        let contents = self.content().within(&keys);
+        for (key, value) in &contents.before {
             if !visit(key, value)? {
                 return Ok(());
             }
         }
         let (mut segment, mut value): (Option<Segment>, _) = (None, Vec::new());
-        for (index, place) in (found.first..).zip(&found.places) {
+        for (index, location) in (contents.first..).zip(&contents.places) {
             let open = match segment.take() {
-                Some(open) if open.number == place.segment => open,
-                _ => Segment::open(&self.directory, place.segment)?,
+                Some(open) if open.number == location.segment => open,
+                _ => Segment::open(&self.directory, location.segment)?,
             };
-            value.resize(place.bytes as usize, 0);
-            open.read_at(&mut value, place.at)?;
-            let goes_on = visit(&entry_key(index), &value).map_err(|error| match error.kind() {
+            value.resize(location.bytes as usize, 0);
+            open.read_at(&mut value, location.at)?;
+            let should_continue = visit(&entry_key(index), &value).map_err(|error| match error.kind() {
                 io::ErrorKind::InvalidData => with_path(open.path(), &error),
                 _ => error,
             });
-            if !goes_on? {
+            if !should_continue? {
                 return Ok(());
             }
             segment = Some(open);
         }
-        for (key, value) in &found.after {
+        for (key, value) in &contents.after {
             if !visit(key, value)? {
                 return Ok(());
             }
@@ -208,8 +208,8 @@ impl LogEngine for SegmentEngine {
 
     fn erase_purged(&self, age: Duration) {
         if !self.is_stopping.load(Ordering::Acquire) {
-            let expired = self.writer().erase_purged(age);
-            for number in expired {
+            let expired_spares = self.writer().erase_purged(age);
+            for number in expired_spares {
                 remove(&self.directory, number);
             }
         }

@@ -114,7 +114,7 @@ impl Frame {
         &mut self,
         log: u32,
         segment: u32,
-        at: u32,
+        offset: u32,
         synced_bytes: u32,
     ) -> io::Result<()> {
         let (header, records) = self.bytes.split_at_mut(HEADER_BYTES);
@@ -125,7 +125,7 @@ impl Frame {
         header[8..12].copy_from_slice(&synced_bytes.to_le_bytes());
         header[12..16].copy_from_slice(&log.to_le_bytes());
         header[16..20].copy_from_slice(&crc32c::crc32c(records).to_le_bytes());
-        let check = header_checksum(segment, at, &header[..CHECKED_BYTES]);
+        let check = header_checksum(segment, offset, &header[..CHECKED_BYTES]);
         header[CHECKED_BYTES..].copy_from_slice(&check.to_le_bytes());
         Ok(())
     }
@@ -144,9 +144,9 @@ impl Frame {
         let frame_bytes = self.bytes.len();
         self.bytes
             .extend_from_slice(tail_marker(segment, end).as_flattened());
-        let written = write(&self.bytes);
+        let output = write(&self.bytes);
         self.bytes.truncate(frame_bytes);
-        written
+        output
     }
 
     pub(super) fn records(&self) -> Records<'_> {
@@ -172,11 +172,13 @@ pub(super) struct IntactFrame<'a> {
 }
 
 impl<'a> IntactFrame<'a> {
-    /// Returns the frame at offset `at` of a segment, if it is intact.
-    pub(super) fn at(log: u32, segment: u32, bytes: &'a [u8], at: usize) -> Option<Self> {
-        let header = header_at(log, segment, bytes, at)?;
-        let end = at.checked_add(HEADER_BYTES)?.checked_add(header.records_bytes)?;
-        let records = bytes.get(at + HEADER_BYTES..end)?;
+    /// Returns the frame at `offset` of a segment, if it is intact.
+    pub(super) fn at(log: u32, segment: u32, bytes: &'a [u8], offset: usize) -> Option<Self> {
+        let header = header_at(log, segment, bytes, offset)?;
+        let end = offset
+            .checked_add(HEADER_BYTES)?
+            .checked_add(header.records_bytes)?;
+        let records = bytes.get(offset + HEADER_BYTES..end)?;
         (crc32c::crc32c(records) == header.records_check).then_some(Self {
             records: Records::of(records),
             end,
@@ -185,37 +187,38 @@ impl<'a> IntactFrame<'a> {
     }
 }
 
-/// The highest `synced_bytes` in any valid header after offset `at`; `None` if there is none. The frames'
+/// The highest `synced_bytes` in any valid header after `offset`; `None` if there is none. The frames'
 /// records need not be intact.
-pub(super) fn synced_by_later_frames(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<u32> {
-    let later = (at + 1..bytes.len()).filter(|at| bytes[*at] == FORMAT[0]);
+pub(super) fn synced_by_later_frames(log: u32, segment: u32, bytes: &[u8], offset: usize) -> Option<u32> {
+    let later = (offset + 1..bytes.len()).filter(|offset| bytes[*offset] == FORMAT[0]);
     later
-        .filter_map(|at| header_at(log, segment, bytes, at))
+        .filter_map(|offset| header_at(log, segment, bytes, offset))
         .map(|header| header.synced_bytes)
         .max()
 }
 
-/// Whether a segment has a tail marker at offset `at`.
-pub(super) fn has_tail_marker(segment: u32, bytes: &[u8], at: usize) -> bool {
-    u32::try_from(at).is_ok_and(|offset| bytes[at..].starts_with(tail_marker(segment, offset).as_flattened()))
+/// Whether a segment has a tail marker at offset `end`.
+pub(super) fn has_tail_marker(segment: u32, bytes: &[u8], end: usize) -> bool {
+    u32::try_from(end)
+        .is_ok_and(|offset| bytes[end..].starts_with(tail_marker(segment, offset).as_flattened()))
 }
 
-fn tail_marker(segment: u32, at: u32) -> [[u8; 4]; 2] {
-    let check = header_checksum(segment, at, &TAIL_MARKER_FORMAT);
+fn tail_marker(segment: u32, offset: u32) -> [[u8; 4]; 2] {
+    let check = header_checksum(segment, offset, &TAIL_MARKER_FORMAT);
     [TAIL_MARKER_FORMAT, check.to_le_bytes()]
 }
 
-fn header_at(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<Header> {
-    let header = bytes.get(at..)?.get(..HEADER_BYTES)?;
+fn header_at(log: u32, segment: u32, bytes: &[u8], offset: usize) -> Option<Header> {
+    let header = bytes.get(offset..)?.get(..HEADER_BYTES)?;
     if header[..4] != FORMAT {
         return None;
     }
     let number = |from: usize| {
         u32::from_le_bytes([header[from], header[from + 1], header[from + 2], header[from + 3]])
     };
-    let place = u32::try_from(at).ok()?;
+    let offset = u32::try_from(offset).ok()?;
     let is_of_this_log = number(12) == log;
-    (is_of_this_log && header_checksum(segment, place, &header[..CHECKED_BYTES]) == number(CHECKED_BYTES))
+    (is_of_this_log && header_checksum(segment, offset, &header[..CHECKED_BYTES]) == number(CHECKED_BYTES))
         .then_some(Header {
             records_bytes: usize::try_from(number(4)).ok()?,
             synced_bytes: number(8),
@@ -223,9 +226,9 @@ fn header_at(log: u32, segment: u32, bytes: &[u8], at: usize) -> Option<Header> 
         })
 }
 
-fn header_checksum(segment: u32, at: u32, checked: &[u8]) -> u32 {
-    let place = crc32c::crc32c(&[segment.to_le_bytes(), at.to_le_bytes()].concat());
-    crc32c::crc32c_append(place, checked)
+fn header_checksum(segment: u32, offset: u32, header: &[u8]) -> u32 {
+    let location_crc = crc32c::crc32c(&[segment.to_le_bytes(), offset.to_le_bytes()].concat());
+    crc32c::crc32c_append(location_crc, header)
 }
 
 /// An iterator over a frame's records, each with the offset of its value. A `None` item means that the rest

@@ -15,9 +15,9 @@ fn segment_files() {
     let records = |records: &[Record<'_>]| {
         Frame::of(records).expect("a seed is short").bytes()[HEADER_BYTES..].to_vec()
     };
-    let frame = |synced: u8, records: Vec<u8>| {
+    let frame = |synced_bytes: u8, records: Vec<u8>| {
         let length = u8::try_from(records.len()).expect("a seed is short");
-        [vec![length, synced], records].concat()
+        [vec![length, synced_bytes], records].concat()
     };
     let (first, second) = (entry_key(7), entry_key(8));
     let entry = |key, value| Record::Put { key, value };

@@ -32,7 +32,7 @@ impl Layout {
     /// Detects a directory's format.
     pub(super) fn of(directory: &Path) -> io::Result<Self> {
         let current = directory.join(FILE);
-        let refused = |reason: &str| {
+        let reject = |reason: &str| {
             let reason = format!("{}{reason}", current.display());
             Err(io::Error::new(io::ErrorKind::InvalidData, reason))
         };
@@ -40,7 +40,7 @@ impl Layout {
             Ok(text) => String::from_utf8_lossy(&text).into_owned(),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if contains_log_data(directory)? {
-                    return refused(
+                    return reject(
                         " is missing: refusing to start, because acknowledged entries would be lost",
                     );
                 }
@@ -56,9 +56,9 @@ impl Layout {
         match log {
             Some(log) if text == format_marker(log) => Ok(Self::Segments { log }),
             None if text.starts_with(FORMAT_PREFIX) && !text.starts_with(SEGMENTS_PREFIX) => {
-                refused(": a later version of conclave wrote this log; start that version instead")
+                reject(": a later version of conclave wrote this log; start that version instead")
             }
-            _ => refused(" is damaged: refusing to start, because acknowledged entries would be lost"),
+            _ => reject(" is damaged: refusing to start, because acknowledged entries would be lost"),
         }
     }
 }

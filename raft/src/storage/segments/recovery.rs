@@ -58,7 +58,7 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
         }
         let segment = Segment::open(directory, number)?;
         let frames = Frames::read(log, number, &bytes, &mut content);
-        let frames = frames.map_err(|at| corruption_error(segment.path(), at))?;
+        let frames = frames.map_err(|offset| corruption_error(segment.path(), offset))?;
         if frames.is_torn {
             tracing::warn!(file = %segment.path().display(), offset = frames.end, "truncated the torn tail of the log");
         }
@@ -75,10 +75,11 @@ pub(super) fn recover(directory: &Path, log: u32) -> io::Result<RecoveredLog> {
         }
     }
     let newest = newest.ok_or_else(|| missing_segment_error(directory, last + 1))?;
-    if let Some(marked) = started::marked_segment(directory)?
-        && (marked > newest.segment.number || marked == newest.segment.number && newest.end() == 0)
+    if let Some(marked_number) = started::marked_segment(directory)?
+        && (marked_number > newest.segment.number
+            || marked_number == newest.segment.number && newest.end() == 0)
     {
-        return Err(emptied_segment_error(directory, marked));
+        return Err(emptied_segment_error(directory, marked_number));
     }
     if content.oldest < first && first > 1 {
         return Err(missing_segment_error(directory, first - 1));
@@ -167,19 +168,19 @@ impl Frames {
         let (mut end, mut synced_bytes, mut is_closed) = (0, 0, false);
         while !is_closed && let Some(frame) = IntactFrame::at(log, number, bytes, end) {
             for record in frame.records {
-                let taken = record.and_then(|(value_at, record)| {
+                let index_result = record.and_then(|(value_at, record)| {
                     is_closed |= record == Record::End;
                     let value_at = u32::try_from(end + HEADER_BYTES + value_at).ok()?;
                     content.index_record(&record, number, value_at)
                 });
-                taken.ok_or(end)?;
+                index_result.ok_or(end)?;
             }
             (end, synced_bytes) = (frame.end, frame.synced_bytes);
         }
         let mut is_torn = false;
         if !is_closed && bytes[end..].iter().any(|byte| *byte != 0) {
             let synced_later = synced_by_later_frames(log, number, bytes, end);
-            if synced_later.is_some_and(|synced| synced as usize > end) {
+            if synced_later.is_some_and(|synced_bytes| synced_bytes as usize > end) {
                 return Err(end);
             }
             is_torn = synced_later.is_some() || !has_tail_marker(number, bytes, end);
@@ -210,11 +211,11 @@ impl LoadedSegment {
     }
 }
 
-fn corruption_error(path: &Path, at: impl std::fmt::Display) -> io::Error {
+fn corruption_error(path: &Path, offset: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
-            "{} is damaged at byte {at}, and later writes follow: refusing to start, because acknowledged \
+            "{} is damaged at byte {offset}, and later writes follow: refusing to start, because acknowledged \
              entries would be lost. Move this data directory aside; the node then rejoins under a new \
              Raft ID",
             path.display()

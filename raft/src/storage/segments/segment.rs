@@ -44,13 +44,13 @@ impl Segment {
         &self.path
     }
 
-    pub(super) fn write_at(&self, bytes: &[u8], at: u32) -> io::Result<()> {
-        let written = self.file.write_all_at(bytes, at.into());
-        written.map_err(|error| with_path(&self.path, &error))
+    pub(super) fn write_at(&self, bytes: &[u8], offset: u32) -> io::Result<()> {
+        let write_result = self.file.write_all_at(bytes, offset.into());
+        write_result.map_err(|error| with_path(&self.path, &error))
     }
 
-    pub(super) fn read_at(&self, bytes: &mut [u8], at: u32) -> io::Result<()> {
-        let read = self.file.read_exact_at(bytes, at.into());
+    pub(super) fn read_at(&self, bytes: &mut [u8], offset: u32) -> io::Result<()> {
+        let read = self.file.read_exact_at(bytes, offset.into());
         read.map_err(|error| with_path(&self.path, &error))
     }
 

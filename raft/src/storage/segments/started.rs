@@ -20,7 +20,7 @@ const EXTENSION: &str = "started";
 /// Durably marks a segment as started. Its first frame must be synced already.
 pub(super) fn mark(directory: &Path, number: u32) -> io::Result<()> {
     let path = directory.join(format!("{number:010}.{EXTENSION}"));
-    let marked = match numbered_files(directory, EXTENSION)?.pop() {
+    let mark_result = match numbered_files(directory, EXTENSION)?.pop() {
         Some((_, previous)) if previous == path => Ok(()),
         Some((_, previous)) => fs::rename(previous, &path),
         None => {
@@ -29,7 +29,7 @@ pub(super) fn mark(directory: &Path, number: u32) -> io::Result<()> {
             options.open(&path).map(drop)
         }
     };
-    marked.map_err(|error| with_path(&path, &error))?;
+    mark_result.map_err(|error| with_path(&path, &error))?;
     sync_directory(directory)
 }
 

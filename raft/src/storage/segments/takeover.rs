@@ -30,7 +30,7 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
     tracing::info!(directory = %directory.display(), "migrating the log from RocksDB to segment files");
     check_space(directory)?;
     truncate_torn_tail(directory)?;
-    let refused = |error| database_error(directory, &error);
+    let io_error = |error| database_error(directory, &error);
     let database = open(directory)?;
     let first = Segment::create(directory, 1)?;
     let mut content = SegmentIndex::default();
@@ -38,20 +38,20 @@ pub(super) fn copy_from_rocksdb(directory: &Path, sizes: Sizes, log: u32) -> io:
     let mut writer = Writer::new(directory, sizes, log, Arc::new(Mutex::new(content)), first, 0);
     let (mut batch, mut bytes) = (Batch::default(), 0);
     for pair in database.iterator(IteratorMode::Start) {
-        let (key, value) = pair.map_err(refused)?;
+        let (key, value) = pair.map_err(io_error)?;
         bytes += value.len();
         batch.put(Bytes::from(key), Bytes::from(value));
         if bytes >= BATCH_BYTES {
-            let written = writer.write(&std::mem::take(&mut batch), Durability::Buffered);
-            written.map_err(|error| with_path(directory, &error))?;
+            let write_result = writer.write(&std::mem::take(&mut batch), Durability::Buffered);
+            write_result.map_err(|error| with_path(directory, &error))?;
             bytes = 0;
         }
     }
     // The first sync makes the copy durable. The empty frame records that, or corruption of the copy would
     // look like a torn tail.
     for batch in [batch, Batch::default()] {
-        let written = writer.write(&batch, Durability::Synced);
-        written.map_err(|error| with_path(directory, &error))?;
+        let write_result = writer.write(&batch, Durability::Synced);
+        write_result.map_err(|error| with_path(directory, &error))?;
     }
     Ok(())
 }
@@ -136,17 +136,17 @@ fn database_error(directory: &Path, error: &rocksdb::Error) -> io::Error {
 
 /// Checks that there is space for a copy as large as the original.
 fn check_space(directory: &Path) -> io::Result<()> {
-    let mut needed = 0;
+    let mut needed_bytes = 0;
     for (_, path) in files(directory)? {
-        needed += fs::metadata(path)?.len();
+        needed_bytes += fs::metadata(path)?.len();
     }
-    let figures = rustix::fs::statvfs(directory)?;
-    let free = figures.f_bavail.saturating_mul(figures.f_frsize);
-    if free >= needed {
+    let stats = rustix::fs::statvfs(directory)?;
+    let free = stats.f_bavail.saturating_mul(stats.f_frsize);
+    if free >= needed_bytes {
         return Ok(());
     }
     let reason = format!(
-        "{}: migrating the log from RocksDB temporarily needs {needed} bytes, but only {free} are free; \
+        "{}: migrating the log from RocksDB temporarily needs {needed_bytes} bytes, but only {free} are free; \
          free some space, or start the previous version",
         directory.display()
     );
@@ -177,9 +177,11 @@ pub(super) fn remove_rocksdb(directory: &Path) -> io::Result<()> {
             .file_name()
             .and_then(|name| name.to_str())
             .unwrap_or_default();
-        let begins = ["MANIFEST-", "OPTIONS-", "IDENTITY", "LOG"];
-        let ends = [".sst", ".log", ".dbtmp"];
-        if begins.iter().any(|begin| name.starts_with(begin)) || ends.iter().any(|end| name.ends_with(end)) {
+        let prefixes = ["MANIFEST-", "OPTIONS-", "IDENTITY", "LOG"];
+        let suffixes = [".sst", ".log", ".dbtmp"];
+        if prefixes.iter().any(|begin| name.starts_with(begin))
+            || suffixes.iter().any(|end| name.ends_with(end))
+        {
             fs::remove_file(&path).map_err(|error| with_path(&path, &error))?;
         }
     }

@@ -270,21 +270,21 @@ impl TestLog {
     fn crash(&mut self) {
         let present = image(self.directory.path());
         self.engine = None;
-        let kept = self.crash_image(&present);
-        write_image(self.directory.path(), &kept);
-        self.open_after(&kept);
+        let crash_image = self.crash_image(&present);
+        write_image(self.directory.path(), &crash_image);
+        self.open_after(&crash_image);
     }
 
-    fn open_after(&mut self, kept: &Image) {
+    fn open_after(&mut self, crash_image: &Image) {
         let engine = SegmentEngine::open_with(self.directory.path(), SMALL);
         let engine = engine.unwrap_or_else(|error| panic!("{error}"));
-        let found = pairs_of(&engine);
-        assert!(self.possible.contains(&found), "what was found was never there");
+        let pairs = pairs_of(&engine);
+        assert!(self.possible.contains(&pairs), "what was found was never there");
         // A second power cut during recovery must give the same result.
         let opened = image(self.directory.path());
         drop(engine);
-        let mut mixed = kept.clone();
-        for name in kept.keys().filter(|name| name.ends_with("segment")) {
+        let mut mixed = crash_image.clone();
+        for name in crash_image.keys().filter(|name| name.ends_with("segment")) {
             if self.random.random() {
                 match opened.get(name) {
                     Some(bytes) => drop(mixed.insert(name.clone(), bytes.clone())),
@@ -293,7 +293,7 @@ impl TestLog {
             }
         }
         write_image(self.directory.path(), &mixed);
-        self.possible = vec![found];
+        self.possible = vec![pairs];
         self.removed.clear();
         self.open();
         assert_eq!(self.actual_pairs(), self.pairs());
@@ -324,7 +324,7 @@ impl TestLog {
         let next = present
             .keys()
             .find(|name| name.ends_with(".segment") && **name > torn);
-        let mut kept = Image::new();
+        let mut crash_image = Image::new();
         for (name, bytes) in present {
             let was = self.durable.get(name).cloned().unwrap_or_default();
             let content = if !name.ends_with(".segment") || *name < torn {
@@ -340,14 +340,14 @@ impl TestLog {
             } else {
                 continue;
             };
-            kept.insert(name.clone(), content);
+            crash_image.insert(name.clone(), content);
         }
         for (name, bytes) in &self.removed {
             if !present.contains_key(name) && name.ends_with(".segment") && self.random.random() {
-                kept.insert(name.clone(), bytes.clone());
+                crash_image.insert(name.clone(), bytes.clone());
             }
         }
-        kept
+        crash_image
     }
 
     fn mix(&mut self, was: &[u8], is: &[u8]) -> Vec<u8> {

@@ -64,22 +64,22 @@ impl Writer {
     /// A log that takes longer to fill a segment keeps no spares, because they would expire unused.
     const BUSY_SEGMENT_TIME: Duration = Duration::from_secs(30);
 
-    /// Continues a segment that is synced up to its end, `at`.
+    /// Continues a segment that is synced up to its end, `offset`.
     pub(super) fn new(
         directory: &Path,
         sizes: Sizes,
         log: u32,
         content: Arc<Mutex<SegmentIndex>>,
         segment: Segment,
-        at: u32,
+        offset: u32,
     ) -> Self {
         Self {
             directory: directory.to_owned(),
             sizes,
             content,
             log,
-            at,
-            synced_bytes: at,
+            at: offset,
+            synced_bytes: offset,
             filler: Filler::Nothing,
             rolled_over: None,
             is_marked: false,
@@ -104,31 +104,31 @@ impl Writer {
                 },
             })?;
         }
-        let written = self.write_frame(&mut frame, durability);
+        let write_result = self.write_frame(&mut frame, durability);
         self.frame = frame;
-        written
+        write_result
     }
 
     /// Durably marks the segments without live entries as obsolete, and returns their numbers for deletion.
     pub(super) fn retire_old_segments(&mut self) -> io::Result<Range<u32>> {
-        let (oldest, needed) = {
+        let (oldest, first_live) = {
             let content = self.lock();
             (
                 content.oldest,
                 content.first_live_segment().unwrap_or(self.segment.number),
             )
         };
-        if oldest < needed {
-            self.write_frame(&mut Frame::of(&[Record::Oldest(needed)])?, Durability::Synced)?;
+        if oldest < first_live {
+            self.write_frame(&mut Frame::of(&[Record::Oldest(first_live)])?, Durability::Synced)?;
         }
-        Ok(oldest..needed)
+        Ok(oldest..first_live)
     }
 
     /// Keeps an obsolete segment for reuse if that is worthwhile, and returns whether it did.
     pub(super) fn keep_spare(&self, number: u32) -> bool {
         let is_busy = self
             .rolled_over
-            .is_some_and(|at| at.elapsed() < Self::BUSY_SEGMENT_TIME);
+            .is_some_and(|time| time.elapsed() < Self::BUSY_SEGMENT_TIME);
         is_busy && self.ahead.keep_spare(number)
     }
 
@@ -210,20 +210,20 @@ impl Writer {
 
     /// Returns where the frame begins.
     fn append(&mut self, frame: &mut Frame) -> io::Result<u32> {
-        let at = self.at;
+        let offset = self.at;
         let end = u32::try_from(frame.bytes().len())
             .ok()
-            .and_then(|bytes| at.checked_add(bytes));
+            .and_then(|bytes| offset.checked_add(bytes));
         let end = end
             .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "a batch is too long for the log"))?;
-        frame.write_header(self.log, self.segment.number, at, self.synced_bytes)?;
-        let write = |bytes: &[u8]| self.segment.write_at(bytes, at);
+        frame.write_header(self.log, self.segment.number, offset, self.synced_bytes)?;
+        let write = |bytes: &[u8]| self.segment.write_at(bytes, offset);
         match self.filler {
             Filler::Purged(_) => frame.with_tail_marker(self.segment.number, end, write)?,
             Filler::Nothing | Filler::Zeros => write(frame.bytes())?,
         }
         self.at = end;
-        Ok(at)
+        Ok(offset)
     }
 
     fn sync(&mut self) -> io::Result<()> {
@@ -237,11 +237,12 @@ impl Writer {
         let records_at = frame_at as usize + HEADER_BYTES;
         let mut content = self.lock();
         for record in frame.records() {
-            let taken = record.and_then(|(value_at, record)| {
+            let index_result = record.and_then(|(value_at, record)| {
                 let value_at = u32::try_from(records_at + value_at).ok()?;
                 content.index_record(&record, self.segment.number, value_at)
             });
-            taken.ok_or_else(|| io::Error::other("a written frame is inconsistent with the log's index"))?;
+            index_result
+                .ok_or_else(|| io::Error::other("a written frame is inconsistent with the log's index"))?;
         }
         Ok(())
     }

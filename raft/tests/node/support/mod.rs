@@ -88,8 +88,8 @@ struct ServiceHandle {
 
 impl PeerService for ServiceHandle {
     fn handle(self: Arc<Self>, from: Peer, request: Bytes) -> BoxFuture<'static, Bytes> {
-        let answer = [from.name.as_bytes(), b":", &request].concat();
-        Box::pin(std::future::ready(answer.into()))
+        let response = [from.name.as_bytes(), b":", &request].concat();
+        Box::pin(std::future::ready(response.into()))
     }
 
     fn join(self: Arc<Self>, from: Peer) -> BoxFuture<'static, Result<JoinGrant, JoinRejection>> {
@@ -233,10 +233,10 @@ impl TestCluster {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             match self.start_once(options.clone()).await {
-                Err(held)
+                Err(error)
                     if ["lock hold by current process", "Address already in use"]
                         .iter()
-                        .any(|held_by| held.contains(held_by))
+                        .any(|held_by| error.contains(held_by))
                         && Instant::now() < deadline =>
                 {
                     tokio::time::sleep(Duration::from_millis(20)).await;
@@ -358,9 +358,9 @@ impl TestCluster {
     }
 
     /// Waits until a node's status is as wanted.
-    pub async fn wait(&self, name: &str, what: &str, wanted: impl Fn(&RaftStatus) -> bool) -> RaftStatus {
+    pub async fn wait(&self, name: &str, what: &str, condition: impl Fn(&RaftStatus) -> bool) -> RaftStatus {
         let mut status = self.node(name).raft.status();
-        match timeout(TEST_TIMEOUT, status.wait_for(|status| wanted(status))).await {
+        match timeout(TEST_TIMEOUT, status.wait_for(|status| condition(status))).await {
             Ok(reached) => reached.unwrap().clone(),
             Err(_) => panic!("{name}: {what} was not reached: {:?}", self.status(name)),
         }
