@@ -40,11 +40,11 @@ const RESOURCE_TYPE: &str = "secret";
 impl Authorization {
     /// Adds the preconditions of `other`, so that the operation fails if either secret or mount changes.
     pub(super) fn merge_preconditions(self, call: &Call, other: &Self) -> Self {
-        let place = self.place.merge_preconditions(&other.place);
+        let location = self.place.merge_preconditions(&other.place);
         Self {
-            caller: place.bind(&call.app, self.caller),
+            caller: location.bind(&call.app, self.caller),
             name: self.name,
-            place,
+            place: location,
         }
     }
 }
@@ -56,9 +56,9 @@ impl Call {
         purpose: CrudOperation,
         uri: &SecretUri,
     ) -> Result<Authorization, CrudError> {
-        let place = Location::resolve(&self.app, uri).await?;
-        let name = place.secret(uri)?;
-        let standing = match &self.app.crud.decision_point {
+        let location = Location::resolve(&self.app, uri).await?;
+        let name = location.secret(uri)?;
+        let precondition = match &self.app.crud.decision_point {
             Some(_) => Some(
                 self.app
                     .operations
@@ -67,27 +67,27 @@ impl Call {
             ),
             None => None,
         };
-        let decision = self.decide(purpose, uri, Some(&name), standing).await;
+        let decision = self.decide(purpose, uri, Some(&name), precondition).await;
         let caller = self
             .enforce_decision(purpose, Subject::Secret(&name), decision)
             .await?;
-        let place = place.with_precondition(standing);
+        let location = location.with_precondition(precondition);
         Ok(Authorization {
-            caller: place.bind(&self.app, caller),
+            caller: location.bind(&self.app, caller),
             name,
-            place,
+            place: location,
         })
     }
 
     /// Authorizes listing a mount, or a directory in it.
     pub(super) async fn authorize_listing(&self, uri: &SecretUri) -> Result<(Caller, StorePath), CrudError> {
-        let place = Location::resolve(&self.app, uri).await?;
+        let location = Location::resolve(&self.app, uri).await?;
         let decision = self.decide(CrudOperation::ReadMetadata, uri, None, None).await;
-        let subject = Subject::Store(&place.store);
+        let subject = Subject::Store(&location.store);
         let caller = self
             .enforce_decision(CrudOperation::ReadMetadata, subject, decision)
             .await?;
-        Ok((place.bind(&self.app, caller), place.store))
+        Ok((location.bind(&self.app, caller), location.store))
     }
 
     /// Returns the caller with the decision attached if it permits. Otherwise audits the denial.
@@ -95,22 +95,22 @@ impl Call {
         &self,
         purpose: CrudOperation,
         subject: Subject<'_>,
-        decided: Result<Decision, Denial>,
+        outcome: Result<Decision, Denial>,
     ) -> Result<Caller, CrudError> {
         let caller = |decision| Caller {
             decision: Some(Arc::new(decision)),
             ..self.caller.clone()
         };
-        let Denial { decision, refusal } = match decided {
+        let Denial { decision, refusal } = match outcome {
             Ok(decision) => return Ok(caller(decision)),
-            Err(refused) => refused,
+            Err(denial) => denial,
         };
-        let recorded = self
+        let deny_error = self
             .app
             .operations
             .deny(&caller(decision), purpose.action(), subject, self.app.deadline())
             .await;
-        match recorded {
+        match deny_error {
             OperationError::Denied => Err(refusal),
             // The denial could not be audited.
             error => Err(error.into()),
@@ -122,10 +122,10 @@ impl Call {
         purpose: CrudOperation,
         uri: &SecretUri,
         name: Option<&FullName>,
-        standing: Option<Precondition>,
+        precondition: Option<Precondition>,
     ) -> Result<Decision, Denial> {
-        let decision = |effect, decided_by: String, verdict: Option<&Verdict>| Decision {
-            decided_by,
+        let decision = |effect, decider: String, verdict: Option<&Verdict>| Decision {
+            decided_by: decider,
             decision_id: verdict.map_or_else(
                 || self.caller.request_id.to_string(),
                 |verdict| verdict.id.clone(),
@@ -146,11 +146,11 @@ impl Call {
             let is_allowed = self.is_granted(purpose, uri, name) || {
                 // Another node may have just granted the permission. If that cannot be checked, the denial
                 // cannot be audited either.
-                let judging = self
+                let reauthorization = self
                     .caller
                     .basis
                     .reauthorize(PreconditionGranularity::Records, self.app.deadline());
-                judging.await.is_ok() && self.is_granted(purpose, uri, name)
+                reauthorization.await.is_ok() && self.is_granted(purpose, uri, name)
             };
             let effect = if is_allowed { Effect::Permit } else { Effect::Deny };
             let decision = decision(effect, Decision::GRANTS.to_owned(), None);
@@ -163,13 +163,13 @@ impl Call {
                 })
             };
         };
-        let asked = async {
-            let is_this = |foreseen: &&Arc<PrefetchedDecision>| {
-                let is_same = foreseen.purpose == purpose && foreseen.resource == *uri;
-                is_same && Some(foreseen.standing) == standing
+        let evaluation = async {
+            let is_this = |prefetch: &&Arc<PrefetchedDecision>| {
+                let is_same = prefetch.purpose == purpose && prefetch.resource == *uri;
+                is_same && Some(prefetch.standing) == precondition
             };
             let verdict = match self.foreseen.as_ref().filter(is_this) {
-                Some(foreseen) => foreseen.verdict.clone(),
+                Some(prefetch) => prefetch.verdict.clone(),
                 None => {
                     let question = self.evaluation_request(purpose, uri, name).await?;
                     let (calls, id) = (self.app.identifier.providers().calls(), &self.caller.request_id);
@@ -181,23 +181,23 @@ impl Call {
                 CrudError::Undecided
             })
         };
-        match asked.await {
+        match evaluation.await {
             Ok(verdict) if verdict.is_permitted => Ok(decision(Effect::Permit, point.name(), Some(&verdict))),
             Ok(verdict) => Err(Denial {
                 decision: decision(Effect::Deny, point.name(), Some(&verdict)),
                 refusal: CrudError::Denied,
             }),
-            Err(refusal) => Err(Denial {
+            Err(error) => Err(Denial {
                 decision: decision(Effect::Indeterminate, point.name(), None),
-                refusal,
+                refusal: error,
             }),
         }
     }
 
     fn is_granted(&self, purpose: CrudOperation, uri: &SecretUri, name: Option<&FullName>) -> bool {
         let grants = self.caller.current_grants();
-        let rights = purpose.required_permissions(uri.fragment.is_some());
-        let allows = |name| rights.iter().all(|right| grants.allows(*right, name));
+        let permissions = purpose.required_permissions(uri.fragment.is_some());
+        let allows = |name| permissions.iter().all(|right| grants.allows(*right, name));
         // A listing authorizes each name separately later.
         name.map_or(!grants.is_empty(), allows)
     }
@@ -206,17 +206,17 @@ impl Call {
     /// supports batches, all decisions are fetched in one request. `None` entries are skipped.
     pub(super) async fn prefetch_decisions(
         &self,
-        wanted: &[Option<(CrudOperation, SecretUri)>],
+        targets: &[Option<(CrudOperation, SecretUri)>],
     ) -> Vec<Self> {
-        let mut calls = vec![self.clone(); wanted.len()];
+        let mut calls = vec![self.clone(); targets.len()];
         let Some(point) = &self.app.crud.decision_point else {
             return calls;
         };
-        let (mut asked, mut questions) = (Vec::new(), Vec::new());
+        let (mut batch, mut questions) = (Vec::new(), Vec::new());
         // One deadline for all operations.
         let deadline = self.app.deadline();
-        for (position, wanted) in wanted.iter().enumerate() {
-            let Some((purpose, uri)) = wanted
+        for (position, target) in targets.iter().enumerate() {
+            let Some((purpose, uri)) = target
                 .as_ref()
                 .filter(|(purpose, _)| self.has_scope(purpose.scope()))
             else {
@@ -225,11 +225,11 @@ impl Call {
             // Skip on error; the operation reports it when it runs.
             let Ok(name) = Location::resolve(&self.app, uri)
                 .await
-                .and_then(|place| place.secret(uri))
+                .and_then(|location| location.secret(uri))
             else {
                 continue;
             };
-            let Ok(standing) = self
+            let Ok(precondition) = self
                 .app
                 .operations
                 .same_secret_precondition(&name, deadline)
@@ -238,7 +238,7 @@ impl Call {
                 continue;
             };
             if let Ok(question) = self.evaluation_request(*purpose, uri, Some(&name)).await {
-                asked.push((position, *purpose, uri, standing));
+                batch.push((position, *purpose, uri, precondition));
                 questions.push(question);
             }
         }
@@ -246,20 +246,20 @@ impl Call {
             return calls;
         }
         let (providers, id) = (self.app.identifier.providers(), &self.caller.request_id);
-        let answered = point.ask_all(providers.calls(), &questions, id, self.app.deadline());
-        let verdicts = match answered.await {
+        let batch_response = point.ask_all(providers.calls(), &questions, id, self.app.deadline());
+        let verdicts = match batch_response.await {
             Ok(verdicts) => verdicts,
             // The batch endpoint is optional. Without it, each operation is authorized separately.
             Err(DecisionPointError::Refused(
                 StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED | StatusCode::NOT_IMPLEMENTED,
             )) => return calls,
-            Err(error) => vec![Err(error); asked.len()],
+            Err(error) => vec![Err(error); batch.len()],
         };
-        for ((position, purpose, uri, standing), verdict) in asked.into_iter().zip(verdicts) {
+        for ((position, purpose, uri, precondition), verdict) in batch.into_iter().zip(verdicts) {
             calls[position].foreseen = Some(Arc::new(PrefetchedDecision {
                 purpose,
                 resource: uri.clone(),
-                standing,
+                standing: precondition,
                 verdict,
             }));
         }
@@ -273,7 +273,7 @@ impl Call {
         uri: &SecretUri,
         name: Option<&FullName>,
     ) -> Result<EvaluationRequest, OperationError> {
-        let said = match name {
+        let metadata = match name {
             Some(name) => {
                 self.app
                     .operations
@@ -315,7 +315,7 @@ impl Call {
             resource: Entity {
                 kind: RESOURCE_TYPE.to_owned(),
                 id: uri.resource(),
-                properties: said.as_ref().map(secret_properties).unwrap_or_default(),
+                properties: metadata.as_ref().map(secret_properties).unwrap_or_default(),
             },
             context,
         })
@@ -330,8 +330,8 @@ impl Call {
 /// Logs that the decision point failed. Throttled, because every request fails during an outage.
 fn log_decision_point_error(error: &DecisionPointError) {
     static LOG_THROTTLE: LogThrottle = LogThrottle::new();
-    if let Some(undecided) = LOG_THROTTLE.count(Instant::now()) {
-        tracing::warn!(target: LOG_TARGET, %error, undecided, "rejected a request: no policy decision");
+    if let Some(rejection_count) = LOG_THROTTLE.count(Instant::now()) {
+        tracing::warn!(target: LOG_TARGET, %error, undecided = rejection_count, "rejected a request: no policy decision");
     }
 }
 
@@ -342,8 +342,11 @@ struct Denial {
 }
 
 /// The properties of an existing secret. `exists` lets a policy tell one without an owner from a new one.
-fn secret_properties(said: &SecretMetadata) -> Map<String, Value> {
+fn secret_properties(metadata: &SecretMetadata) -> Map<String, Value> {
     let pairs = [OWNER, CREATED_BY, CREATED_AT].into_iter();
-    let known = pairs.filter_map(|name| Some((name.to_owned(), said.custom.get(name)?.as_str().into())));
-    known.chain([("exists".to_owned(), Value::Bool(true))]).collect()
+    let properties =
+        pairs.filter_map(|name| Some((name.to_owned(), metadata.custom.get(name)?.as_str().into())));
+    properties
+        .chain([("exists".to_owned(), Value::Bool(true))])
+        .collect()
 }

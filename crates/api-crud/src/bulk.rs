@@ -27,24 +27,24 @@ pub(super) async fn bulk(call: Call, fields: CrudBody) -> HandlerResult {
         );
         return Err(CrudError::field(OPERATIONS, reason));
     }
-    let wanted: Vec<_> = operations.iter().map(authorization_target).collect();
-    let calls = call.prefetch_decisions(&wanted).await;
+    let targets: Vec<_> = operations.iter().map(authorization_target).collect();
+    let calls = call.prefetch_decisions(&targets).await;
     let mut results = Vec::with_capacity(operations.len());
     let mut is_cut_off = false;
     for (call, operation) in calls.iter().zip(&operations) {
         // After the quorum is lost, skip the rest. They might otherwise run minutes later, when the caller
         // has already retried at another node.
-        let done = match is_cut_off {
+        let outcome = match is_cut_off {
             true => Err(OperationError::NoMajority.into()),
             false => run_operation(call, operation).await,
         };
         is_cut_off |= matches!(
-            done,
+            outcome,
             Err(CrudError::Operation(
                 OperationError::NoMajority | OperationError::OutcomeUnknown
             ))
         );
-        results.push(operation_result(done));
+        results.push(operation_result(outcome));
     }
     ok(json!({ "results": results }))
 }
@@ -81,14 +81,14 @@ async fn run_operation(call: &Call, operation: &CrudBody) -> Result<Value, CrudE
 }
 
 /// One operation's result: its status and the body that it would get as a separate request.
-fn operation_result(done: Result<Value, CrudError>) -> Value {
-    match done {
-        Ok(mut done) => {
-            done["status"] = StatusCode::OK.as_u16().into();
-            done
+fn operation_result(outcome: Result<Value, CrudError>) -> Value {
+    match outcome {
+        Ok(mut response) => {
+            response["status"] = StatusCode::OK.as_u16().into();
+            response
         }
-        Err(refusal) => {
-            let (status, code, message) = errors::describe_error(&refusal);
+        Err(error) => {
+            let (status, code, message) = errors::describe_error(&error);
             json!({ "status": status.as_u16(), "error": { "code": code, "message": message } })
         }
     }

@@ -43,14 +43,13 @@ impl FromRequestParts<Arc<AppState>> for Call {
         let needs_token = app.crud.needs_token || !app.identifier.is_for_development();
         // Ignore the token if none is required and there is no provider to verify it with.
         let is_looked_at = needs_token || app.crud.provider.is_some();
-        let presented = api_key_auth::bearer(&parts.headers);
-        let presented =
-            presented.filter(|token| is_looked_at || api_key_auth::has_key_prefix(token.as_bytes()));
-        let (caller, claims) = match presented {
+        let bearer = api_key_auth::bearer(&parts.headers);
+        let bearer = bearer.filter(|token| is_looked_at || api_key_auth::has_key_prefix(token.as_bytes()));
+        let (caller, claims) = match bearer {
             // An API key is authorized by its grants, even if a policy decision point is configured.
             Some(key) if api_key_auth::has_key_prefix(key.as_bytes()) => {
-                let admitting = api_key_auth::admit(app, parts, key.as_bytes(), ApiKind::Crud, action);
-                (Box::pin(admitting).await?, None)
+                let key_admission = api_key_auth::admit(app, parts, key.as_bytes(), ApiKind::Crud, action);
+                (Box::pin(key_admission).await?, None)
             }
             None if needs_token => {
                 // Called only to log and count the failure.
@@ -61,12 +60,12 @@ impl FromRequestParts<Arc<AppState>> for Call {
             None => (admission::admit(app, parts, ApiKind::Crud, action).await?, None),
             Some(token) => {
                 let from = RequestContext::of(&parts.extensions).connection.remote.ip();
-                let verified = verify(app, token, from).await;
-                if let Err(CrudError::TokenInvalid(_)) = &verified {
+                let verification = verify(app, token, from).await;
+                if let Err(CrudError::TokenInvalid(_)) = &verification {
                     let unknown = Err(CallerAuthError::TokenUnknown);
                     let _ = admission::admit_as(app, parts, unknown, ApiKind::Crud, action);
                 }
-                let (principal, claims) = verified?;
+                let (principal, claims) = verification?;
                 let identity = Identity {
                     grants: match &app.crud.decision_point {
                         // The decision point authorizes each request, but only for secrets.
@@ -109,12 +108,12 @@ impl Call {
         if !self.app.crud.needs_scope && self.app.identifier.is_for_development() {
             return true;
         }
-        let says = |claim: &str| {
-            let said = claims.named(claim).map(as_list).unwrap_or_default();
-            let mut texts = said.iter().filter_map(Value::as_str);
-            texts.any(|text| text.split(' ').any(|one| one == scope))
+        let claim_has_scope = |claim: &str| {
+            let claim_values = claims.named(claim).map(as_list).unwrap_or_default();
+            let mut texts = claim_values.iter().filter_map(Value::as_str);
+            texts.any(|text| text.split(' ').any(|claim_scope| claim_scope == scope))
         };
-        says("scope") || says("scp")
+        claim_has_scope("scope") || claim_has_scope("scp")
     }
 }
 
@@ -133,25 +132,25 @@ async fn verify(app: &AppState, token: &str, from: IpAddr) -> Result<(Principal,
     let keys = VerificationKeys::Published(provider.keys.clone());
     let providers = app.identifier.providers();
     // An unknown key ID causes a request to the provider, so failures are rate-limited per address.
-    let is_asked = !providers.hold_key_of(&jwt, &keys);
-    if is_asked {
+    let needs_key_fetch = !providers.hold_key_of(&jwt, &keys);
+    if needs_key_fetch {
         app.guesses.allow(from)?;
     }
-    let verified = providers
+    let verification = providers
         .verify(&jwt, &keys, &Algorithm::ALL, app.deadline())
         .await;
-    if is_asked && matches!(verified, Err(VerifyError::Jwt(_))) {
+    if needs_key_fetch && matches!(verification, Err(VerifyError::Jwt(_))) {
         app.guesses.count(from);
     }
-    let claims = verified.map_err(|error| match error {
+    let claims = verification.map_err(|error| match error {
         VerifyError::Jwt(error) => invalid(&error),
         // The provider's address and the cause go only to the log, because the caller is unauthenticated.
         VerifyError::Provider(_) => CrudError::ProviderUnavailable,
     })?;
-    let says_for_whom = claims.audiences().is_none_or(|audiences| !audiences.is_empty());
+    let checks_audience = claims.audiences().is_none_or(|audiences| !audiences.is_empty());
     let expected = ExpectedClaims {
         issuer: &provider.issuer,
-        audiences: if says_for_whom { audiences } else { &[] },
+        audiences: if checks_audience { audiences } else { &[] },
         ..ExpectedClaims::default()
     };
     let now_s = Timestamp::now().as_second();

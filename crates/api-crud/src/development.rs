@@ -19,14 +19,17 @@ const AUDIT_ENTRIES_MAX: usize = AuditQuery::LIMIT;
 /// The resource for which the change stream is authorized.
 const ALL_SECRETS_RESOURCE: &str = "openbao+kv2://secret";
 
-pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<RequestContext>>) -> HandlerResult {
+pub(super) async fn events(
+    call: Call,
+    Extension(request_context): Extension<Arc<RequestContext>>,
+) -> HandlerResult {
     let call = require_development(call)?;
     let (caller, _) = call
         .authorize_listing(&SecretUri::parse(ALL_SECRETS_RESOURCE)?)
         .await?;
     let (app, deadline) = (&call.app, call.app.deadline());
     let open = app.streams.open(&caller.principal);
-    let open = open.map_err(|refusal| CrudError::Busy(refusal.to_string()))?;
+    let open = open.map_err(|error| CrudError::Busy(error.to_string()))?;
     app.operations
         .open_stream(&caller, StreamKind::Changes, deadline)
         .await?;
@@ -39,9 +42,9 @@ pub(super) async fn events(call: Call, Extension(arrival): Extension<Arc<Request
         until_ms: expires_s.map(|expires_s| (expires_s * 1_000.0) as u64),
         ..Filter::of(StreamKind::Changes)
     };
-    let connection = arrival.connection.clone();
-    let telling = StreamSession::new(&app.streams, connection, caller, filter, position, open)?;
-    Ok(ApiResponse::events(telling.parts()))
+    let connection = request_context.connection.clone();
+    let session = StreamSession::new(&app.streams, connection, caller, filter, position, open)?;
+    Ok(ApiResponse::events(session.parts()))
 }
 
 pub(super) async fn audit(call: Call, query: CrudQuery) -> HandlerResult {
@@ -49,13 +52,15 @@ pub(super) async fn audit(call: Call, query: CrudQuery) -> HandlerResult {
     let limit = query
         .number("limit")?
         .map_or(AUDIT_ENTRIES_MAX, |limit| limit as usize);
-    let wanted = AuditQuery {
+    let audit_query = AuditQuery {
         limit: limit.clamp(1, AUDIT_ENTRIES_MAX),
         newest_first: true,
         ..AuditQuery::default()
     };
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let page = operations.audit_list(&call.caller, &wanted, deadline).await?;
+    let page = operations
+        .audit_list(&call.caller, &audit_query, deadline)
+        .await?;
     let records: Vec<AuditEntry> = page.entries.iter().map(AuditEntry::from).collect();
     ok(json!({ "records": records }))
 }

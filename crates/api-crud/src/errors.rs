@@ -76,8 +76,8 @@ impl From<UriError> for CrudError {
 }
 
 impl From<CallerAdmissionError> for CrudError {
-    fn from(refusal: CallerAdmissionError) -> Self {
-        Self::NotAdmitted(refusal)
+    fn from(error: CallerAdmissionError) -> Self {
+        Self::NotAdmitted(error)
     }
 }
 
@@ -121,9 +121,11 @@ impl RouteError for CrudError {
         Self::NoSuchRoute
     }
 
-    fn no_such_method(allowed: &str) -> Self {
-        let allowed = allowed.to_owned();
-        Self::NoSuchMethod { allowed }
+    fn no_such_method(allowed_methods: &str) -> Self {
+        let allowed_methods = allowed_methods.to_owned();
+        Self::NoSuchMethod {
+            allowed: allowed_methods,
+        }
     }
 
     fn answer(&self, _: &RequestInfo) -> ApiResponse {
@@ -141,43 +143,45 @@ const NOT_FOUND: &str = "SECRET_NOT_FOUND";
 const NOT_SERVED: &str = "NOT_IMPLEMENTED";
 
 /// The response for an error. `bulk` embeds the same status and body in its results.
-pub(super) fn error_response(refusal: &CrudError) -> ApiResponse {
-    let (status, code, message) = describe_error(refusal);
-    let answer = rejection_response(status, code, &message);
-    match refusal {
+pub(super) fn error_response(error: &CrudError) -> ApiResponse {
+    let (status, code, message) = describe_error(error);
+    let response = rejection_response(status, code, &message);
+    match error {
         CrudError::TokenMissing
         | CrudError::NotAdmitted(CallerAdmissionError::Unidentified | CallerAdmissionError::UnknownDevice) => {
-            answer.with_header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
+            response.with_header(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"))
         }
         CrudError::TokenInvalid(_) | CrudError::NotAdmitted(CallerAdmissionError::UnknownKey) => {
             let invalid = HeaderValue::from_static("Bearer error=\"invalid_token\"");
-            answer.with_header(WWW_AUTHENTICATE, invalid)
+            response.with_header(WWW_AUTHENTICATE, invalid)
         }
         CrudError::ScopeMissing(scope) => {
-            let wanted = format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\"");
-            let wanted = HeaderValue::from_str(&wanted).expect("scope names are valid in a header");
-            answer.with_header(WWW_AUTHENTICATE, wanted)
+            let challenge = format!("Bearer error=\"insufficient_scope\", scope=\"{scope}\"");
+            let challenge = HeaderValue::from_str(&challenge).expect("scope names are valid in a header");
+            response.with_header(WWW_AUTHENTICATE, challenge)
         }
         CrudError::Undecided
         | CrudError::ProviderUnavailable
         | CrudError::Busy(_)
-        | CrudError::NotAdmitted(CallerAdmissionError::Busy) => answer.retry_after(retry::TRANSIENT_OUTAGE),
+        | CrudError::NotAdmitted(CallerAdmissionError::Busy) => response.retry_after(retry::TRANSIENT_OUTAGE),
         CrudError::NotAdmitted(CallerAdmissionError::Limited(error)) | CrudError::Operation(error) => {
             match error {
                 OperationError::RateLimited { retry_after }
-                | OperationError::TooManyRecords { retry_after } => answer.retry_after(*retry_after),
-                error if status == StatusCode::SERVICE_UNAVAILABLE => answer.outage(retry::for_outage(error)),
-                _ => answer,
+                | OperationError::TooManyRecords { retry_after } => response.retry_after(*retry_after),
+                error if status == StatusCode::SERVICE_UNAVAILABLE => {
+                    response.outage(retry::for_outage(error))
+                }
+                _ => response,
             }
         }
-        _ => answer,
+        _ => response,
     }
 }
 
 /// An error's HTTP status, code and message.
-pub(super) fn describe_error(refusal: &CrudError) -> (StatusCode, &'static str, String) {
-    let bad = |code, message: String| (StatusCode::BAD_REQUEST, code, message);
-    match refusal {
+pub(super) fn describe_error(error: &CrudError) -> (StatusCode, &'static str, String) {
+    let bad_request = |code, message: String| (StatusCode::BAD_REQUEST, code, message);
+    match error {
         CrudError::Uri(UriError { code, reason }) => {
             let status = match code {
                 UriCode::NotServed => StatusCode::NOT_IMPLEMENTED,
@@ -215,16 +219,24 @@ pub(super) fn describe_error(refusal: &CrudError) -> (StatusCode, &'static str, 
                 message.to_owned(),
             )
         }
-        CrudError::NotAdmitted(refusal) => match refusal {
+        CrudError::NotAdmitted(admission_error) => match admission_error {
             CallerAdmissionError::Unidentified | CallerAdmissionError::UnknownDevice => {
                 describe_error(&CrudError::TokenMissing)
             }
-            CallerAdmissionError::UnknownKey => describe_error(&CrudError::TokenInvalid(refusal.to_string())),
-            CallerAdmissionError::KeyWithoutSecrets => {
-                (StatusCode::FORBIDDEN, "INSUFFICIENT_SCOPE", refusal.to_string())
+            CallerAdmissionError::UnknownKey => {
+                describe_error(&CrudError::TokenInvalid(admission_error.to_string()))
             }
+            CallerAdmissionError::KeyWithoutSecrets => (
+                StatusCode::FORBIDDEN,
+                "INSUFFICIENT_SCOPE",
+                admission_error.to_string(),
+            ),
             CallerAdmissionError::Limited(error) => describe_operation_error(error),
-            CallerAdmissionError::Busy => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, refusal.to_string()),
+            CallerAdmissionError::Busy => (
+                StatusCode::SERVICE_UNAVAILABLE,
+                UNAVAILABLE,
+                admission_error.to_string(),
+            ),
         },
         CrudError::Body(error) => {
             let status = match error {
@@ -234,13 +246,13 @@ pub(super) fn describe_error(refusal: &CrudError) -> (StatusCode, &'static str, 
             };
             (status, INVALID, error.to_string())
         }
-        CrudError::Json(error) => bad(INVALID, format!("the body must be a JSON object: {error}")),
-        CrudError::Field { name, reason } => bad(INVALID, format!("{name}: {reason}")),
+        CrudError::Json(error) => bad_request(INVALID, format!("the body must be a JSON object: {error}")),
+        CrudError::Field { name, reason } => bad_request(INVALID, format!("{name}: {reason}")),
         CrudError::NoSuchField => {
             let message = "the secret has no field with the name in the URI's fragment";
             (StatusCode::NOT_FOUND, NOT_FOUND, message.to_owned())
         }
-        CrudError::NotServed(what) => (StatusCode::NOT_IMPLEMENTED, NOT_SERVED, (*what).to_owned()),
+        CrudError::NotServed(message) => (StatusCode::NOT_IMPLEMENTED, NOT_SERVED, (*message).to_owned()),
         CrudError::ReadOnly => {
             let message = "yaml:// is read-only unless the environment is dev or test";
             (StatusCode::FORBIDDEN, "READ_ONLY", message.to_owned())
@@ -256,18 +268,18 @@ pub(super) fn describe_error(refusal: &CrudError) -> (StatusCode, &'static str, 
 }
 
 fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str, String) {
-    let with = |status, code| (status, code, error.to_string());
+    let describe = |status, code| (status, code, error.to_string());
     match error {
-        OperationError::NotFound => with(StatusCode::NOT_FOUND, NOT_FOUND),
-        OperationError::VersionNotFound => with(StatusCode::NOT_FOUND, "SECRET_VERSION_NOT_FOUND"),
+        OperationError::NotFound => describe(StatusCode::NOT_FOUND, NOT_FOUND),
+        OperationError::VersionNotFound => describe(StatusCode::NOT_FOUND, "SECRET_VERSION_NOT_FOUND"),
         OperationError::NotAvailable | OperationError::Deleted => {
-            with(StatusCode::NOT_FOUND, "SECRET_VERSION_DELETED")
+            describe(StatusCode::NOT_FOUND, "SECRET_VERSION_DELETED")
         }
         OperationError::Denied => describe_error(&CrudError::Denied),
         OperationError::Invalid(_) | OperationError::MetadataTooLarge { .. } => {
-            with(StatusCode::BAD_REQUEST, INVALID)
+            describe(StatusCode::BAD_REQUEST, INVALID)
         }
-        OperationError::TooLarge { .. } => with(StatusCode::PAYLOAD_TOO_LARGE, "SECRET_TOO_LARGE"),
+        OperationError::TooLarge { .. } => describe(StatusCode::PAYLOAD_TOO_LARGE, "SECRET_TOO_LARGE"),
         OperationError::Protected
         | OperationError::ActiveVersion
         | OperationError::VersionUsed
@@ -278,9 +290,9 @@ fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str
         | OperationError::NotRestorable
         | OperationError::CheckAndSet
         | OperationError::CheckAndSetRequired
-        | OperationError::PreconditionFailed(_) => with(StatusCode::CONFLICT, "CONFLICT"),
+        | OperationError::PreconditionFailed(_) => describe(StatusCode::CONFLICT, "CONFLICT"),
         OperationError::RateLimited { .. } | OperationError::TooManyRecords { .. } => {
-            with(StatusCode::TOO_MANY_REQUESTS, "RATE_LIMITED")
+            describe(StatusCode::TOO_MANY_REQUESTS, "RATE_LIMITED")
         }
         OperationError::Sealed { .. }
         | OperationError::NoMajority
@@ -292,7 +304,7 @@ fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str
         | OperationError::AuditFull
         | OperationError::NeedsUpgrade
         | OperationError::Changing
-        | OperationError::JudgedAnew => with(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE),
+        | OperationError::JudgedAnew => describe(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE),
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             let message = "internal error; see the node's log".to_owned();
@@ -316,7 +328,7 @@ mod tests {
         let limited = OperationError::RateLimited {
             retry_after: Duration::from_secs(7),
         };
-        for (refusal, status, code) in [
+        for (error, status, code) in [
             (
                 UriCode::InvalidWildcard.with_reason("why").into(),
                 400,
@@ -343,16 +355,16 @@ mod tests {
                 "INTERNAL",
             ),
         ] {
-            let answer = error_response(&refusal);
-            assert_eq!(answer.status().as_u16(), status, "{refusal:?}");
-            let body: serde_json::Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
+            let response = error_response(&error);
+            assert_eq!(response.status().as_u16(), status, "{error:?}");
+            let body: serde_json::Value = serde_json::from_slice(response.body()).expect("the body is JSON");
             assert_eq!(body["error"]["code"], code);
             assert!(
                 body["error"]["message"]
                     .as_str()
                     .is_some_and(|words| !words.contains("the path"))
             );
-            let headers = answer.headers();
+            let headers = response.headers();
             assert_eq!(
                 headers.contains_key(WWW_AUTHENTICATE),
                 status == 401 || code == "INSUFFICIENT_SCOPE"
@@ -360,7 +372,7 @@ mod tests {
             assert_eq!(
                 headers.contains_key(RETRY_AFTER),
                 matches!(status, 429 | 503),
-                "{refusal:?}"
+                "{error:?}"
             );
         }
     }

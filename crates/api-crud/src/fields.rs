@@ -36,8 +36,8 @@ impl CrudBody {
 
     /// A required string field.
     pub(super) fn text(&self, name: &'static str) -> Result<Zeroizing<String>, CrudError> {
-        let wrong = |_| CrudError::field(name, "must be a string");
-        required(name, self.0.string(name).map_err(wrong)?)
+        let type_error = |_| CrudError::field(name, "must be a string");
+        required(name, self.0.string(name).map_err(type_error)?)
     }
 
     /// A required URI field. It must not name a version, because writes always create the newest.
@@ -52,24 +52,24 @@ impl CrudBody {
 
     /// The `versions` field, which must not be empty.
     pub(super) fn versions(&self) -> Result<Vec<Version>, CrudError> {
-        let wrong = || CrudError::field(VERSIONS, "must be a list of numbers from 1 to 4294967295");
-        let numbers: Vec<u32> = required(VERSIONS, self.0.parse(VERSIONS).map_err(|_| wrong())?)?;
+        let type_error = || CrudError::field(VERSIONS, "must be a list of numbers from 1 to 4294967295");
+        let numbers: Vec<u32> = required(VERSIONS, self.0.parse(VERSIONS).map_err(|_| type_error())?)?;
         if numbers.is_empty() {
             return Err(CrudError::field(VERSIONS, "must not be empty"));
         }
         let versions: Option<Vec<Version>> = numbers.into_iter().map(Version::new).collect();
-        versions.ok_or_else(wrong)
+        versions.ok_or_else(type_error)
     }
 
     /// A required field that is a list of objects.
     pub(super) fn objects(&self, name: &'static str) -> Result<Vec<Self>, CrudError> {
-        let wrong = || CrudError::field(name, "must be a list of objects");
-        let each: Vec<&serde_json::value::RawValue> =
-            required(name, self.0.parse(name).map_err(|_| wrong())?)?;
-        let objects = each
+        let type_error = || CrudError::field(name, "must be a list of objects");
+        let elements: Vec<&serde_json::value::RawValue> =
+            required(name, self.0.parse(name).map_err(|_| type_error())?)?;
+        let objects = elements
             .iter()
-            .map(|one| Object::parse(one.get().as_bytes()).map(Self::from));
-        objects.collect::<Result<_, _>>().map_err(|_| wrong())
+            .map(|element| Object::parse(element.get().as_bytes()).map(Self::from));
+        objects.collect::<Result<_, _>>().map_err(|_| type_error())
     }
 }
 
@@ -97,9 +97,9 @@ impl CrudQuery {
 
     /// A parameter's value. A repeated parameter is ambiguous and is rejected.
     pub(super) fn text(&self, name: &'static str) -> Result<Option<&str>, CrudError> {
-        let mut said = self.0.values(name);
-        let first = said.next();
-        if said.next().is_some() {
+        let mut values = self.0.values(name);
+        let first = values.next();
+        if values.next().is_some() {
             return Err(CrudError::field(name, "occurs more than once in the query"));
         }
         Ok(first)
@@ -133,9 +133,9 @@ impl CrudQuery {
 
     /// An integer parameter.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, CrudError> {
-        let wrong = |_| CrudError::field(name, "must be a non-negative integer");
+        let type_error = |_| CrudError::field(name, "must be a non-negative integer");
         self.text(name)?
-            .map(|text| text.parse().map_err(wrong))
+            .map(|text| text.parse().map_err(type_error))
             .transpose()
     }
 

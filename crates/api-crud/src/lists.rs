@@ -25,10 +25,13 @@ pub(super) async fn search(call: Call, query: CrudQuery) -> HandlerResult {
 /// Responds with one page of URIs. The `after` parameter is the last URI of the previous page.
 async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResult {
     let (uri, prefix) = parse_prefix(query.text(PREFIX)?.unwrap_or_default())?;
-    let most = call.app.crud.list_limit;
-    let limit = query.number("limit")?.unwrap_or(most);
-    if limit == 0 || limit > most {
-        return Err(CrudError::field("limit", format!("must be from 1 to {most}")));
+    let max_limit = call.app.crud.list_limit;
+    let limit = query.number("limit")?.unwrap_or(max_limit);
+    if limit == 0 || limit > max_limit {
+        return Err(CrudError::field(
+            "limit",
+            format!("must be from 1 to {max_limit}"),
+        ));
     }
     let after = match query.text("after")? {
         None | Some("") => String::new(),
@@ -36,9 +39,9 @@ async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResu
     };
     let (caller, store) = call.authorize_listing(&uri).await?;
     // A decision covers this directory only: neither names that merely start like it, nor its subdirectories.
-    let is_folder = prefix.is_empty() || prefix.ends_with('/');
+    let is_directory = prefix.is_empty() || prefix.ends_with('/');
     let prefix = match call.app.crud.decision_point {
-        Some(_) if !is_folder => prefix + "/",
+        Some(_) if !is_directory => prefix + "/",
         _ => prefix,
     };
     let search = SearchQuery {
@@ -55,11 +58,11 @@ async fn list_page(call: &Call, query: &CrudQuery, piece: String) -> HandlerResu
     let page = operations
         .list_page(&caller, &store, page_query, deadline)
         .await?;
-    let named = |name: &String| match uri.provider {
+    let to_uri = |name: &String| match uri.provider {
         Provider::Yaml => format!("yaml://{name}"),
         Provider::Objects { .. } => uri.with_path(name).to_string(),
     };
-    let uris: Vec<String> = page.entries.iter().map(named).collect();
+    let uris: Vec<String> = page.entries.iter().map(to_uri).collect();
     ok(json!({ "uris": uris, "has_more": page.has_more }))
 }
 
@@ -70,22 +73,22 @@ const YAML: &str = "yaml://";
 
 /// Splits the `prefix` parameter into the URI to authorize and the name prefix. It may end in the middle of a
 /// path segment.
-fn parse_prefix(said: &str) -> Result<(SecretUri, String), CrudError> {
-    let whole = if said.contains("://") {
-        said.to_owned()
+fn parse_prefix(text: &str) -> Result<(SecretUri, String), CrudError> {
+    let uri_text = if text.contains("://") {
+        text.to_owned()
     } else {
-        format!("{DEFAULT_PREFIX}{}", said.trim_start_matches('/'))
+        format!("{DEFAULT_PREFIX}{}", text.trim_start_matches('/'))
     };
-    if whole == YAML {
+    if uri_text == YAML {
         return Ok((SecretUri::yaml_root(), String::new()));
     }
-    let uri = SecretUri::parse(&whole)?;
+    let uri = SecretUri::parse(&uri_text)?;
     if uri.fragment.is_some() || uri.version.is_some() {
         let reason = "must not name a field or a version";
         return Err(CrudError::field(PREFIX, reason));
     }
     let mut prefix = name_in_store(&uri);
-    if whole.ends_with('/') && !prefix.is_empty() {
+    if uri_text.ends_with('/') && !prefix.is_empty() {
         prefix.push('/');
     }
     Ok((uri, prefix))
@@ -97,11 +100,11 @@ mod tests {
 
     #[test]
     fn a_prefix_is_a_path_or_a_uri() {
-        let read = |said: &str| {
-            let (uri, prefix) = parse_prefix(said).unwrap_or_else(|refusal| panic!("{said}: {refusal:?}"));
+        let read = |text: &str| {
+            let (uri, prefix) = parse_prefix(text).unwrap_or_else(|error| panic!("{text}: {error:?}"));
             (uri.to_string(), prefix)
         };
-        for (said, uri, prefix) in [
+        for (text, uri, prefix) in [
             ("", "openbao+kv2://secret", ""),
             ("app/", "openbao+kv2://secret/app", "app/"),
             ("/app/ap", "openbao+kv2://secret/app/ap", "app/ap"),
@@ -109,7 +112,7 @@ mod tests {
             ("yaml://", "yaml://", ""),
             ("yaml://app/", "yaml://app", "app/"),
         ] {
-            assert_eq!(read(said), (uri.to_owned(), prefix.to_owned()), "{said}");
+            assert_eq!(read(text), (uri.to_owned(), prefix.to_owned()), "{text}");
         }
         for climbing in ["../", "app/../..", "a%2fb", "a//", "openbao://secret/a#b", "a*"] {
             assert!(parse_prefix(climbing).is_err(), "{climbing}");

@@ -50,18 +50,18 @@ impl Location {
             });
         }
         let path = format!("{}/", uri.mount);
-        let mut led = find_store(app, &path).await?;
-        if led.is_none() {
+        let mut store_and_mount = find_store(app, &path).await?;
+        if store_and_mount.is_none() {
             // Another node may just have upgraded the mount to version 2.
             let barrier = app.cluster.read_barrier(app.deadline()).await;
             barrier.map_err(OperationError::from)?;
-            led = find_store(app, &path).await?;
+            store_and_mount = find_store(app, &path).await?;
         }
         let foreign = || {
             UriCode::TenantMountMismatch
                 .with_reason("the URI's mount is not a KV version 2 mount of this cluster")
         };
-        let (store, mount) = led.ok_or_else(foreign)?;
+        let (store, mount) = store_and_mount.ok_or_else(foreign)?;
         Ok(Self {
             store,
             mounts: vec![mount],
@@ -82,8 +82,8 @@ impl Location {
     }
 
     /// Adds the precondition that the name still refers to the authorized secret.
-    pub(super) fn with_precondition(mut self, standing: Option<Precondition>) -> Self {
-        self.decided.extend(standing);
+    pub(super) fn with_precondition(mut self, precondition: Option<Precondition>) -> Self {
+        self.decided.extend(precondition);
         self
     }
 
@@ -98,11 +98,11 @@ impl Location {
     pub(super) fn bind(&self, app: &Arc<AppState>, mut caller: Caller) -> Caller {
         // Checked first, so that a client is told to retry if both the secret and the mount have changed.
         if !self.decided.is_empty() {
-            let judge = SecretsUnchanged {
+            let authorizer = SecretsUnchanged {
                 app: app.clone(),
                 decided: self.decided.clone(),
             };
-            caller.basis = caller.basis.and(Arc::new(judge), self.decided.clone());
+            caller.basis = caller.basis.and(Arc::new(authorizer), self.decided.clone());
         }
         for mount in &self.mounts {
             caller = MountUnchanged::require(&app.mounts, mount.path.clone(), mount.by.clone(), caller);
@@ -123,12 +123,21 @@ pub(super) fn name_in_store(uri: &SecretUri) -> String {
 
 /// The KV version 2 store at a mount path of the root namespace.
 async fn find_store(app: &AppState, path: &str) -> Result<Option<(StorePath, ResolvedMount)>, CrudError> {
-    let found = app.mounts.find("", path, app.deadline()).await?;
-    Ok(found.and_then(|found| {
-        let mounted = found.kv_mount();
-        let mounted = mounted.filter(|mounted| mounted.path == path && mounted.mount.engine == Engine::KvV2);
-        let (store, path) = (mounted?.store(), Arc::new(KvMountPath::from_resolution(&found)));
-        Some((store, ResolvedMount { path, by: found.by }))
+    let resolution = app.mounts.find("", path, app.deadline()).await?;
+    Ok(resolution.and_then(|resolution| {
+        let mount = resolution.kv_mount();
+        let mount = mount.filter(|mount| mount.path == path && mount.mount.engine == Engine::KvV2);
+        let (store, path) = (
+            mount?.store(),
+            Arc::new(KvMountPath::from_resolution(&resolution)),
+        );
+        Some((
+            store,
+            ResolvedMount {
+                path,
+                by: resolution.by,
+            },
+        ))
     }))
 }
 

@@ -23,31 +23,31 @@ use serde_json::{Value, json};
 
 pub(super) async fn detail(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri_without_fragment()?;
-    let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
+    let authorization = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let seen = operations
-        .describe(&allowed.caller, &allowed.name, deadline)
+    let details = operations
+        .describe(&authorization.caller, &authorization.name, deadline)
         .await?;
     ok(json!({
         "uri": uri.to_string(),
-        "current_version": seen.secret.active.map(|version| version.get()),
-        "created_time": timestamp(seen.secret.made_ms).to_string(),
-        "updated_time": timestamp(seen.secret.changed_ms).to_string(),
-        "custom_metadata": seen.secret.metadata.custom,
+        "current_version": details.secret.active.map(|version| version.get()),
+        "created_time": timestamp(details.secret.made_ms).to_string(),
+        "updated_time": timestamp(details.secret.changed_ms).to_string(),
+        "custom_metadata": details.secret.metadata.custom,
     }))
 }
 
 pub(super) async fn versions(call: Call, query: CrudQuery) -> HandlerResult {
     let uri = query.uri_without_fragment()?;
-    let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
+    let authorization = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let seen = operations
-        .describe(&allowed.caller, &allowed.name, deadline)
+    let details = operations
+        .describe(&authorization.caller, &authorization.name, deadline)
         .await?;
-    let versions: Vec<Value> = seen.versions.iter().map(render_version).collect();
+    let versions: Vec<Value> = details.versions.iter().map(render_version).collect();
     ok(json!({
         "uri": uri.to_string(),
-        "current_version": seen.secret.active.map(|version| version.get()),
+        "current_version": details.secret.active.map(|version| version.get()),
         "versions": versions,
     }))
 }
@@ -60,12 +60,17 @@ pub(super) async fn keys(call: Call, query: CrudQuery) -> HandlerResult {
              /api/secrets/value";
         return Err(CrudError::NotServed(reason));
     }
-    let allowed = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
+    let authorization = call.authorize(CrudOperation::ReadMetadata, &uri).await?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let fetched = operations
-        .fetch(&allowed.caller, &allowed.name, VersionRef::Active, deadline)
+    let fetched_version = operations
+        .fetch(
+            &authorization.caller,
+            &authorization.name,
+            VersionRef::Active,
+            deadline,
+        )
         .await?;
-    let value = fetched.value.ok_or(OperationError::NotAvailable)?;
+    let value = fetched_version.value.ok_or(OperationError::NotAvailable)?;
     let object = Object::of_value(&value);
     let keys: Vec<String> = object.fields().map(|(key, _)| key.to_string()).collect();
     ok(json!({ "uri": uri.to_string(), "keys": keys }))
@@ -86,7 +91,7 @@ pub(super) async fn change_versions(
     fields: &CrudBody,
 ) -> Result<Value, CrudError> {
     let (uri, versions) = (fields.uri_without_fragment("uri")?, fields.versions()?);
-    let allowed = authorize_write(call, purpose, &uri).await?;
+    let authorization = authorize_write(call, purpose, &uri).await?;
     let numbers: Vec<u32> = versions.iter().map(|version| version.get()).collect();
     let change = match purpose {
         CrudOperation::Undelete => UNDELETE,
@@ -95,8 +100,8 @@ pub(super) async fn change_versions(
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     operations
         .change(
-            &allowed.caller,
-            &allowed.name,
+            &authorization.caller,
+            &authorization.name,
             Change::All(versions, change),
             deadline,
         )
@@ -109,9 +114,9 @@ pub(super) async fn set_owner(call: Call, fields: CrudBody) -> HandlerResult {
     if owner.trim().is_empty() {
         return Err(CrudError::field(OWNER, "is empty"));
     }
-    let allowed = authorize_write(&call, CrudOperation::OwnerUpdate, &uri).await?;
-    let configure = |present: Option<&SecretFacts>| {
-        let mut configuration = SecretConfiguration::of(present.ok_or(OperationError::NotFound)?);
+    let authorization = authorize_write(&call, CrudOperation::OwnerUpdate, &uri).await?;
+    let configure = |current: Option<&SecretFacts>| {
+        let mut configuration = SecretConfiguration::of(current.ok_or(OperationError::NotFound)?);
         configuration
             .metadata
             .custom
@@ -121,7 +126,7 @@ pub(super) async fn set_owner(call: Call, fields: CrudBody) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let change = Change::Configure(&configure);
     operations
-        .change(&allowed.caller, &allowed.name, change, deadline)
+        .change(&authorization.caller, &authorization.name, change, deadline)
         .await?;
     ok(json!({ "uri": uri.to_string(), "owner": *owner }))
 }

@@ -59,8 +59,8 @@ pub(super) async fn delete(call: Call, query: CrudQuery) -> HandlerResult {
     ok(remove(&call, &uri, query.flag("destroy")?).await?)
 }
 
-pub(super) fn ok(answer: Value) -> HandlerResult {
-    Ok(ApiResponse::json(StatusCode::OK, &answer))
+pub(super) fn ok(body: Value) -> HandlerResult {
+    Ok(ApiResponse::json(StatusCode::OK, &body))
 }
 
 /// Writes a whole secret, or one field if the URI has a fragment.
@@ -69,20 +69,20 @@ pub(super) async fn put(call: &Call, purpose: CrudOperation, fields: &CrudBody) 
     let value = fields
         .json("value")
         .ok_or_else(|| CrudError::field("value", "is required"))?;
-    let allowed = authorize_write(call, purpose, &uri).await?;
-    let written = match &uri.fragment {
-        Some(key) => put_field(call, &allowed, key, value).await?,
+    let authorization = authorize_write(call, purpose, &uri).await?;
+    let write_result = match &uri.fragment {
+        Some(key) => put_field(call, &authorization, key, value).await?,
         None => {
             write_version(
                 call,
-                &allowed,
+                &authorization,
                 NewValue::Value(to_stored_object(value)?.into_value()),
                 CasCondition::Anything,
             )
             .await?
         }
     };
-    Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }))
+    Ok(json!({ "uri": uri.to_string(), "version": write_result.version.version.get() }))
 }
 
 /// Soft-deletes the current version, destroys all versions, or writes a new version without one field.
@@ -96,21 +96,30 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
         let reason = "applies only to whole secrets; remove the field (#…) from the URI";
         return Err(CrudError::field("destroy", reason));
     }
-    let allowed = authorize_write(call, purpose, uri).await?;
+    let authorization = authorize_write(call, purpose, uri).await?;
     if let Some(key) = &uri.fragment {
-        let without = |present: Plaintext| {
-            let object = Object::of_value(&present);
+        let remove_field = |current_value: Plaintext| {
+            let object = Object::of_value(&current_value);
             // The field may have been removed concurrently; report it as not found.
-            let without = object.without(key).ok_or(OperationError::NotFound)?;
-            Ok(without.into_value())
+            let remainder = object.without(key).ok_or(OperationError::NotFound)?;
+            Ok(remainder.into_value())
         };
-        let written = write_version(call, &allowed, NewValue::Of(&without), CasCondition::Anything).await?;
-        return Ok(json!({ "uri": uri.to_string(), "version": written.version.version.get() }));
+        let write_result = write_version(
+            call,
+            &authorization,
+            NewValue::Of(&remove_field),
+            CasCondition::Anything,
+        )
+        .await?;
+        return Ok(json!({ "uri": uri.to_string(), "version": write_result.version.version.get() }));
     }
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let mut changes = vec![Change::Delete(VersionSelection::Active)];
     if destroy {
-        let versions = operations.versions_of(&allowed.name, deadline).await?.with_value;
+        let versions = operations
+            .versions_of(&authorization.name, deadline)
+            .await?
+            .with_value;
         let parts = versions.chunks(CHANGED_VERSIONS_MAX);
         changes = parts.map(|part| Change::Destroy(part.to_vec())).collect();
         if changes.is_empty() {
@@ -120,7 +129,7 @@ pub(super) async fn remove(call: &Call, uri: &SecretUri, destroy: bool) -> Resul
     }
     for change in changes {
         operations
-            .change(&allowed.caller, &allowed.name, change, deadline)
+            .change(&authorization.caller, &authorization.name, change, deadline)
             .await?;
     }
     Ok(json!({ "uri": uri.to_string() }))
@@ -139,20 +148,28 @@ pub(super) async fn authorize_write(
 }
 
 async fn read_value(call: &Call, uri: &SecretUri) -> Result<(Zeroizing<Vec<u8>>, Version), CrudError> {
-    let allowed = call.authorize(CrudOperation::Read, uri).await?;
-    let which = uri.version.map_or(VersionRef::Active, VersionRef::Number);
-    let fetched = call
+    let authorization = call.authorize(CrudOperation::Read, uri).await?;
+    let version_ref = uri.version.map_or(VersionRef::Active, VersionRef::Number);
+    let fetched_version = call
         .app
         .operations
-        .fetch(&allowed.caller, &allowed.name, which, call.app.deadline())
+        .fetch(
+            &authorization.caller,
+            &authorization.name,
+            version_ref,
+            call.app.deadline(),
+        )
         .await?;
-    let value = fetched.value.ok_or(OperationError::NotAvailable)?;
+    let value = fetched_version.value.ok_or(OperationError::NotAvailable)?;
     let object = Object::of_value(&value);
-    let shown = match &uri.fragment {
+    let text = match &uri.fragment {
         Some(key) => object.field(key).ok_or(CrudError::NoSuchField)?,
         None => object.as_str(),
     };
-    Ok((Zeroizing::new(shown.as_bytes().to_vec()), fetched.version.version))
+    Ok((
+        Zeroizing::new(text.as_bytes().to_vec()),
+        fetched_version.version.version,
+    ))
 }
 
 /// Converts a body's `value` to the stored object. A scalar becomes an object with the single field `value`.
@@ -175,31 +192,41 @@ const ATTEMPTS_MAX: usize = 4;
 /// Sets a field in the current version. If there is no readable version, writes one with only this field.
 async fn put_field(
     call: &Call,
-    allowed: &Authorization,
+    authorization: &Authorization,
     key: &str,
     value: &str,
 ) -> Result<WriteResult, CrudError> {
-    let with = |present: Plaintext| Ok(Object::of_value(&present).with(key, value).into_value());
+    let set_field =
+        |current_value: Plaintext| Ok(Object::of_value(&current_value).with(key, value).into_value());
     for _ in 0..ATTEMPTS_MAX {
-        let written = write_version(call, allowed, NewValue::Of(&with), CasCondition::Anything).await;
-        let missing = match written {
+        let write_result = write_version(
+            call,
+            authorization,
+            NewValue::Of(&set_field),
+            CasCondition::Anything,
+        )
+        .await;
+        let missing = match write_result {
             Err(CrudError::Operation(error)) => error,
-            written => return written,
+            write_result => return write_result,
         };
-        let follows = match missing {
+        let cas = match missing {
             OperationError::NotFound | OperationError::VersionNotFound => CasCondition::Nothing,
             // The active version is deleted or expired, so the new one inherits no fields.
             OperationError::NotAvailable => {
                 let (operations, deadline) = (&call.app.operations, call.app.deadline());
-                let active = operations.versions_of(&allowed.name, deadline).await?.active;
+                let active = operations
+                    .versions_of(&authorization.name, deadline)
+                    .await?
+                    .active;
                 active.map_or(CasCondition::Nothing, CasCondition::Version)
             }
             error => return Err(error.into()),
         };
-        let alone = Object::parse(b"{}")?.with(key, value).into_value();
-        match write_version(call, allowed, NewValue::Value(alone), follows).await {
+        let new_value = Object::parse(b"{}")?.with(key, value).into_value();
+        match write_version(call, authorization, NewValue::Value(new_value), cas).await {
             Err(CrudError::Operation(OperationError::CheckAndSet)) => {}
-            written => return written,
+            write_result => return write_result,
         }
     }
     Err(OperationError::Overloaded.into())
@@ -208,13 +235,13 @@ async fn put_field(
 /// Writes a version. If that creates the secret, the caller becomes its owner.
 async fn write_version(
     call: &Call,
-    allowed: &Authorization,
+    authorization: &Authorization,
     new: NewValue<'_>,
-    follows: CasCondition,
+    cas: CasCondition,
 ) -> Result<WriteResult, CrudError> {
     let stamp = set_creation_metadata(call);
-    let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(follows);
-    let (caller, name) = (&allowed.caller, &allowed.name);
+    let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(cas);
+    let (caller, name) = (&authorization.caller, &authorization.name);
     let new = NewVersion {
         on_creation: Some(&stamp),
         ..NewVersion::from(new)
@@ -231,9 +258,9 @@ pub(super) fn set_creation_metadata(
     call: &Call,
 ) -> impl Fn(&mut SecretMetadata) -> Result<(), OperationError> + Send + Sync + use<> {
     let (subject, now) = (call.subject(), format!("{:.0}", Timestamp::now()));
-    move |said| {
+    move |metadata| {
         for (name, value) in [(CREATED_BY, &subject), (CREATED_AT, &now), (OWNER, &subject)] {
-            said.custom.insert(name.to_owned(), value.clone());
+            metadata.custom.insert(name.to_owned(), value.clone());
         }
         Ok(())
     }

@@ -25,18 +25,20 @@ async fn transfer(call: &Call, fields: &CrudBody, is_moved: bool) -> HandlerResu
         fields.uri_without_fragment("destination")?,
     );
     let from = call.authorize(CrudOperation::Read, &source).await?;
-    let leaving = if is_moved {
+    let move_authorization = if is_moved {
         Some(authorize_write(call, CrudOperation::MoveAway, &source).await?)
     } else {
         None
     };
     let to = authorize_write(call, CrudOperation::Write, &destination).await?;
     let to = to.merge_preconditions(call, &from);
-    let transfer = leaving.as_ref().map_or(Transfer::Copy, |leaving| Transfer::Move {
-        deleter: &leaving.caller,
-    });
+    let transfer = move_authorization
+        .as_ref()
+        .map_or(Transfer::Copy, |move_authorization| Transfer::Move {
+            deleter: &move_authorization.caller,
+        });
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let written = operations
+    let write_result = operations
         .transfer_with_initial_metadata(
             (&from.caller, &from.name),
             (&to.caller, &to.name),
@@ -48,6 +50,6 @@ async fn transfer(call: &Call, fields: &CrudBody, is_moved: bool) -> HandlerResu
     ok(json!({
         "source": source.to_string(),
         "destination": destination.to_string(),
-        "version": written.version.version.get(),
+        "version": write_result.version.version.get(),
     }))
 }

@@ -75,12 +75,12 @@ impl SecretUri {
             .split_once("://")
             .ok_or_else(|| illegal("the URI must start with a scheme, such as openbao+kv2://"))?;
         let provider = Provider::parse(scheme)?;
-        let (named, query) = rest
+        let (before_query, query) = rest
             .split_once('?')
-            .map_or((rest, None), |(named, query)| (named, Some(query)));
-        let (path, fragment) = named
+            .map_or((rest, None), |(before_query, query)| (before_query, Some(query)));
+        let (path, fragment) = before_query
             .split_once('#')
-            .map_or((named, None), |(path, key)| (path, Some(key)));
+            .map_or((before_query, None), |(path, key)| (path, Some(key)));
         if fragment.is_some_and(|fragment| fragment.contains('#')) {
             return Err(illegal("the URI must not have more than one fragment"));
         }
@@ -109,8 +109,12 @@ impl SecretUri {
             },
             Provider::Yaml => Provider::Yaml,
         };
-        let whole = self.without_fragment();
-        Self { provider, ..whole }.to_string()
+        let secret_uri = self.without_fragment();
+        Self {
+            provider,
+            ..secret_uri
+        }
+        .to_string()
     }
 
     /// This URI without its fragment and version.
@@ -168,8 +172,8 @@ impl Provider {
             return Err(UriCode::IllegalSegment.with_reason("the URI's scheme is empty"));
         }
         let (name, engine) = scheme.split_once('+').unwrap_or((&scheme, ""));
-        let known = PROVIDERS.iter().find(|(known, _)| *known == name);
-        let Some((name, engines)) = known else {
+        let provider = PROVIDERS.iter().find(|(provider_name, _)| *provider_name == name);
+        let Some((name, engines)) = provider else {
             let reason = "the URI's scheme names an unknown provider; use openbao+kv2://";
             return Err(UriCode::UnsupportedEngine.with_reason(reason));
         };
@@ -227,19 +231,19 @@ impl UriCode {
 
 /// Parses a URI's query. Rejects repeated parameters and `mount`.
 fn parse_query(query: &str) -> Result<Vec<(&str, &str)>, UriError> {
-    let mut said: Vec<(&str, &str)> = Vec::new();
+    let mut parameters: Vec<(&str, &str)> = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if said.iter().any(|(known, _)| *known == name) {
+        if parameters.iter().any(|(existing_name, _)| *existing_name == name) {
             return Err(UriCode::AmbiguousQuery.with_reason("the URI has a repeated parameter"));
         }
-        said.push((name, value));
+        parameters.push((name, value));
     }
-    if said.iter().any(|(name, _)| *name == "mount") {
+    if parameters.iter().any(|(name, _)| *name == "mount") {
         let reason = "the mount must be the first segment of the URI's path, not a parameter";
         return Err(UriCode::DoubleMountSource.with_reason(reason));
     }
-    Ok(said)
+    Ok(parameters)
 }
 
 /// The `version` parameter. Any other parameter is rejected.

@@ -52,7 +52,7 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
             .page(&call.caller, "audit list", &search_request, deadline)
             .await?;
         return Ok(Json(AuditList {
-            records: page.records.into_iter().map(|found| found.entry).collect(),
+            records: page.records.into_iter().map(|record| record.entry).collect(),
             next: page.next,
         }));
     }
@@ -66,11 +66,11 @@ pub(super) async fn list(call: Call) -> Result<Json<AuditList>, NativeError> {
         search.reject_mount_path(&call.caller, secret, deadline).await?;
     }
     let mounts = mounts_by_store(&call).await?;
-    let mount_of = |store: &StorePath| mounts.get(store).cloned();
+    let mount_path = |store: &StorePath| mounts.get(store).cloned();
     let records = page.entries.iter();
     Ok(Json(AuditList {
         records: records
-            .map(|entry| AuditEntry::with_access(entry, mount_of))
+            .map(|entry| AuditEntry::with_access(entry, mount_path))
             .collect(),
         next: page.next.map(|key| format_entry_id(&key)),
     }))
@@ -96,13 +96,13 @@ fn to_search(request: &AuditListRequest) -> AuditSearchRequest {
 /// whose path has one segment.
 async fn mounts_by_store(call: &Call) -> Result<BTreeMap<StorePath, String>, NativeError> {
     let (root, deadline) = (Namespace::root(), call.app.deadline());
-    let all = call.app.mounts.all(&root, deadline).await?;
-    let named = all.iter().filter_map(|mounted| {
-        let path = mounted.path.strip_suffix('/')?;
-        let is_named = mounted.mount.engine == Engine::KvV2 && !path.contains('/');
-        is_named.then(|| (mounted.store(), path.to_owned()))
+    let mounts = call.app.mounts.all(&root, deadline).await?;
+    let paths = mounts.iter().filter_map(|mount| {
+        let path = mount.path.strip_suffix('/')?;
+        let is_named = mount.mount.engine == Engine::KvV2 && !path.contains('/');
+        is_named.then(|| (mount.store(), path.to_owned()))
     });
-    Ok(named.collect())
+    Ok(paths.collect())
 }
 
 pub(super) async fn limit(call: Call) -> Result<Json<AuditLimit>, NativeError> {
@@ -174,13 +174,13 @@ fn parse_access_filter(
     purpose: &Option<String>,
     effect: Option<&str>,
 ) -> Result<AccessFilter, NativeError> {
-    let named = |word| {
+    let parse_effect = |word| {
         Effect::named(word).ok_or_else(|| invalid_field("effect", "must be permit, deny or indeterminate"))
     };
     Ok(AccessFilter {
         subject: subject.clone(),
         purpose: purpose.clone(),
-        effect: effect.map(named).transpose()?,
+        effect: effect.map(parse_effect).transpose()?,
     })
 }
 

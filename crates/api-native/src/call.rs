@@ -49,10 +49,14 @@ impl FromRequest<Arc<AppState>> for Call {
         if token_auth::is_presented(app, &parts) {
             return Self::from_token(app, &parts).await;
         }
-        let arrival = RequestContext::of(&parts.extensions);
-        let caller = admission::admit(app, &parts, ApiKind::Conclave, audit_action(arrival)).await?;
-        note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
-        Self::from_caller(app, caller, arrival).await
+        let request_context = RequestContext::of(&parts.extensions);
+        let caller = admission::admit(app, &parts, ApiKind::Conclave, audit_action(request_context)).await?;
+        note_attempt(
+            &parts.extensions,
+            &caller.principal,
+            audit_action(request_context),
+        );
+        Self::from_caller(app, caller, request_context).await
     }
 }
 
@@ -65,11 +69,15 @@ impl FromRequest<Arc<AppState>> for PartitionTolerantCall {
         if token_auth::is_presented(app, &parts) {
             return Call::from_token(app, &parts).await.map(Self);
         }
-        let arrival = RequestContext::of(&parts.extensions);
+        let request_context = RequestContext::of(&parts.extensions);
         let api = ApiKind::Conclave;
-        let caller = admission::admit_without_quorum(app, &parts, api, audit_action(arrival)).await?;
-        note_attempt(&parts.extensions, &caller.principal, audit_action(arrival));
-        Ok(Self(Call::from_caller(app, caller, arrival).await?))
+        let caller = admission::admit_without_quorum(app, &parts, api, audit_action(request_context)).await?;
+        note_attempt(
+            &parts.extensions,
+            &caller.principal,
+            audit_action(request_context),
+        );
+        Ok(Self(Call::from_caller(app, caller, request_context).await?))
     }
 }
 
@@ -83,38 +91,38 @@ impl Call {
     pub(super) async fn from_caller(
         app: &Arc<AppState>,
         caller: Caller,
-        arrival: &Arc<RequestContext>,
+        request_context: &Arc<RequestContext>,
     ) -> Result<Self, NativeError> {
         Ok(Self {
-            body: body::read(app, arrival).await?,
+            body: body::read(app, request_context).await?,
             app: app.clone(),
             caller,
             credential: Credential::default(),
-            arrival: arrival.clone(),
+            arrival: request_context.clone(),
         })
     }
 
     async fn from_token(app: &Arc<AppState>, parts: &Parts) -> Result<Self, NativeError> {
-        let arrival = RequestContext::of(&parts.extensions);
-        let (action, scope) = (audit_action(arrival), token_scope(parts.uri.path()));
+        let request_context = RequestContext::of(&parts.extensions);
+        let (action, scope) = (audit_action(request_context), token_scope(parts.uri.path()));
         let (caller, credential) = token_auth::admit(app, parts, ApiKind::Conclave, action, scope).await?;
         note_attempt(&parts.extensions, &caller.principal, action);
-        let call = Self::from_caller(app, caller, arrival).await?;
+        let call = Self::from_caller(app, caller, request_context).await?;
         Ok(Self { credential, ..call })
     }
 
     /// Denies every token except a root token without limits. It guards the actions that create or reinstate a credential,
-    /// which would have other permissions than the token or outlive it. `what` is the audit subject of a denial.
-    pub(super) async fn require_unlimited_root(&self, what: &str) -> Result<(), NativeError> {
+    /// which would have other permissions than the token or outlive it. `operation` is the audit subject of a denial.
+    pub(super) async fn require_unlimited_root(&self, operation: &str) -> Result<(), NativeError> {
         if !self.credential.is_token() || self.caller.current_grants().is_administrator() {
             return Ok(());
         }
         let (operations, deadline) = (&self.app.operations, self.app.deadline());
-        let denied = operations.deny(&self.caller, Action::Operate, Subject::Other(what), deadline);
-        Err(match denied.await {
+        let denial = operations.deny(&self.caller, Action::Operate, Subject::Other(operation), deadline);
+        Err(match denial.await {
             OperationError::Denied => {
                 let message = format!(
-                    "access denied: `{what}` could give access beyond this token's own; it needs a client certificate, \
+                    "access denied: `{operation}` could give access beyond this token's own; it needs a client certificate, \
                      or a root token without a TTL, a use limit or bound CIDRs"
                 );
                 NativeError::new(ErrorCode::Denied, message)
@@ -146,8 +154,8 @@ fn token_scope(path: &str) -> TokenScope {
     }
 }
 
-fn audit_action(arrival: &RequestContext) -> Action {
-    let action = arrival.route_labels().action;
+fn audit_action(request_context: &RequestContext) -> Action {
+    let action = request_context.route_labels().action;
     action.expect("every route except health has an audit action")
 }
 
@@ -176,10 +184,10 @@ fn redact_quoted_value(message: &str) -> String {
     if !quotes_value.iter().any(|start| message.starts_with(start)) {
         return message.to_owned();
     }
-    let (found, expected) = message
+    let (unexpected, expected) = message
         .rsplit_once(", expected ")
         .unwrap_or((message, "another value"));
-    let kind = found.split(['"', '`']).next().unwrap_or_default().trim_end();
+    let kind = unexpected.split(['"', '`']).next().unwrap_or_default().trim_end();
     // serde names the Rust type.
     let expected = match expected.strip_prefix("struct ") {
         Some(rest) => format!("an object{}", rest.trim_start_matches(char::is_alphanumeric)),
@@ -225,8 +233,8 @@ mod tests {
     #[test]
     fn errors_name_no_rust_type() {
         let message = "invalid type: integer `1`, expected struct ImportMetadata at line 1";
-        let shown = redact_quoted_value(message);
-        assert_eq!(shown, "invalid type: integer, expected an object at line 1");
+        let text = redact_quoted_value(message);
+        assert_eq!(text, "invalid type: integer, expected an object at line 1");
     }
 
     #[test]
@@ -241,9 +249,9 @@ mod tests {
             (r#"{"limits": "hunter2"}"#, "unknown field `limits`"),
         ] {
             let failure = parse_message::<AuditListRequest>(body.as_bytes()).unwrap_err();
-            let shown = format!("{failure:?}");
-            assert!(shown.contains(reason), "{shown}");
-            assert!(!shown.contains("hunter2") && !shown.contains("31337"), "{shown}");
+            let text = format!("{failure:?}");
+            assert!(text.contains(reason), "{text}");
+            assert!(!text.contains("hunter2") && !text.contains("31337"), "{text}");
         }
     }
 

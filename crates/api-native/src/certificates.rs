@@ -25,9 +25,9 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 pub(super) async fn list(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<Json<CertificateList>, NativeError> {
-    let found = call.app.operator.certificates(&call.caller).await?;
+    let certificates = call.app.operator.certificates(&call.caller).await?;
     Ok(Json(CertificateList {
-        certificates: merge_certificates(&found.revoked, &found.shown),
+        certificates: merge_certificates(&certificates.revoked, &certificates.shown),
     }))
 }
 
@@ -38,15 +38,15 @@ pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Nativ
         name,
         chain,
     } = RevocationTarget::read(&request)?;
-    let own = call.arrival.connection.certificate.as_ref();
-    let revoking = RevocationRequest {
+    let caller_certificate = call.arrival.connection.certificate.as_ref();
+    let revocation = RevocationRequest {
         fingerprint,
         name,
         chain,
-        own: own.map(|own| &own.fingerprint),
+        own: caller_certificate.map(|certificate| &certificate.fingerprint),
         although_in_use: request.although_in_use,
     };
-    let (name, was_revoked) = call.app.operator.revoke(&call.caller, revoking).await?;
+    let (name, was_revoked) = call.app.operator.revoke(&call.caller, revocation).await?;
     Ok(Json(CertificateRevoked {
         fingerprint: fingerprint.to_string(),
         name,
@@ -56,14 +56,16 @@ pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Nativ
 
 pub(super) async fn rotate(call: Call) -> Result<Json<AuthorityRotated>, NativeError> {
     let request: RotateAuthority = call.parse_body()?;
-    let replaced = match request.after_leak {
+    let previous_trust = match request.after_leak {
         true => PreviousCaTrust::IsDistrusted,
         false => PreviousCaTrust::StaysTrusted,
     };
     let (devices, deadline) = (&call.app.devices, call.app.deadline());
-    let rotated = devices.rotate_authority(&call.caller, replaced, deadline).await?;
+    let rotation = devices
+        .rotate_authority(&call.caller, previous_trust, deadline)
+        .await?;
     Ok(Json(AuthorityRotated {
-        earlier_until_ms: rotated.earlier_until_ms,
+        earlier_until_ms: rotation.earlier_until_ms,
     }))
 }
 
@@ -83,12 +85,12 @@ impl RevocationTarget {
         match (&request.certificate, &request.fingerprint) {
             (Some(text), None) => {
                 let chain = pem::parse_certificates(text)
-                    .map_err(|fault| invalid(&format!("certificate: {fault}")))?;
+                    .map_err(|error| invalid(&format!("certificate: {error}")))?;
                 let leaf = chain.first().cloned();
                 let leaf = leaf.ok_or_else(|| invalid("certificate: contains no certificate"))?;
-                let (_, parsed) =
+                let (_, certificate) =
                     X509Certificate::from_der(&leaf).map_err(|_| invalid("certificate: cannot be parsed"))?;
-                if parsed.is_ca() {
+                if certificate.is_ca() {
                     return Err(invalid(
                         "certificate: a CA certificate cannot be revoked; remove it from \
                          tls.client_authority or tls.node_authority and send SIGHUP",
@@ -116,52 +118,53 @@ impl RevocationTarget {
 
 /// Merges the revoked and the seen certificates into one list without duplicates.
 fn merge_certificates(
-    revoked: &[RevokedCertificate],
-    shown: &BTreeMap<Fingerprint, SeenCertificate>,
+    revocations: &[RevokedCertificate],
+    seen_certificates: &BTreeMap<Fingerprint, SeenCertificate>,
 ) -> Vec<KnownCertificate> {
-    let by_start: BTreeMap<_, _> = shown
+    let usage_by_start: BTreeMap<_, _> = seen_certificates
         .iter()
-        .map(|(fingerprint, shown)| (fingerprint.start(), (fingerprint, shown)))
+        .map(|(fingerprint, usage)| (fingerprint.start(), (fingerprint, usage)))
         .collect();
-    let mut all = BTreeMap::new();
-    for revoked in revoked {
-        let found = by_start.get(&revoked.start);
-        let fingerprint = revoked
+    let mut certificates = BTreeMap::new();
+    for revocation in revocations {
+        let usage_entry = usage_by_start.get(&revocation.start);
+        let fingerprint = revocation
             .fingerprint
-            .or(found.map(|(fingerprint, _)| **fingerprint));
+            .or(usage_entry.map(|(fingerprint, _)| **fingerprint));
         let fingerprint = fingerprint.map_or_else(
-            || hex::encode(revoked.start),
+            || hex::encode(revocation.start),
             |fingerprint| fingerprint.to_string(),
         );
         let certificate = KnownCertificate {
             revoked: true,
-            revoked_ms: revoked.revoked_ms,
-            ..describe_certificate(fingerprint, found.map(|(_, shown)| *shown))
+            revoked_ms: revocation.revoked_ms,
+            ..describe_certificate(fingerprint, usage_entry.map(|(_, usage)| *usage))
         };
-        all.insert(revoked.start, certificate);
+        certificates.insert(revocation.start, certificate);
     }
-    for (start, (fingerprint, shown)) in by_start {
-        all.entry(start)
-            .or_insert_with(|| describe_certificate(fingerprint.to_string(), Some(shown)));
+    for (start, (fingerprint, usage)) in usage_by_start {
+        certificates
+            .entry(start)
+            .or_insert_with(|| describe_certificate(fingerprint.to_string(), Some(usage)));
     }
-    all.into_values().collect()
+    certificates.into_values().collect()
 }
 
-fn describe_certificate(fingerprint: String, shown: Option<&SeenCertificate>) -> KnownCertificate {
+fn describe_certificate(fingerprint: String, usage: Option<&SeenCertificate>) -> KnownCertificate {
     KnownCertificate {
         fingerprint,
         revoked: false,
         revoked_ms: None,
-        name: shown.map(|shown| shown.name.clone()),
-        expires_ms: shown.map(|shown| to_unix_ms(shown.expires)),
-        last_shown_ms: shown.map(|shown| to_unix_ms(shown.last_shown)),
-        shown_from: shown.and_then(|shown| match &shown.by {
+        name: usage.map(|usage| usage.name.clone()),
+        expires_ms: usage.map(|usage| to_unix_ms(usage.expires)),
+        last_shown_ms: usage.map(|usage| to_unix_ms(usage.last_shown)),
+        shown_from: usage.and_then(|usage| match &usage.by {
             CertificatePresenter::Client(address) | CertificatePresenter::Node(address) => {
                 Some(address.clone())
             }
             CertificatePresenter::Itself => None,
         }),
-        open_connections: shown.map_or(0, |shown| shown.open),
+        open_connections: usage.map_or(0, |usage| usage.open),
     }
 }
 
@@ -198,10 +201,10 @@ mod tests {
             clients.certificate_pem(),
             *client.private_key_pem
         );
-        let found = meant(&chain).unwrap();
+        let target = meant(&chain).unwrap();
         let leaf = CertificateDer::from_pem_slice(client.certificate_pem.as_bytes()).unwrap();
-        assert_eq!(found.fingerprint, Fingerprint::of(&leaf));
-        assert_eq!(found.name.as_deref(), Some("cn:a"));
+        assert_eq!(target.fingerprint, Fingerprint::of(&leaf));
+        assert_eq!(target.name.as_deref(), Some("cn:a"));
         assert_eq!(
             meant(&node.certificate_pem).unwrap().name.as_deref(),
             Some("conclave://test/a")
@@ -211,7 +214,7 @@ mod tests {
         }
         let both = RevokeCertificate {
             certificate: Some(client.certificate_pem.clone()),
-            fingerprint: Some(found.fingerprint.to_string()),
+            fingerprint: Some(target.fingerprint.to_string()),
             although_in_use: false,
         };
         assert!(

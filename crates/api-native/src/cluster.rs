@@ -30,7 +30,7 @@ pub(super) async fn members(
         snapshots,
         disks,
     } = call.app.operator.members(&call.caller).await?;
-    let shown = |(id, member): (&RaftId, &conclave_raft::node::Member)| MemberEntry {
+    let to_entry = |(id, member): (&RaftId, &conclave_raft::node::Member)| MemberEntry {
         snapshot_sent_bytes: snapshots.get(id).map(|progress| progress.sent_bytes),
         snapshot_total_bytes: snapshots.get(id).map(|progress| progress.total_bytes),
         id: id.0,
@@ -48,7 +48,7 @@ pub(super) async fn members(
         term: raft.term,
         joint: raft.joint(),
         unconfirmed: !are_confirmed,
-        members: raft.members.iter().map(shown).collect(),
+        members: raft.members.iter().map(to_entry).collect(),
     }))
 }
 
@@ -77,14 +77,14 @@ pub(super) async fn standbys(
 
 pub(super) async fn add(call: Call) -> MemberResult {
     let (name, timeout) = parse_add_request(&call)?;
-    let added = call.app.operator.add_member(&call.caller, &name, timeout);
-    Ok(member_changed_response(added.await?))
+    let addition = call.app.operator.add_member(&call.caller, &name, timeout);
+    Ok(member_changed_response(addition.await?))
 }
 
 pub(super) async fn add_standby(call: Call) -> MemberResult {
     let (name, timeout) = parse_add_request(&call)?;
-    let added = call.app.operator.add_standby(&call.caller, &name, timeout);
-    Ok(member_changed_response(added.await?))
+    let addition = call.app.operator.add_standby(&call.caller, &name, timeout);
+    Ok(member_changed_response(addition.await?))
 }
 
 fn parse_add_request(call: &Call) -> Result<(String, Duration), NativeError> {
@@ -100,30 +100,30 @@ fn parse_add_request(call: &Call) -> Result<(String, Duration), NativeError> {
 
 pub(super) async fn promote(call: Call) -> MemberResult {
     let (id, timeout) = parse_member_request(&call)?;
-    let promoted = call.app.operator.promote_member(&call.caller, id, timeout);
-    promoted.await?;
+    let promotion = call.app.operator.promote_member(&call.caller, id, timeout);
+    promotion.await?;
     Ok(member_changed_response(id))
 }
 
 pub(super) async fn remove(call: Call) -> MemberResult {
     let (id, timeout) = parse_member_request(&call)?;
-    let removed = call.app.operator.remove_member(&call.caller, id, timeout);
-    removed.await?;
+    let removal = call.app.operator.remove_member(&call.caller, id, timeout);
+    removal.await?;
     Ok(member_changed_response(id))
 }
 
 pub(super) async fn replace(call: Call) -> MemberResult {
     let (id, timeout) = parse_member_request(&call)?;
-    let replaced = call.app.operator.replace_member(&call.caller, id, timeout);
-    Ok(member_changed_response(replaced.await?))
+    let replacement = call.app.operator.replace_member(&call.caller, id, timeout);
+    Ok(member_changed_response(replacement.await?))
 }
 
 pub(super) async fn transfer(call: Call) -> MemberResult {
     let TransferLeadership { to, timeout_ms } = call.parse_body()?;
     let timeout = operation_timeout(timeout_ms, CHANGE_TIMEOUT);
     let operator = &call.app.operator;
-    let transferred = operator.transfer_leadership(&call.caller, to.map(RaftId), timeout);
-    Ok(member_changed_response(transferred.await?))
+    let transfer = operator.transfer_leadership(&call.caller, to.map(RaftId), timeout);
+    Ok(member_changed_response(transfer.await?))
 }
 
 pub(super) async fn verify(call: Call) -> Result<Json<Verification>, NativeError> {

@@ -24,10 +24,10 @@ pub(super) async fn list(call: Call) -> Result<Json<DeviceList>, NativeError> {
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
     let (devices, deadline) = (&call.app.devices, call.app.deadline());
-    let _turn = devices.begin_listing(&call.caller, deadline).await?;
-    let all = |_: &str, _: &Device| true;
+    let _permit = devices.begin_listing(&call.caller, deadline).await?;
+    let match_all = |_: &str, _: &Device| true;
     let page = devices
-        .list_page(request.after.as_deref(), limit, all, deadline)
+        .list_page(request.after.as_deref(), limit, match_all, deadline)
         .await?;
     Ok(Json(DeviceList {
         devices: page.devices.iter().map(to_device_entry).collect(),
@@ -63,12 +63,12 @@ async fn change_device(
     change: impl AsyncFnOnce(&Devices, &str, Instant) -> Result<KnownDevice, OperationError>,
 ) -> Result<Json<DeviceEntry>, NativeError> {
     let (devices, deadline) = (&call.app.devices, call.app.deadline());
-    let changed = match devices.id_of(&call.caller, id_or_name, deadline).await {
+    let device = match devices.id_of(&call.caller, id_or_name, deadline).await {
         Ok(id) => change(devices, &id, deadline).await,
         Err(error) => Err(error),
     };
-    let changed = changed.map_err(|error| NativeError::from(error).reword_not_found("device"))?;
-    Ok(Json(to_device_entry(&changed)))
+    let device = device.map_err(|error| NativeError::from(error).reword_not_found("device"))?;
+    Ok(Json(to_device_entry(&device)))
 }
 
 fn to_device_entry(KnownDevice { id, device }: &KnownDevice) -> DeviceEntry {

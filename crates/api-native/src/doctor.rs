@@ -18,8 +18,8 @@ pub(super) async fn checklist(
 ) -> Result<Json<NodeChecklist>, NativeError> {
     let root_tokens = call.app.operator.count_root_tokens(&call.caller).await?;
     let app = call.app.clone();
-    let checked = spawn_blocking(move || (app.check_config)()).await;
-    let mut checklist = checked.map_err(|error| OperationError::Damaged(error.to_string()))?;
+    let join_result = spawn_blocking(move || (app.check_config)()).await;
+    let mut checklist = join_result.map_err(|error| OperationError::Damaged(error.to_string()))?;
     checklist.root_tokens = root_tokens;
     Ok(Json(checklist))
 }

@@ -69,9 +69,9 @@ impl NativeError {
     }
 
     /// Rewords a not-found error for something other than a secret, such as a key.
-    pub(super) fn reword_not_found(self, what: &str) -> Self {
+    pub(super) fn reword_not_found(self, resource: &str) -> Self {
         match self.code {
-            ErrorCode::NotFound => Self::new(self.code, format!("no such {what}")),
+            ErrorCode::NotFound => Self::new(self.code, format!("no such {resource}")),
             _ => self,
         }
     }
@@ -102,10 +102,10 @@ impl NativeError {
             code: self.code,
             message: self.message,
         };
-        let answer = ApiResponse::json(status, &ErrorBody { error: detail });
+        let response = ApiResponse::json(status, &ErrorBody { error: detail });
         match self.retry_after {
-            Some(after) => answer.retry_after(after),
-            None => answer,
+            Some(after) => response.retry_after(after),
+            None => response,
         }
     }
 }
@@ -241,14 +241,14 @@ impl From<SealError> for NativeError {
 }
 
 impl From<CallerAdmissionError> for NativeError {
-    fn from(refusal: CallerAdmissionError) -> Self {
-        match refusal {
+    fn from(error: CallerAdmissionError) -> Self {
+        match error {
             CallerAdmissionError::Unidentified
             | CallerAdmissionError::UnknownDevice
             | CallerAdmissionError::UnknownKey
-            | CallerAdmissionError::KeyWithoutSecrets => Self::new(ErrorCode::Denied, refusal.to_string()),
+            | CallerAdmissionError::KeyWithoutSecrets => Self::new(ErrorCode::Denied, error.to_string()),
             CallerAdmissionError::Limited(error) => error.into(),
-            CallerAdmissionError::Busy => Self::new(ErrorCode::Unavailable, refusal.to_string()),
+            CallerAdmissionError::Busy => Self::new(ErrorCode::Unavailable, error.to_string()),
         }
     }
 }
@@ -280,10 +280,10 @@ mod tests {
 
     #[test]
     fn failures_are_json_with_code_status_and_retry() {
-        let answer = NativeError::from(OperationError::NoMajority).into_api_response();
-        assert_eq!(answer.status(), 503);
-        assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "1");
-        let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
+        let response = NativeError::from(OperationError::NoMajority).into_api_response();
+        assert_eq!(response.status(), 503);
+        assert_eq!(response.headers()[hyper::header::RETRY_AFTER], "1");
+        let body: ErrorBody = serde_json::from_slice(response.body()).unwrap();
         assert_eq!(body.error.code, ErrorCode::Unavailable);
 
         let retry_after = Duration::from_secs(7);
@@ -292,10 +292,10 @@ mod tests {
             OperationError::TooManyRecords { retry_after },
         ] {
             let reason = limited.to_string();
-            let answer = NativeError::from(limited).into_api_response();
-            assert_eq!(answer.status(), 429);
-            assert_eq!(answer.headers()[hyper::header::RETRY_AFTER], "7");
-            let body: ErrorBody = serde_json::from_slice(answer.body()).unwrap();
+            let response = NativeError::from(limited).into_api_response();
+            assert_eq!(response.status(), 429);
+            assert_eq!(response.headers()[hyper::header::RETRY_AFTER], "7");
+            let body: ErrorBody = serde_json::from_slice(response.body()).unwrap();
             assert_eq!(body.error.message, reason);
         }
         let retried = |reason: SealedReason| NativeError::from(reason).retry_after;

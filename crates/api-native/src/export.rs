@@ -47,9 +47,9 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
         .await?;
     let selector = search.resolve(&location, deadline).await?;
     let mut notices = selector.notices().to_vec();
-    let mut named = Vec::new();
+    let mut selectors = Vec::new();
     for selection in request.selections.iter().take(HISTORY_NOTICES_MAX) {
-        named.push(search.resolve(selection, deadline).await?);
+        selectors.push(search.resolve(selection, deadline).await?);
     }
     if request.selections.len() > HISTORY_NOTICES_MAX {
         notices
@@ -59,21 +59,21 @@ pub(super) async fn plan(call: Call) -> Result<Json<ExportPlan>, NativeError> {
     // The rest of the time is for logging the receipts and signing.
     let search_deadline = now + (deadline - now) / 2;
     let selections = request.selections;
-    let matching = tokio::task::spawn_blocking(move || {
+    let match_task = tokio::task::spawn_blocking(move || {
         let mut history = Vec::new();
-        for named in &named {
-            history.extend(snapshot.history_notices(named)?);
+        for selector in &selectors {
+            history.extend(snapshot.history_notices(selector)?);
         }
-        let is_each_resolved = named.len() == selections.len();
+        let is_each_resolved = selectors.len() == selections.len();
         let gaps = snapshot.export_gaps(if is_each_resolved {
-            &named
+            &selectors
         } else {
             slice::from_ref(&selector)
         })?;
-        match_all(&snapshot, &selections, &selector, search_deadline).map(|matched| (matched, history, gaps))
+        match_all(&snapshot, &selections, &selector, search_deadline).map(|matches| (matches, history, gaps))
     });
-    let interrupted = |_| OperationError::Damaged("the query was interrupted".to_owned());
-    let ((secrets, matches), history, gaps) = matching.await.map_err(interrupted)??;
+    let interruption_error = |_| OperationError::Damaged("the query was interrupted".to_owned());
+    let ((secrets, matches), history, gaps) = match_task.await.map_err(interruption_error)??;
     notices.extend(history);
     notices.extend(gaps.iter().map(|gap| gap.text.clone()));
     let operations = &call.app.operations;
@@ -157,8 +157,8 @@ fn match_all(
     let (mut matches, mut total) = (Vec::new(), 0);
     for selection in selections {
         let pattern = selection.secret.as_deref().unwrap_or_default();
-        let scanned = pattern.contains('*');
-        let names = if scanned {
+        let is_scan = pattern.contains('*');
+        let names = if is_scan {
             scan_names(snapshot, selection, selector, deadline)?
         } else {
             with_history(snapshot, selector, pattern)?
@@ -167,26 +167,26 @@ fn match_all(
         if total > SECRETS_MAX {
             return Err(too_many_secrets());
         }
-        let matched = SelectionMatch {
+        let selection_match = SelectionMatch {
             description: describe(selection),
             since_ms: selection.since_ms,
             until_ms: selection.until_ms,
             index: snapshot.view().applied_index().unwrap_or_default(),
             time_ms: snapshot.view().time_ms(),
-            scanned,
+            scanned: is_scan,
             secrets: names.len() as u64,
         };
-        matches.push(matched.secrets);
+        matches.push(selection_match.secrets);
         for name in names {
             let path = selector.mounts().path_of(&name);
             // A verifier derives this path itself. Without a receipt, older verifiers accept the bundle too.
-            let is_self_evident = !scanned
-                && matched.secrets == 1
+            let is_self_evident = !is_scan
+                && selection_match.secrets == 1
                 && name.store_path() == StorePath::setec()
                 && path.strip_prefix("secret/") == selection.secret.as_deref();
             let receipts = secrets.entry(name).or_default();
             if !is_self_evident {
-                let selection = matched.clone();
+                let selection = selection_match.clone();
                 receipts.insert(ExportReceipt { path, selection }.to_detail());
             }
         }
@@ -214,14 +214,14 @@ fn with_history(
             .map(|mount| &mount.store)
             .collect(),
     };
-    let mut known = BTreeSet::new();
+    let mut names = BTreeSet::new();
     for name in stores.into_iter().map(|store| store.secret(name.clone())) {
-        let place = snapshot.keyring().name_key(&name);
-        if snapshot.view().has_audit_entries(&place)? {
-            known.insert(name);
+        let name_key = snapshot.keyring().name_key(&name);
+        if snapshot.view().has_audit_entries(&name_key)? {
+            names.insert(name);
         }
     }
-    Ok(known)
+    Ok(names)
 }
 
 /// The matching names that have an entry in the selected period.
@@ -231,7 +231,7 @@ fn scan_names(
     selector: &Selector,
     deadline: Instant,
 ) -> Result<BTreeSet<FullName>, OperationError> {
-    let audited = AuditedNames {
+    let audited_names = AuditedNames {
         view: snapshot.view(),
         keyring: snapshot.keyring(),
         since_ms: selection.since_ms,
@@ -242,11 +242,11 @@ fn scan_names(
         None => vec![None],
     };
     let pattern = selection.secret.as_deref().unwrap_or_default();
-    let is_wanted =
+    let is_match =
         |name: &FullName| matches_glob(pattern, name.name.as_str()) && selector.matches_secret(name);
     let (mut names, mut is_late) = (BTreeSet::new(), false);
     for store in stores {
-        audited.visit(store, &is_wanted, &mut |name| {
+        audited_names.visit(store, &is_match, &mut |name| {
             names.extend(name);
             is_late = Instant::now() >= deadline;
             if is_late || names.len() > SECRETS_MAX {

@@ -48,8 +48,8 @@ fn wants_voter(uri: &Uri) -> bool {
 /// node returns that. `None` if the method is not one of a health check.
 pub fn root_health_response(app: &AppState, method: &Method) -> Option<ApiResponse> {
     let state = state(app);
-    let answer = || ApiResponse::json(normalize_success_status(status_of(state)), &Health { state });
-    METHODS.contains(method).then(answer)
+    let response = || ApiResponse::json(normalize_success_status(status_of(state)), &Health { state });
+    METHODS.contains(method).then(response)
 }
 
 fn status_of(state: HealthState) -> StatusCode {
@@ -80,7 +80,7 @@ fn state_of(status: &ClusterStatus, without_keys: Option<&SealedReason>) -> Heal
     }
     let is_awaited = match without_keys {
         Some(reason) if !reason.is_awaited() => return HealthState::Sealed,
-        awaited => awaited.is_some(),
+        reason => reason.is_some(),
     };
     if is_awaited || raft.leader.is_none() || status.quorum_lost {
         return HealthState::NoQuorum;

@@ -42,7 +42,7 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
     let name = SecretName::new(request.secret.as_str());
     let name = name.map_err(|error| invalid_field("secret", &error.to_string()))?;
     let source = source_marker(&request.source);
-    let there = ImportedSecret {
+    let secret = ImportedSecret {
         active: request.active.map(parse_version_number).transpose()?,
         metadata: metadata(&request.about),
         settings: settings(&request.about),
@@ -54,16 +54,16 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
             .check_chosen_version(parse_version_number(number)?)?;
     }
     let (store, caller) = resolve_mount(&call, &request.mount).await?;
-    let imported = authorize_and_import(&call, &caller, &store.secret(name), &there, request.dry_run).await;
-    let imported = imported.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
+    let progress = authorize_and_import(&call, &caller, &store.secret(name), &secret, request.dry_run).await;
+    let progress = progress.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
     Ok(Json(SecretImported {
-        made: numbers(imported.made),
-        changed: imported.is_changed,
-        missing: numbers(imported.missing),
-        unsure: numbers(imported.unsure),
-        only_numbers: numbers(imported.only_numbers),
-        differences: imported.differences,
+        made: numbers(progress.made),
+        changed: progress.is_changed,
+        missing: numbers(progress.missing),
+        unsure: numbers(progress.unsure),
+        only_numbers: numbers(progress.only_numbers),
+        differences: progress.differences,
     }))
 }
 
@@ -82,8 +82,8 @@ async fn authorize_and_import(
             .await?
     {
         let writer = token.authorize(caller, name, SecretAccess::Import).await?;
-        let importing = operations.import_without_comparing(&writer, name, secret, is_dry_run, deadline);
-        if let Some(progress) = Box::pin(importing).await? {
+        let import = operations.import_without_comparing(&writer, name, secret, is_dry_run, deadline);
+        if let Some(progress) = Box::pin(import).await? {
             return Ok(progress);
         }
     }
@@ -101,32 +101,33 @@ async fn resolve_mount(call: &Call, mount: &str) -> Result<(StorePath, Caller), 
     let (app, caller) = (&call.app, &call.caller);
     let path = format!("{}/", mount.trim_matches('/'));
     let deadline = app.deadline();
-    let found = find_kv_mount(app, "", &path).await?;
-    let led = found.and_then(|found| Some((found.kv_mount()?.store(), found)));
-    let Some((store, found)) = led else {
+    let resolution = find_kv_mount(app, "", &path).await?;
+    let store_and_resolution =
+        resolution.and_then(|resolution| Some((resolution.kv_mount()?.store(), resolution)));
+    let Some((store, resolution)) = store_and_resolution else {
         // As in Vault's API, an ordinary token does not learn which mounts exist.
         if call.credential.is_token() && !caller.current_grants().allows_cluster(Right::Operate) {
             let subject = Subject::Other("import into an unknown mount");
-            let denied = app
+            let denial = app
                 .operations
                 .deny(caller, Action::CreateVersion, subject, deadline);
-            return Err(denied.await.into());
+            return Err(denial.await.into());
         }
         let message = format!("there is no KV mount at {path:?}");
         return Err(NativeError::new(ErrorCode::NotFound, message));
     };
-    let rights = caller.current_grants();
+    let grants = caller.current_grants();
     let caller = Caller {
-        grants: match rights.is_administrator() {
+        grants: match grants.is_administrator() {
             true => Arc::new(Grants::all()),
             false => caller.grants.clone(),
         },
         ..caller.clone()
     };
-    let resolved = Arc::new(KvMountPath::from_resolution(&found));
+    let mount_path = Arc::new(KvMountPath::from_resolution(&resolution));
     Ok((
         store,
-        MountUnchanged::require(&app.mounts, resolved, found.by, caller),
+        MountUnchanged::require(&app.mounts, mount_path, resolution.by, caller),
     ))
 }
 
@@ -134,8 +135,11 @@ fn parse_version_number(version: u32) -> Result<Version, NativeError> {
     Version::new(version).ok_or_else(|| invalid_field("version", "must be greater than 0"))
 }
 
-fn parse_versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<ImportedVersions, NativeError> {
-    if let [only @ ImportVersion { version: None, .. }] = said {
+fn parse_versions(
+    source_versions: &[ImportVersion<&RawValue>],
+    source: &str,
+) -> Result<ImportedVersions, NativeError> {
+    if let [only @ ImportVersion { version: None, .. }] = source_versions {
         if only.value.is_none() {
             return Err(invalid_field(
                 "value",
@@ -145,19 +149,25 @@ fn parse_versions(said: &[ImportVersion<&RawValue>], source: &str) -> Result<Imp
         return Ok(ImportedVersions::Only(parse_version(only, source)?));
     }
     let mut versions = BTreeMap::new();
-    for one in said {
+    for source_version in source_versions {
         let missing = || invalid_field("version", "is required if there is more than one version");
-        let number = parse_version_number(one.version.ok_or_else(missing)?)?;
-        if versions.insert(number, parse_version(one, source)?).is_some() {
+        let number = parse_version_number(source_version.version.ok_or_else(missing)?)?;
+        if versions
+            .insert(number, parse_version(source_version, source)?)
+            .is_some()
+        {
             return Err(invalid_field("version", "occurs more than once"));
         }
     }
     Ok(ImportedVersions::Numbered(versions))
 }
 
-fn parse_version(said: &ImportVersion<&RawValue>, source: &str) -> Result<ImportedVersion, NativeError> {
-    let value = said.value.map(|value| base64_value::read(value.get()));
-    let state = match said.state {
+fn parse_version(
+    source_version: &ImportVersion<&RawValue>,
+    source: &str,
+) -> Result<ImportedVersion, NativeError> {
+    let value = source_version.value.map(|value| base64_value::read(value.get()));
+    let state = match source_version.state {
         SourceVersionState::Enabled => ImportedState::Enabled,
         SourceVersionState::Disabled => ImportedState::Disabled,
         SourceVersionState::Deleted => ImportedState::Deleted,
@@ -172,38 +182,38 @@ fn parse_version(said: &ImportVersion<&RawValue>, source: &str) -> Result<Import
         value => value.flatten(),
     };
     Ok(ImportedVersion {
-        written: match said.written.as_str() {
+        written: match source_version.written.as_str() {
             "" => String::new(),
-            written => format!("{source}{written}"),
+            write_marker => format!("{source}{write_marker}"),
         },
         state,
         value,
-        description: said.description.clone(),
-        expires_ms: said.expires_ms,
-        on_end: said.on_end.into(),
+        description: source_version.description.clone(),
+        expires_ms: source_version.expires_ms,
+        on_end: source_version.on_end.into(),
     })
 }
 
-fn metadata(about: &ImportMetadata) -> SecretMetadata {
+fn metadata(source_metadata: &ImportMetadata) -> SecretMetadata {
     SecretMetadata {
-        description: about.description.clone(),
-        tags: about.tags.clone(),
-        kind: about.kind.clone(),
-        custom: about.custom.clone(),
-        keep_versions: about.keep_versions,
-        changes: about.changes,
-        check_and_set_required: about.metadata_check_and_set_required,
+        description: source_metadata.description.clone(),
+        tags: source_metadata.tags.clone(),
+        kind: source_metadata.kind.clone(),
+        custom: source_metadata.custom.clone(),
+        keep_versions: source_metadata.keep_versions,
+        changes: source_metadata.changes,
+        check_and_set_required: source_metadata.metadata_check_and_set_required,
         ..SecretMetadata::default()
     }
 }
 
-fn settings(about: &ImportMetadata) -> SecretSettings {
+fn settings(source_metadata: &ImportMetadata) -> SecretSettings {
     SecretSettings {
-        keep_versions: about.keep_versions_in_force,
-        check_and_set_required: about.check_and_set_required,
-        default_lifetime_ms: about.lifetime_ms,
-        default_disclosures: about.disclosures,
-        default_on_end: about.on_end.into(),
-        protected: about.protected,
+        keep_versions: source_metadata.keep_versions_in_force,
+        check_and_set_required: source_metadata.check_and_set_required,
+        default_lifetime_ms: source_metadata.lifetime_ms,
+        default_disclosures: source_metadata.disclosures,
+        default_on_end: source_metadata.on_end.into(),
+        protected: source_metadata.protected,
     }
 }

@@ -53,9 +53,9 @@ impl FromRequest<Arc<AppState>> for AnonymousCall {
         let (parts, _) = request.into_parts();
         let caller = admission::admit_anonymous(app, &parts, ApiKind::Conclave, Action::Login)?;
         let limit_ms = app.limits.body_timeout_ms;
-        let reading = RequestContext::of(&parts.extensions).read_body(ANONYMOUS_BODY_BYTES_MAX, limit_ms);
+        let body_read = RequestContext::of(&parts.extensions).read_body(ANONYMOUS_BODY_BYTES_MAX, limit_ms);
         Ok(Self {
-            body: reading.await?,
+            body: body_read.await?,
             app: app.clone(),
             parts,
             caller,
@@ -71,18 +71,19 @@ impl FromRequest<Arc<AppState>> for DeviceCall {
         if token_auth::is_presented(app, &parts) {
             return Err(not_a_device());
         }
-        let arrival = RequestContext::of(&parts.extensions);
-        let admitted = admission::admit(app, &parts, ApiKind::Conclave, Action::Login).await;
-        if matches!(admitted, Err(CallerAdmissionError::UnknownDevice)) && is_unapproved(app, arrival).await?
+        let request_context = RequestContext::of(&parts.extensions);
+        let admission_result = admission::admit(app, &parts, ApiKind::Conclave, Action::Login).await;
+        if matches!(admission_result, Err(CallerAdmissionError::UnknownDevice))
+            && is_unapproved(app, request_context).await?
         {
             let message = "this device waits for approval; an operator must run `conclave devices approve`";
             return Err(NativeError::new(ErrorCode::Conflict, message));
         }
-        let caller = admitted?;
+        let caller = admission_result?;
         if caller.principal.kind() != PrincipalKind::Device {
             return Err(not_a_device());
         }
-        Ok(Self(Call::from_caller(app, caller, arrival).await?))
+        Ok(Self(Call::from_caller(app, caller, request_context).await?))
     }
 }
 
@@ -105,20 +106,20 @@ pub(super) async fn join(call: AnonymousCall) -> Result<ApiResponse, NativeError
     let public_key = parse_csr(&request.csr)?;
     let from = caller.remote.ip();
     app.guesses.allow(from)?;
-    let joining = JoinRequest {
+    let join_request = JoinRequest {
         key: &request.key,
         public_key: &public_key,
         name: &request.name,
         kind: &request.kind,
     };
-    match app.devices.join(caller, joining, app.deadline()).await {
+    match app.devices.join(caller, join_request, app.deadline()).await {
         Ok(JoinOutcome::Admitted(certificate)) => {
-            let answer = JoinResponse::Joined(certificate_response(app, certificate));
-            Ok(ApiResponse::json(StatusCode::OK, &answer))
+            let response = JoinResponse::Joined(certificate_response(app, certificate));
+            Ok(ApiResponse::json(StatusCode::OK, &response))
         }
         Ok(JoinOutcome::Waiting { device }) => {
-            let answer = JoinResponse::Waiting { device };
-            Ok(ApiResponse::json(StatusCode::ACCEPTED, &answer).retry_after(retry::AWAITING_OPERATOR))
+            let response = JoinResponse::Waiting { device };
+            Ok(ApiResponse::json(StatusCode::ACCEPTED, &response).retry_after(retry::AWAITING_OPERATOR))
         }
         Err(JoinError::Key) => {
             app.guesses.count(from);
@@ -156,8 +157,8 @@ pub(super) async fn renew(
     let request: Renew = call.parse_body()?;
     let public_key = parse_csr(&request.csr)?;
     let deadline = call.app.deadline();
-    let renewing = call.app.devices.renew(&call.caller, &public_key, deadline);
-    Ok(Json(certificate_response(&call.app, renewing.await?)))
+    let renewal = call.app.devices.renew(&call.caller, &public_key, deadline);
+    Ok(Json(certificate_response(&call.app, renewal.await?)))
 }
 
 /// Returns the calling device's record and the API's CAs. Not audited, because devices poll it to check their
@@ -176,15 +177,15 @@ pub(super) async fn own_device(DeviceCall(call): DeviceCall) -> Result<Json<OwnD
 
 /// Whether the rejected device only lacks approval. Anyone can present a forged certificate, so a negative
 /// result counts as a failed authentication attempt.
-async fn is_unapproved(app: &AppState, arrival: &RequestContext) -> Result<bool, OperationError> {
-    let (connection, devices) = (&arrival.connection, &app.devices);
-    let Some(shown) = &connection.certificate else {
+async fn is_unapproved(app: &AppState, request_context: &RequestContext) -> Result<bool, OperationError> {
+    let (connection, devices) = (&request_context.connection, &app.devices);
+    let Some(certificate) = &connection.certificate else {
         return Ok(false);
     };
     let from = connection.remote.ip();
     app.guesses.allow(from)?;
     let is_unapproved = devices
-        .is_unapproved(shown.principal.name(), app.deadline())
+        .is_unapproved(certificate.principal.name(), app.deadline())
         .await?;
     if !is_unapproved {
         app.guesses.count(from);

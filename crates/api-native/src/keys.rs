@@ -19,12 +19,12 @@ use conclave_types::name::Folder;
 use std::time::Duration;
 
 pub(super) async fn list(call: Call) -> Result<Json<ApiKeyList>, NativeError> {
-    let found = call.app.operator.api_keys(&call.caller).await?;
-    let mut keys: Vec<_> = found.keys.iter().map(to_key_entry).collect();
+    let listing = call.app.operator.api_keys(&call.caller).await?;
+    let mut keys: Vec<_> = listing.keys.iter().map(to_key_entry).collect();
     keys.sort_unstable_by(|a, b| (a.created_ms, &a.id).cmp(&(b.created_ms, &b.id)));
     Ok(Json(ApiKeyList {
         keys,
-        has_more: found.has_more,
+        has_more: listing.has_more,
     }))
 }
 
@@ -43,12 +43,12 @@ pub(super) async fn create_scaleway(call: Call) -> Result<Json<ScalewayKey>, Nat
         folder: folder.map_err(|error| invalid(format!("path: {error}")))?,
         lifetime: request.ttl_ms.map(Duration::from_millis),
     };
-    let (granted, project) = call.app.operator.make_scaleway_key(&call.caller, new).await?;
+    let (new_key, project) = call.app.operator.make_scaleway_key(&call.caller, new).await?;
     Ok(Json(ScalewayKey {
-        access_key: granted.lease.handle.to_string(),
-        secret_key: granted.bearer,
+        access_key: new_key.lease.handle.to_string(),
+        secret_key: new_key.bearer,
         project_id: project.to_string(),
-        expires_ms: granted.lease.ends_ms,
+        expires_ms: new_key.lease.ends_ms,
     }))
 }
 
@@ -102,23 +102,23 @@ async fn create(
         allows,
         lifetime: ttl_ms.map(Duration::from_millis),
     };
-    let granted = call.app.operator.make_tailnet_key(&call.caller, new).await?;
+    let new_key = call.app.operator.make_tailnet_key(&call.caller, new).await?;
     Ok(Json(CreatedKey {
-        id: granted.lease.handle.to_string(),
-        key: granted.bearer,
-        expires_ms: granted.lease.ends_ms,
+        id: new_key.lease.handle.to_string(),
+        key: new_key.bearer,
+        expires_ms: new_key.lease.ends_ms,
     }))
 }
 
 fn to_key_entry(key: &Lease<ApiKey>) -> ApiKeyEntry {
     let allows = match &key.content.allows {
-        KeyPermissions::Project(rights) => KeyCapabilities::Scaleway {
-            project_id: rights.project.to_string(),
-            permission: rights.permission,
-            path: rights.folder.to_string(),
+        KeyPermissions::Project(permissions) => KeyCapabilities::Scaleway {
+            project_id: permissions.project.to_string(),
+            permission: permissions.permission,
+            path: permissions.folder.to_string(),
         },
-        KeyPermissions::Machines(enrols) => KeyCapabilities::Auth(enrols.clone()),
-        KeyPermissions::Tailnet(rights) => KeyCapabilities::Api(rights.clone()),
+        KeyPermissions::Machines(capabilities) => KeyCapabilities::Auth(capabilities.clone()),
+        KeyPermissions::Tailnet(permissions) => KeyCapabilities::Api(permissions.clone()),
         KeyPermissions::Client(client) => KeyCapabilities::Client(client.rights.clone()),
     };
     ApiKeyEntry {

@@ -93,9 +93,9 @@ type Methods = MethodRouter<Arc<AppState>>;
 
 /// The routes of the native API.
 pub fn router() -> Router<Arc<AppState>> {
-    let (audited, changed) = (StreamKind::Audit.action(), StreamKind::Changes.action());
+    let (audit_action, changes_action) = (StreamKind::Audit.action(), StreamKind::Changes.action());
     let health = routing::get(health::show).options(health::show);
-    let joining = routing::get(join::ca_certificates).post(join::join);
+    let join_methods = routing::get(join::ca_certificates).post(join::join);
     let checkpoint = routing::get(proofs::checkpoint_note).post(proofs::checkpoint);
     Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response)
         .unauthenticated_route("health", same_origin_route("GET, HEAD, OPTIONS", health))
@@ -118,8 +118,12 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("audit/export/secret", AuditRead, post(export::secret))
         .route("audit/export/entries", AuditRead, post(export::entries))
         .route("audit/archived", AuditRead, post(proofs::archived))
-        .route("audit/stream", audited, get_cross_origin(streams::audit))
-        .route("events/stream", changed, get_cross_origin(streams::changes))
+        .route("audit/stream", audit_action, get_cross_origin(streams::audit))
+        .route(
+            "events/stream",
+            changes_action,
+            get_cross_origin(streams::changes),
+        )
         .route("reports/exposure", AuditRead, post(reports::exposure::run))
         .route("reports/consumers", AuditRead, post(reports::consumers::run))
         .route("reports/access", AuditRead, post(reports::access::run))
@@ -194,7 +198,7 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("mounts/removed", Operate, get(mounts::list_removed))
         .route("mounts/restore", Operate, post(mounts::restore))
         .route("vault/root-token", Operate, post(vault::root_token))
-        .route("join", Login, same_origin_route("GET, POST", joining))
+        .route("join", Login, same_origin_route("GET, POST", join_methods))
         .route("renew", Login, post(join::renew))
         .route("device", Login, get(join::own_device))
         .route("devices/list", Operate, post(devices::list))
@@ -233,15 +237,16 @@ fn get_cross_origin<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Met
     cors::allow_cross_origin(allow_only_methods("GET", routing::get(handler)))
 }
 
-fn same_origin_route(allowed: &'static str, methods: Methods) -> Methods {
-    cors::deny_cross_origin(allow_only_methods(allowed, methods))
+fn same_origin_route(allowed_methods: &'static str, methods: Methods) -> Methods {
+    cors::deny_cross_origin(allow_only_methods(allowed_methods, methods))
 }
 
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected unless it is listed, because it would run
 /// the GET handler, which is audited and may take long.
-fn allow_only_methods(allowed: &'static str, methods: Methods) -> Methods {
-    let refuse = move |uri: Uri, method: Method| async move { method_not_allowed(allowed, &uri, &method) };
-    let methods = if allowed.contains("HEAD") {
+fn allow_only_methods(allowed_methods: &'static str, methods: Methods) -> Methods {
+    let refuse =
+        move |uri: Uri, method: Method| async move { method_not_allowed(allowed_methods, &uri, &method) };
+    let methods = if allowed_methods.contains("HEAD") {
         methods
     } else {
         methods.head(refuse)
@@ -249,9 +254,9 @@ fn allow_only_methods(allowed: &'static str, methods: Methods) -> Methods {
     denial::explain_denials(methods.fallback(refuse))
 }
 
-fn method_not_allowed(allowed: &'static str, uri: &Uri, method: &Method) -> ApiResponse {
+fn method_not_allowed(allowed_methods: &'static str, uri: &Uri, method: &Method) -> ApiResponse {
     let message = format!("{} does not support {method}", uri.path());
     errors::NativeError::new(conclave_proto::messages::ErrorCode::MethodNotAllowed, message)
         .into_api_response()
-        .with_header(ALLOW, HeaderValue::from_static(allowed))
+        .with_header(ALLOW, HeaderValue::from_static(allowed_methods))
 }

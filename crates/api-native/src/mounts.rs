@@ -9,8 +9,8 @@ use conclave_service::{mounts::RestorableMount, operations::OperationError};
 
 pub(super) async fn list_removed(call: Call) -> Result<Json<RemovedMounts>, NativeError> {
     let (mounts, deadline) = (&call.app.mounts, call.app.deadline());
-    let found = mounts.restorable(&call.caller, None, deadline).await?;
-    let mounts = found.iter().map(to_removed_mount).collect();
+    let restorable_mounts = mounts.restorable(&call.caller, None, deadline).await?;
+    let mounts = restorable_mounts.iter().map(to_removed_mount).collect();
     Ok(Json(RemovedMounts { mounts }))
 }
 
@@ -22,27 +22,27 @@ pub(super) async fn restore(call: Call) -> Result<Json<RemovedMount>, NativeErro
     if !request.mount.contains('/') {
         match mounts.restore(&call.caller, &request.mount, deadline).await {
             Err(OperationError::NotFound) => {}
-            restored => return Ok(Json(to_removed_mount(&restored?))),
+            restore_result => return Ok(Json(to_removed_mount(&restore_result?))),
         }
     }
     let path = format!("{}/", request.mount.trim_matches('/'));
-    let found = mounts.restorable(&call.caller, Some(&path), deadline).await?;
+    let restorable_mounts = mounts.restorable(&call.caller, Some(&path), deadline).await?;
     let missing = || {
         let message = "no such mount can be restored; `conclave mount removed` lists them";
         NativeError::new(ErrorCode::NotFound, message)
     };
     // If several mounts had this path, restore the latest.
-    let accessor = &found.first().ok_or_else(missing)?.mount.accessor;
-    let restored = mounts.restore(&call.caller, accessor, deadline).await?;
-    Ok(Json(to_removed_mount(&restored)))
+    let accessor = &restorable_mounts.first().ok_or_else(missing)?.mount.accessor;
+    let mount = mounts.restore(&call.caller, accessor, deadline).await?;
+    Ok(Json(to_removed_mount(&mount)))
 }
 
-fn to_removed_mount(removed: &RestorableMount) -> RemovedMount {
+fn to_removed_mount(restorable: &RestorableMount) -> RemovedMount {
     RemovedMount {
-        accessor: removed.mount.accessor.clone(),
-        kind: removed.mount.engine.name().to_owned(),
-        path: removed.full_path(),
-        removed_ms: removed.removed_ms,
-        until_ms: removed.until_ms,
+        accessor: restorable.mount.accessor.clone(),
+        kind: restorable.mount.engine.name().to_owned(),
+        path: restorable.full_path(),
+        removed_ms: restorable.removed_ms,
+        until_ms: restorable.until_ms,
     }
 }

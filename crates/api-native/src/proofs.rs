@@ -35,37 +35,37 @@ pub(super) async fn key(call: Call) -> Result<Json<AuditKey>, NativeError> {
 
 pub(super) async fn checkpoint(call: Call) -> Result<Json<AuditCheckpoint>, NativeError> {
     let request: AuditCheckpointRequest = call.parse_body()?;
-    let about = parse_secret_name(request.secret.as_deref())?;
+    let secret_name = parse_secret_name(request.secret.as_deref())?;
     let operations = &call.app.operations;
-    let made = operations
+    let checkpoint = operations
         .audit_checkpoint(
             &call.caller,
-            about.as_ref(),
+            secret_name.as_ref(),
             request.previous_size,
             call.app.deadline(),
         )
         .await?;
-    Ok(Json(checkpoint_message(made)))
+    Ok(Json(checkpoint_message(checkpoint)))
 }
 
-pub(super) fn checkpoint_message(made: NewCheckpoint) -> AuditCheckpoint {
-    let written = |hashes: Vec<[u8; 32]>| hashes.into_iter().map(Hash).collect();
+pub(super) fn checkpoint_message(checkpoint: NewCheckpoint) -> AuditCheckpoint {
+    let to_hashes = |hashes: Vec<[u8; 32]>| hashes.into_iter().map(Hash).collect();
     AuditCheckpoint {
-        checkpoint: made.note,
-        unsigned_by: made.unsigned_by,
-        size: made.size,
-        place_proof: made.place_proof.map(|proof| written(proof.siblings)),
-        consistency_proof: made.consistency.map(written),
+        checkpoint: checkpoint.note,
+        unsigned_by: checkpoint.unsigned_by,
+        size: checkpoint.size,
+        place_proof: checkpoint.place_proof.map(|proof| to_hashes(proof.siblings)),
+        consistency_proof: checkpoint.consistency.map(to_hashes),
     }
 }
 
 /// Returns a new checkpoint as a plain signed note.
 pub(super) async fn checkpoint_note(call: Call) -> Result<ApiResponse, NativeError> {
     let operations = &call.app.operations;
-    let made = operations
+    let checkpoint = operations
         .audit_checkpoint(&call.caller, None, None, call.app.deadline())
         .await?;
-    Ok(ApiResponse::text(StatusCode::OK, made.note.trim_end()))
+    Ok(ApiResponse::text(StatusCode::OK, checkpoint.note.trim_end()))
 }
 
 /// Returns the hash tile that the request's path names.
@@ -75,8 +75,8 @@ pub(super) async fn tile(uri: Uri, call: Call) -> Result<ApiResponse, NativeErro
         let message = format!("{path}: no such tile; its audit entries may have been pruned");
         NativeError::new(ErrorCode::NotFound, message)
     };
-    let (_, below) = path.split_once("/audit/").ok_or_else(none)?;
-    let tile = parse_tile_path(below).ok_or_else(none)?;
+    let (_, tile_path) = path.split_once("/audit/").ok_or_else(none)?;
+    let tile = parse_tile_path(tile_path).ok_or_else(none)?;
     let operations = &call.app.operations;
     let hashes = operations
         .audit_tile(&call.caller, tile, call.app.deadline())
@@ -87,22 +87,22 @@ pub(super) async fn tile(uri: Uri, call: Call) -> Result<ApiResponse, NativeErro
 pub(super) async fn archived(call: Call) -> Result<Json<AuditArchived>, NativeError> {
     let AuditArchived { records } = call.parse_body()?;
     let operations = &call.app.operations;
-    let noted = operations.note_archived(&call.caller, records, call.app.deadline());
+    let archive_update = operations.note_archived(&call.caller, records, call.app.deadline());
     Ok(Json(AuditArchived {
-        records: noted.await?,
+        records: archive_update.await?,
     }))
 }
 
 pub(super) async fn export(call: Call) -> Result<Json<AuditExport>, NativeError> {
     let request: AuditExportRequest = call.parse_body()?;
-    let about = parse_secret_name(request.secret.as_deref())?;
-    export_page(&call, about, &request).await
+    let secret_name = parse_secret_name(request.secret.as_deref())?;
+    export_page(&call, secret_name, &request).await
 }
 
 /// Returns one page of the entries about a secret, or of all entries.
 pub(super) async fn export_page(
     call: &Call,
-    about: Option<FullName>,
+    secret_name: Option<FullName>,
     request: &AuditExportRequest,
 ) -> Result<Json<AuditExport>, NativeError> {
     let export = audit::AuditExport {
@@ -115,7 +115,7 @@ pub(super) async fn export_page(
     };
     let operations = &call.app.operations;
     let page = operations
-        .audit_export(&call.caller, about.as_ref(), export, call.app.deadline())
+        .audit_export(&call.caller, secret_name.as_ref(), export, call.app.deadline())
         .await?;
     Ok(Json(AuditExport {
         records: page.records,

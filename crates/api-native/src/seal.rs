@@ -42,10 +42,10 @@ pub(super) async fn rotate_after_leak(call: Call) -> SealResult {
     ))
 }
 
-fn rotation_response((key_term, standing): (u32, SealReport)) -> Json<SealStatus> {
+fn rotation_response((key_term, report): (u32, SealReport)) -> Json<SealStatus> {
     Json(SealStatus {
         key_term: Some(key_term),
-        ..to_seal_status(standing)
+        ..to_seal_status(report)
     })
 }
 
@@ -58,8 +58,8 @@ pub(super) async fn rekey(call: Call) -> SealResult {
             "invalid request: key_file: must be an absolute path on the node that receives the request";
         return Err(NativeError::new(ErrorCode::InvalidRequest, message));
     }
-    let standing = call.app.operator.rekey(&call.caller, key_file).await?;
-    Ok(Json(to_seal_status(standing)))
+    let report = call.app.operator.rekey(&call.caller, key_file).await?;
+    Ok(Json(to_seal_status(report)))
 }
 
 /// The seal fields of a node's status. A sealed node reports either what it waits for or what is wrong with
@@ -73,23 +73,23 @@ pub(super) struct SealFields {
 
 impl SealFields {
     pub(super) fn from_status(reason: Option<&SealedReason>, raft: &RaftStatus) -> Self {
-        let sealed = reason.is_some();
-        let (awaited, reason) = match reason {
+        let is_sealed = reason.is_some();
+        let (wait_reason, reason) = match reason {
             Some(reason) if reason.is_awaited() => (Some(reason.to_string()), None),
             reason => (None, reason.map(ToString::to_string)),
         };
         Self {
-            sealed,
+            sealed: is_sealed,
             reason,
             // If the node is in no cluster yet, Raft has the more specific reason.
-            waits_for: raft.waits_for.clone().or(awaited),
+            waits_for: raft.waits_for.clone().or(wait_reason),
         }
     }
 }
 
-fn to_seal_status(standing: SealReport) -> SealStatus {
-    let without_keys = SealFields::from_status(standing.seal.sealed.as_ref(), &standing.raft);
-    let status = standing.seal;
+fn to_seal_status(report: SealReport) -> SealStatus {
+    let without_keys = SealFields::from_status(report.seal.sealed.as_ref(), &report.raft);
+    let status = report.seal;
     SealStatus {
         sealed: without_keys.sealed,
         reason: without_keys.reason,

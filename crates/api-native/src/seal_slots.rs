@@ -54,11 +54,11 @@ pub(super) async fn add(call: Call) -> Result<Json<SlotChange>, NativeError> {
         ));
     }
     let [count, threshold] = [request.shares, request.threshold].map(|number| u64::from(number.unwrap_or(0)));
-    let sharing = ShamirParameters::new(count, threshold).map_err(invalid)?;
-    let dealt = operator
-        .deal_slot_shares(&call.caller, sharing, request.pgp_keys.clone())
+    let parameters = ShamirParameters::new(count, threshold).map_err(invalid)?;
+    let deal_result = operator
+        .deal_slot_shares(&call.caller, parameters, request.pgp_keys.clone())
         .await;
-    let (keys, progress) = dealt.map_err(to_error)?;
+    let (keys, progress) = deal_result.map_err(to_error)?;
     let mut response = change_response(&call, Some(progress)).await;
     response.unseal_keys = keys
         .iter()
@@ -128,9 +128,9 @@ async fn change_response(call: &Call, pending: Option<ShareProgress>) -> SlotCha
 }
 
 fn describe_progress(progress: &ShareProgress) -> KeysEntered {
-    let mut entered = KeysEntered::default();
-    (entered.progress, entered.threshold) = (progress.progress, progress.sharing.threshold());
-    entered
+    let mut view = KeysEntered::default();
+    (view.progress, view.threshold) = (progress.progress, progress.sharing.threshold());
+    view
 }
 
 fn to_message(overview: &SlotOverview) -> SealSlots {

@@ -24,18 +24,18 @@ pub(super) async fn create(call: Call) -> Result<Json<VersionCreated>, NativeErr
     let activate = request.activate;
     let app = &call.app;
     let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
-    let authorizing = call
+    let authorization = call
         .credential
         .authorize(&call.caller, &name, SecretAccess::Write(&value));
-    let caller = authorizing.await.map_err(on_secret)?;
-    let made = app
+    let caller = authorization.await.map_err(on_secret)?;
+    let new_version = app
         .operations
         .add_version(&caller, &name, version, value, activate, app.deadline())
         .await
         .map_err(on_secret)?;
     Ok(Json(VersionCreated {
-        version: made.version.get(),
-        active: made.active,
+        version: new_version.version.get(),
+        active: new_version.active,
     }))
 }
 
@@ -45,11 +45,11 @@ pub(super) async fn delete(call: Call) -> Result<Json<SecretDeleted>, NativeErro
         .map_err(|error| invalid_field("secret", &error.to_string()))?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let on_secret = |error: OperationError| NativeError::from(error).on_secret(&request.secret);
-    let authorizing = call
+    let authorization = call
         .credential
         .authorize(&call.caller, &name, SecretAccess::Destroy);
-    let caller = authorizing.await.map_err(on_secret)?;
-    let deleted = operations.delete_if_exists(&caller, &name, deadline).await;
-    let deleted = deleted.map_err(on_secret)?;
-    Ok(Json(SecretDeleted { deleted }))
+    let caller = authorization.await.map_err(on_secret)?;
+    let was_deleted = operations.delete_if_exists(&caller, &name, deadline).await;
+    let was_deleted = was_deleted.map_err(on_secret)?;
+    Ok(Json(SecretDeleted { deleted: was_deleted }))
 }

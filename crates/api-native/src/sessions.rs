@@ -32,14 +32,17 @@ pub(super) async fn create(uri: Uri, headers: HeaderMap, call: Call) -> Result<A
     let Some(token) = call.credential.token() else {
         return Err(invalid("a session needs a Vault token in X-Vault-Token"));
     };
-    let held = token.leases();
+    let leases = token.leases();
     // Otherwise a session could outlast its maximum age and its logout.
-    if held.as_ref().is_some_and(|held| held.session.is_some()) {
+    if leases.as_ref().is_some_and(|leases| leases.session.is_some()) {
         return Err(invalid(
             "a session cannot begin another; present a Vault token in X-Vault-Token",
         ));
     }
-    if held.as_ref().is_some_and(|held| held.token.uses_left.is_some()) {
+    if leases
+        .as_ref()
+        .is_some_and(|leases| leases.token.uses_left.is_some())
+    {
         return Err(invalid(
             "a token with a limited number of uses cannot begin a session",
         ));
@@ -53,30 +56,30 @@ pub(super) async fn create(uri: Uri, headers: HeaderMap, call: Call) -> Result<A
         idle_ms: app.console.idle_timeout_ms,
         max_ms: app.console.session_max_ms,
     };
-    let parent = held.as_ref().map(|held| (held.token.id, held.namespace));
+    let parent = leases.as_ref().map(|leases| (leases.token.id, leases.namespace));
     let session = app
         .leases
         .begin_session(&call.caller, parent, lease, ttls, app.deadline())
         .await?;
-    let mut shown = describe(app, &session, held.and_then(|held| held.token.ends_ms));
-    shown.secret = Some(secret);
-    Ok(ApiResponse::json(StatusCode::OK, &shown).with_header(SET_COOKIE, cookie))
+    let mut description = describe(app, &session, leases.and_then(|leases| leases.token.ends_ms));
+    description.secret = Some(secret);
+    Ok(ApiResponse::json(StatusCode::OK, &description).with_header(SET_COOKIE, cookie))
 }
 
 /// Describes the request's session. Like `whoami`, it is not audited.
 pub(super) async fn show(call: Call) -> Result<Json<SessionDescription>, NativeError> {
-    let (held, session) = presented(&call)?;
+    let (leases, session) = presented(&call)?;
     let (app, root) = (&call.app, NamespacePath::root());
     let session = app
         .leases
         .find_now(&root, LeaseSelector::Id(session.id), app.deadline())
         .await?;
-    describe_if_valid(app, &held, session).await
+    describe_if_valid(app, &leases, session).await
 }
 
 pub(super) async fn renew(call: Call) -> Result<Json<SessionDescription>, NativeError> {
     let NoFields {} = call.parse_body()?;
-    let (held, session) = presented(&call)?;
+    let (leases, session) = presented(&call)?;
     let app = &call.app;
     let renewal = app.leases.renew(
         &call.caller,
@@ -84,7 +87,7 @@ pub(super) async fn renew(call: Call) -> Result<Json<SessionDescription>, Native
         app.console.idle_timeout_ms,
         app.deadline(),
     );
-    describe_if_valid(app, &held, unless_ended(renewal.await)?).await
+    describe_if_valid(app, &leases, unless_ended(renewal.await)?).await
 }
 
 /// Ends the request's session and removes its cookie. If the session has already ended, the cookie stays, because it may be
@@ -111,15 +114,15 @@ pub(super) async fn log_out(
 
 /// The session through which the request was admitted, and its token.
 fn presented(call: &Call) -> Result<(TokenLeases<'_>, &Lease<BrowserSession>), NativeError> {
-    let held = call.credential.token().and_then(|token| token.leases());
-    let found = held.and_then(|held| held.session.map(|session| (held, session)));
-    found.ok_or_else(NativeError::session_ended)
+    let leases = call.credential.token().and_then(|token| token.leases());
+    let leases_and_session = leases.and_then(|leases| leases.session.map(|session| (leases, session)));
+    leases_and_session.ok_or_else(NativeError::session_ended)
 }
 
 /// `None` if the command found that the session or its token had ended, which this node had not applied yet.
 fn unless_ended<T>(result: Result<T, OperationError>) -> Result<Option<T>, OperationError> {
     match result {
-        Ok(done) => Ok(Some(done)),
+        Ok(output) => Ok(Some(output)),
         Err(OperationError::Denied | OperationError::NotFound) => Ok(None),
         Err(error) => Err(error),
     }
@@ -127,14 +130,14 @@ fn unless_ended<T>(result: Result<T, OperationError>) -> Result<Option<T>, Opera
 
 async fn describe_if_valid(
     app: &AppState,
-    held: &TokenLeases<'_>,
+    leases: &TokenLeases<'_>,
     session: Option<Lease<BrowserSession>>,
 ) -> Result<Json<SessionDescription>, NativeError> {
     let session = session.ok_or_else(NativeError::session_ended)?;
-    let id = LeaseSelector::Id(held.token.id);
+    let id = LeaseSelector::Id(leases.token.id);
     let token = app
         .leases
-        .find_now::<Token>(&held.namespace.home, id, app.deadline())
+        .find_now::<Token>(&leases.namespace.home, id, app.deadline())
         .await?;
     let token = token.ok_or_else(NativeError::session_ended)?;
     Ok(Json(describe(app, &session, token.ends_ms)))
@@ -145,9 +148,11 @@ fn describe(
     session: &Lease<BrowserSession>,
     token_ends_ms: Option<u64>,
 ) -> SessionDescription {
-    let capped = |time_ms: Option<u64>| time_ms.into_iter().chain(token_ends_ms).min().unwrap_or_default();
-    let mut shown = SessionDescription::default();
-    (shown.now_ms, shown.idle_timeout_ms) = (session.seen_ms, app.console.idle_timeout_ms);
-    (shown.expires_ms, shown.max_expires_ms) = (capped(session.ends_ms), capped(session.last_ms));
-    shown
+    let cap_expiry =
+        |time_ms: Option<u64>| time_ms.into_iter().chain(token_ends_ms).min().unwrap_or_default();
+    let mut description = SessionDescription::default();
+    (description.now_ms, description.idle_timeout_ms) = (session.seen_ms, app.console.idle_timeout_ms);
+    (description.expires_ms, description.max_expires_ms) =
+        (cap_expiry(session.ends_ms), cap_expiry(session.last_ms));
+    description
 }

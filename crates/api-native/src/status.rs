@@ -16,9 +16,9 @@ pub(super) async fn show(
 ) -> Result<Json<Status>, NativeError> {
     call.app.operator.look_at_status(&call.caller).await?;
     let app = &call.app;
-    let unmatched = app.operator.unmatched_grants_warning(&app.grants).await;
+    let unmatched_warning = app.operator.unmatched_grants_warning(&app.grants).await;
     let mut status = status(app);
-    let warnings = status.grants_warning.take().into_iter().chain(unmatched);
+    let warnings = status.grants_warning.take().into_iter().chain(unmatched_warning);
     status.grants_warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     Ok(Json(status))
 }
@@ -29,8 +29,8 @@ pub(super) fn status(app: &AppState) -> Status {
     let grants = app.grants.status();
     // Read errors are ignored here, because the node detects and reports corruption itself.
     let view = app.cluster.view();
-    let room = AuditCapacity::of(&view).unwrap_or_default();
-    let keeping = view
+    let capacity = AuditCapacity::of(&view).unwrap_or_default();
+    let retention = view
         .audit_retention_state()
         .unwrap_or_default()
         .unwrap_or_default();
@@ -79,10 +79,10 @@ pub(super) fn status(app: &AppState) -> Status {
         audit_bytes: status.audit_bytes,
         audit_limit_bytes: status.audit_limit_bytes,
         audit_at_limit: view.meta().retention.at_limit.into(),
-        audit_keep_days: keep_days(keeping.keep_ms),
-        audit_records: room.records,
-        audit_archived_records: room.archived,
-        audit_full_in_ms: room.full_in_ms,
+        audit_keep_days: keep_days(retention.keep_ms),
+        audit_records: capacity.records,
+        audit_archived_records: capacity.archived,
+        audit_full_in_ms: capacity.full_in_ms,
         free_bytes: status.free_bytes,
         out_of_space: raft.out_of_space,
         halted: raft.halted,

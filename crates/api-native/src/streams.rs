@@ -30,31 +30,29 @@ pub(super) async fn changes(uri: Uri, headers: HeaderMap, call: Call) -> Result<
 }
 
 async fn open_stream(
-    streamed: StreamKind,
+    kind: StreamKind,
     uri: &Uri,
     headers: &HeaderMap,
     call: Call,
 ) -> Result<ApiResponse, NativeError> {
     let (app, caller) = (&call.app, &call.caller);
     let query = uri.query().unwrap_or_default();
-    let parsed = AuditSelection::from_stream_query(query);
-    let (request, selection) = parsed.map_err(|error| invalid_field(&error.parameter, error.reason))?;
-    let mut filter = filter(streamed, &request, &selection)?;
-    let beginning = stream_start(&request, headers)?;
-    if last_event_id(headers).is_some() && has_stream_ended(&call, &filter, beginning) {
+    let parse_result = AuditSelection::from_stream_query(query);
+    let (request, selection) = parse_result.map_err(|error| invalid_field(&error.parameter, error.reason))?;
+    let mut filter = filter(kind, &request, &selection)?;
+    let start = stream_start(&request, headers)?;
+    if last_event_id(headers).is_some() && has_stream_ended(&call, &filter, start) {
         return Ok(ApiResponse::empty(StatusCode::NO_CONTENT));
     }
     let open = app.streams.open(&caller.principal)?;
-    app.operations
-        .open_stream(caller, streamed, app.deadline())
-        .await?;
-    let position = app.streams.position(beginning)?;
+    app.operations.open_stream(caller, kind, app.deadline()).await?;
+    let position = app.streams.position(start)?;
     // Resolve after taking the position, so that every later change of the mounts is in the stream.
     let selector = app
         .audit_search
         .stream_selector(caller, selection, app.deadline())
         .await;
-    filter.selector = selector.inspect_err(|_| app.operations.record_stream_end(caller, streamed))?;
+    filter.selector = selector.inspect_err(|_| app.operations.record_stream_end(caller, kind))?;
     let connection = call.arrival.connection.clone();
     let session = StreamSession::new(&app.streams, connection, caller.clone(), filter, position, open)?;
     let source = HeaderValue::from_str(session.source()).expect("a source is ASCII");
@@ -64,22 +62,22 @@ async fn open_stream(
 
 /// Whether the stream that a client resumes has ended permanently. An `EventSource` reconnects until it gets
 /// a 204, and such a request is not audited.
-fn has_stream_ended(call: &Call, filter: &Filter, beginning: StreamStart) -> bool {
+fn has_stream_ended(call: &Call, filter: &Filter, start: StreamStart) -> bool {
     filter.streamed.is_allowed(&call.caller.grants)
         && filter
             .until_ms
-            .is_some_and(|until_ms| matches!(call.app.streams.is_over(beginning, until_ms), Ok(true)))
+            .is_some_and(|until_ms| matches!(call.app.streams.is_over(start, until_ms), Ok(true)))
 }
 
 /// Validates the filters. The selection is resolved later, once the caller is authorized.
 fn filter(
-    streamed: StreamKind,
+    kind: StreamKind,
     request: &StreamRequest,
     selection: &AuditSelection,
 ) -> Result<Filter, NativeError> {
-    if streamed == StreamKind::Changes {
+    if kind == StreamKind::Changes {
         // These parameters would reveal who made a change.
-        for (parameter, given) in [
+        for (parameter, argument) in [
             ("outcome", &selection.outcome),
             ("identity", &selection.identity),
             ("auth_mount", &selection.auth_mount),
@@ -90,7 +88,7 @@ fn filter(
             ("effect", &selection.effect),
             ("format", &request.format),
         ] {
-            if given.is_some() {
+            if argument.is_some() {
                 return Err(invalid_field(parameter, "applies only to the audit stream"));
             }
         }
@@ -104,7 +102,7 @@ fn filter(
     Ok(Filter {
         until_ms: request.until_ms,
         is_for_vault,
-        ..Filter::of(streamed)
+        ..Filter::of(kind)
     })
 }
 
@@ -128,8 +126,8 @@ fn last_event_id(headers: &HeaderMap) -> Option<&HeaderValue> {
 }
 
 impl From<StreamLimitError> for NativeError {
-    fn from(refusal: StreamLimitError) -> Self {
-        Self::new(ErrorCode::Unavailable, refusal.to_string())
+    fn from(error: StreamLimitError) -> Self {
+        Self::new(ErrorCode::Unavailable, error.to_string())
     }
 }
 

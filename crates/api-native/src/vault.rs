@@ -11,15 +11,15 @@ use conclave_service::operations::OperationError;
 
 pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, NativeError> {
     call.require_unlimited_root("vault root-token").await?;
-    let made = call.app.operator.make_root_token(&call.caller).await;
-    if matches!(made, Err(OperationError::NeedsUpgrade))
+    let token = call.app.operator.make_root_token(&call.caller).await;
+    if matches!(token, Err(OperationError::NeedsUpgrade))
         && let Some(reason) = query_member_versions(&call).await?.waiting_for()
     {
         return Err(NativeError::new(ErrorCode::Unavailable, reason));
     }
-    let granted = made?;
+    let token = token?;
     Ok(Json(RootToken {
-        token: granted.bearer,
-        accessor: granted.lease.handle.to_string(),
+        token: token.bearer,
+        accessor: token.lease.handle.to_string(),
     }))
 }

@@ -28,17 +28,17 @@ pub(super) async fn whoami(call: Call) -> Result<Json<CallerDescription>, Native
     let caller = &call.caller;
     confirm_caller(&call).await?;
     let grants = caller.current_grants();
-    let mut shown = CallerDescription::default();
-    shown.principal = caller.principal.to_string();
-    shown.identity = caller.identity.as_deref().cloned();
-    shown.can_audit = grants.allows_cluster(Right::Audit);
-    shown.can_operate = grants.allows_cluster(Right::Operate);
-    shown.is_administrator = grants.is_administrator();
+    let mut description = CallerDescription::default();
+    description.principal = caller.principal.to_string();
+    description.identity = caller.identity.as_deref().cloned();
+    description.can_audit = grants.allows_cluster(Right::Audit);
+    description.can_operate = grants.allows_cluster(Right::Operate);
+    description.is_administrator = grants.is_administrator();
     match call.credential.token() {
-        Some(token) => shown.token = Some(token.describe().await?),
-        None => shown.grants = to_rules(&grants),
+        Some(token) => description.token = Some(token.describe().await?),
+        None => description.grants = to_rules(&grants),
     }
-    Ok(Json(shown))
+    Ok(Json(description))
 }
 
 pub(super) async fn grants(call: Call) -> Result<Json<GrantList>, NativeError> {
@@ -58,23 +58,20 @@ pub(super) async fn grants(call: Call) -> Result<Json<GrantList>, NativeError> {
 pub(super) async fn mounts(call: Call) -> Result<Json<MountList>, NativeError> {
     let (_, mounts) = visible_mounts(&call).await?;
     let mut list = MountList::default();
-    list.mounts = mounts
-        .iter()
-        .map(|mounted| to_mount_description(mounted))
-        .collect();
+    list.mounts = mounts.iter().map(|mount| to_mount_description(mount)).collect();
     Ok(Json(list))
 }
 
 /// Every namespace has built-in mounts, so a caller who sees all mounts sees all namespaces.
 pub(super) async fn namespaces(call: Call) -> Result<Json<NamespaceList>, NativeError> {
     let (top, mut mounts) = visible_mounts(&call).await?;
-    mounts.retain(|mounted| Some(&mounted.namespace.path) != top.as_ref().map(|top| &top.path));
+    mounts.retain(|mount| Some(&mount.namespace.path) != top.as_ref().map(|top| &top.path));
     mounts.dedup_by(|a, b| a.namespace.path == b.namespace.path);
     let mut list = NamespaceList::default();
-    for mounted in mounts {
+    for mount in mounts {
         let mut namespace = NamespaceDescription::default();
-        namespace.path = mounted.namespace.path.as_str().to_owned();
-        namespace.id = mounted.namespace.id().to_owned();
+        namespace.path = mount.namespace.path.as_str().to_owned();
+        namespace.id = mount.namespace.id().to_owned();
         list.namespaces.push(namespace);
     }
     Ok(Json(list))
@@ -83,10 +80,10 @@ pub(super) async fn namespaces(call: Call) -> Result<Json<NamespaceList>, Native
 pub(super) async fn policies(call: Call) -> Result<Json<PolicyList>, NativeError> {
     let request: NamespaceRequest = call.parse_body()?;
     let (namespace, reader) = policy_reader(&call, request.namespace.as_deref(), None).await?;
-    let (app, what) = (&call.app, "the names of vault policies");
+    let (app, audit_detail) = (&call.app, "the names of vault policies");
     let records = app
         .operations
-        .see_records(&reader.caller, &namespace.home, what, app.deadline())
+        .see_records(&reader.caller, &namespace.home, audit_detail, app.deadline())
         .await;
     let records = records.map_err(|error| policy_error(&call, error))?;
     let mut list = PolicyList::default();
@@ -103,10 +100,10 @@ pub(super) async fn policy(call: Call) -> Result<Json<PolicyDescription>, Native
         return Err(super::audit::invalid_field("name", &reason));
     }
     let (namespace, reader) = policy_reader(&call, request.namespace.as_deref(), Some(name)).await?;
-    let (app, what) = (&call.app, format!("vault policy {name}"));
+    let (app, audit_detail) = (&call.app, format!("vault policy {name}"));
     let records = app
         .operations
-        .see_records(&reader.caller, &namespace.home, &what, app.deadline())
+        .see_records(&reader.caller, &namespace.home, &audit_detail, app.deadline())
         .await;
     let records = records.map_err(|error| policy_error(&call, error))?;
     let missing = || NativeError::new(ErrorCode::NotFound, format!("no such policy: {name:?}"));
@@ -128,11 +125,11 @@ const POLICY_NAME_BYTES_MAX: usize = 512;
 
 /// Checks that the credential is still valid, for a request without a command, whose preconditions would do that.
 pub(super) async fn confirm_caller(call: &Call) -> Result<(), NativeError> {
-    let confirming = call
+    let reauthorization = call
         .caller
         .basis
         .reauthorize(PreconditionGranularity::Records, call.app.deadline());
-    if confirming.await.map_err(OperationError::from)? {
+    if reauthorization.await.map_err(OperationError::from)? {
         return Ok(());
     }
     let message = "access denied: the credential is expired or revoked";
@@ -174,7 +171,7 @@ async fn visible_mounts(call: &Call) -> Result<(Option<Namespace>, Vec<Arc<Locat
     match token {
         _ if sees_all => {}
         Some(token) => token.retain_usable(&mut mounts).await?,
-        None => mounts.retain(|mounted| kv_version(mounted).is_some() && grants.reach_into(&mounted.store())),
+        None => mounts.retain(|mount| kv_version(mount).is_some() && grants.reach_into(&mount.store())),
     }
     Ok((Some(top), mounts))
 }
@@ -194,11 +191,11 @@ async fn policy_reader(
             return Err(no_such_namespace());
         }
         let subject = Subject::Other("the policies of an unknown namespace");
-        let denied = app
+        let error = app
             .operations
             .deny(caller, Action::Info, subject, app.deadline())
             .await;
-        return Err(policy_error(call, denied));
+        return Err(policy_error(call, error));
     };
     let reader = match call.credential.token() {
         Some(token) => token.authorize_policies(caller, &namespace, name).await?,
@@ -222,44 +219,44 @@ fn policy_error(call: &Call, error: OperationError) -> NativeError {
 
 /// Finds a namespace in this node's applied state.
 async fn find_namespace(call: &Call, path: Option<&str>) -> Result<Option<Namespace>, OperationError> {
-    let (app, by) = (&call.app, PreconditionGranularity::Namespaces);
-    let found = app
+    let (app, granularity) = (&call.app, PreconditionGranularity::Namespaces);
+    let resolution = app
         .mounts
-        .find_local(path.unwrap_or_default(), "", by, app.deadline())
+        .find_local(path.unwrap_or_default(), "", granularity, app.deadline())
         .await?;
-    Ok(found.map(|found| found.namespace))
+    Ok(resolution.map(|resolution| resolution.namespace))
 }
 
 fn no_such_namespace() -> NativeError {
     NativeError::new(ErrorCode::NotFound, "no such namespace")
 }
 
-fn kv_version(mounted: &LocatedMount) -> Option<u8> {
-    match mounted.mount.engine {
+fn kv_version(mount: &LocatedMount) -> Option<u8> {
+    match mount.mount.engine {
         Engine::KvV1 => Some(1),
         Engine::KvV2 => Some(2),
         _ => None,
     }
 }
 
-fn to_mount_description(mounted: &LocatedMount) -> MountDescription {
-    let mut shown = MountDescription::default();
-    shown.namespace = mounted.namespace.path.as_str().to_owned();
-    shown.path = mounted.path.clone();
-    shown.kind = mounted.mount.type_name().to_owned();
-    shown.kv_version = kv_version(mounted);
-    shown.accessor = mounted.mount.accessor.clone();
-    shown.description = mounted.mount.description.clone();
-    shown.is_default = mounted.mount.is_setec();
-    shown
+fn to_mount_description(mount: &LocatedMount) -> MountDescription {
+    let mut description = MountDescription::default();
+    description.namespace = mount.namespace.path.as_str().to_owned();
+    description.path = mount.path.clone();
+    description.kind = mount.mount.type_name().to_owned();
+    description.kv_version = kv_version(mount);
+    description.accessor = mount.mount.accessor.clone();
+    description.description = mount.mount.description.clone();
+    description.is_default = mount.mount.is_setec();
+    description
 }
 
 fn to_rules(grants: &Grants) -> Vec<GrantRule> {
-    let to_rule = |written: WrittenGrant| {
+    let to_rule = |grant: WrittenGrant| {
         let mut rule = GrantRule::default();
-        (rule.action, rule.secret) = (written.action, written.secret);
-        rule.namespace = Some(written.namespace).filter(|namespace| !namespace.is_empty());
-        (rule.mount, rule.store) = (written.mount, written.store);
+        (rule.action, rule.secret) = (grant.action, grant.secret);
+        rule.namespace = Some(grant.namespace).filter(|namespace| !namespace.is_empty());
+        (rule.mount, rule.store) = (grant.mount, grant.store);
         rule
     };
     grants.to_written().into_iter().map(to_rule).collect()

@@ -40,7 +40,7 @@ pub(super) async fn access(call: Call, version: VersionParams) -> HandlerResult 
 
 pub(super) async fn access_by_path(
     call: Call,
-    Revision(which): Revision,
+    Revision(version_ref): Revision,
     query: ScalewayQuery,
 ) -> HandlerResult {
     const PROJECT: &str = "project_id";
@@ -63,28 +63,30 @@ pub(super) async fn access_by_path(
     if !call.place.matches_ids(project, None) {
         return Err(OperationError::NotFound.into());
     }
-    read_version(&call, Target::Named(&name), which).await
+    read_version(&call, Target::Named(&name), version_ref).await
 }
 
-async fn read_version(call: &Call, target: Target<'_>, which: VersionRef) -> HandlerResult {
+async fn read_version(call: &Call, target: Target<'_>, version_ref: VersionRef) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let fetched = operations.fetch(&call.caller, target, which, deadline).await?;
-    match &fetched.value {
-        Some(value) => Ok(access_response(&fetched, value)),
-        None => Err(unavailable_error(fetched.version.unavailable)),
+    let fetched_version = operations
+        .fetch(&call.caller, target, version_ref, deadline)
+        .await?;
+    match &fetched_version.value {
+        Some(value) => Ok(access_response(&fetched_version, value)),
+        None => Err(unavailable_error(fetched_version.version.unavailable)),
     }
 }
 
-fn access_response(fetched: &FetchedVersion, value: &Plaintext) -> ApiResponse {
+fn access_response(fetched_version: &FetchedVersion, value: &Plaintext) -> ApiResponse {
     let data = Zeroizing::new(STANDARD.encode(value.as_bytes()));
-    let accessed = AccessResponse {
-        secret_id: responses::uuid(fetched.secret.secret),
-        revision: fetched.version.version.get(),
+    let response = AccessResponse {
+        secret_id: responses::uuid(fetched_version.secret.secret),
+        revision: fetched_version.version.version.get(),
         data: &data,
-        data_crc32: fetched.version.metadata.crc32,
-        secret_type: SecretType::from_kind(&fetched.secret.metadata.kind).as_str(),
+        data_crc32: fetched_version.version.metadata.crc32,
+        secret_type: SecretType::from_kind(&fetched_version.secret.metadata.kind).as_str(),
     };
-    ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&accessed))
+    ApiResponse::json_bytes(StatusCode::OK, plaintext::json(&response))
 }
 
 /// The error for a version that exists but cannot be read.

@@ -51,8 +51,8 @@ impl ScalewayBody {
 
     /// A field that is a list of strings.
     pub(super) fn texts(&self, name: &'static str) -> Result<Option<Vec<String>>, ArgumentError> {
-        let wrong = |_| format_error(name, "a list of strings: [\"a\", \"b\"]");
-        self.0.parse(name).map_err(wrong)
+        let type_error = |_| format_error(name, "a list of strings: [\"a\", \"b\"]");
+        self.0.parse(name).map_err(type_error)
     }
 
     /// A boolean field.
@@ -64,8 +64,8 @@ impl ScalewayBody {
 
     /// An integer field.
     pub(super) fn number(&self, name: &'static str) -> Result<Option<u32>, ArgumentError> {
-        let wrong = |_| format_error(name, "an integer from 0 to 4294967295");
-        self.0.parse(name).map_err(wrong)
+        let type_error = |_| format_error(name, "an integer from 0 to 4294967295");
+        self.0.parse(name).map_err(type_error)
     }
 
     /// An object field.
@@ -74,10 +74,11 @@ impl ScalewayBody {
     }
 
     /// The names of unknown fields. Very long ones are left out.
-    pub(super) fn unknown_fields(&self, known: &[&str]) -> Vec<String> {
+    pub(super) fn unknown_fields(&self, known_fields: &[&str]) -> Vec<String> {
         const NAME_BYTES_MAX: usize = 64;
         let names = self.0.names();
-        let others = names.filter(|name| name.len() <= NAME_BYTES_MAX && !known.contains(&name.as_str()));
+        let others =
+            names.filter(|name| name.len() <= NAME_BYTES_MAX && !known_fields.contains(&name.as_str()));
         others.map(|name| name.to_string()).collect()
     }
 }
@@ -87,8 +88,8 @@ fn format_error(name: &'static str, form: &str) -> ArgumentError {
 }
 
 /// Whether the string at this offset contains a line break, as the wrapped output of `base64` does.
-fn is_wrapped_at(body: &[u8], at: usize) -> bool {
-    let text = body.get(at..).and_then(|rest| rest.strip_prefix(b"\""));
+fn is_wrapped_at(body: &[u8], offset: usize) -> bool {
+    let text = body.get(offset..).and_then(|rest| rest.strip_prefix(b"\""));
     let end = text.and_then(|text| text.iter().find(|byte| matches!(byte, b'"' | b'\n')));
     end == Some(&b'\n')
 }
@@ -98,7 +99,7 @@ mod tests {
     use super::*;
 
     fn fields(body: &str) -> ScalewayBody {
-        ScalewayBody::parse(body.as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"))
+        ScalewayBody::parse(body.as_bytes()).unwrap_or_else(|error| panic!("{error:?}"))
     }
 
     #[test]
@@ -121,16 +122,16 @@ mod tests {
 
     #[test]
     fn fields_have_their_types_or_are_named() {
-        let said = fields(
+        let body = fields(
             r#"{"name":"a\u0062","tags":["x","y"],"protected":true,"data_crc32":4294967295,"o":{"p":1}}"#,
         );
-        assert_eq!(said.text("name").unwrap().unwrap().as_str(), "ab");
-        assert_eq!(said.texts("tags").unwrap().unwrap(), ["x", "y"]);
-        assert_eq!(said.flag("protected"), Ok(Some(true)));
-        assert_eq!(said.number("data_crc32"), Ok(Some(u32::MAX)));
-        assert_eq!(said.object("o").unwrap().unwrap().field("p"), Some("1"));
+        assert_eq!(body.text("name").unwrap().unwrap().as_str(), "ab");
+        assert_eq!(body.texts("tags").unwrap().unwrap(), ["x", "y"]);
+        assert_eq!(body.flag("protected"), Ok(Some(true)));
+        assert_eq!(body.number("data_crc32"), Ok(Some(u32::MAX)));
+        assert_eq!(body.object("o").unwrap().unwrap().field("p"), Some("1"));
         assert_eq!(
-            said.unknown_fields(&["name", "tags", "protected", "o"]),
+            body.unknown_fields(&["name", "tags", "protected", "o"]),
             ["data_crc32"]
         );
 
@@ -151,17 +152,17 @@ mod tests {
             ("object", "[]"),
             ("object", "\"{}\""),
         ] {
-            let said = ScalewayBody::parse(format!("{{\"{field}\":{wrong}}}").as_bytes());
-            let Ok(said) = said else {
+            let body = ScalewayBody::parse(format!("{{\"{field}\":{wrong}}}").as_bytes());
+            let Ok(body) = body else {
                 // This case is not a valid string at all.
                 continue;
             };
             let refused = match field {
-                "text" => said.text("text").err(),
-                "texts" => said.texts("texts").err(),
-                "flag" => said.flag("flag").err(),
-                "number" => said.number("number").err(),
-                _ => said.object("object").err(),
+                "text" => body.text("text").err(),
+                "texts" => body.texts("texts").err(),
+                "flag" => body.flag("flag").err(),
+                "number" => body.number("number").err(),
+                _ => body.object("object").err(),
             };
             let refused = refused.unwrap_or_else(|| panic!("{field} {wrong} was accepted"));
             assert_eq!(

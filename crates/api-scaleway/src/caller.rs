@@ -69,33 +69,33 @@ impl Call {
     /// Fails unless the caller's key is still valid. For responses that run no operation, which would
     /// otherwise check this.
     pub(super) async fn check_key(&self) -> Result<(), AdmissionError> {
-        let judging = self
+        let reauthorization = self
             .caller
             .basis
             .reauthorize(PreconditionGranularity::Namespaces, self.app.deadline());
-        let is_known = judging.await.map_err(OperationError::from)?;
+        let is_known = reauthorization.await.map_err(OperationError::from)?;
         is_known
             .then_some(())
             .ok_or_else(|| AuthenticationError::Unknown.into())
     }
 
     async fn admit_request(parts: &Parts, app: &Arc<AppState>) -> Result<Self, AdmissionError> {
-        let presented = parts.headers.get(HEADER).map(HeaderValue::as_bytes);
-        if let Some(presented) = presented.filter(|presented| api_key_auth::has_key_prefix(presented)) {
-            return Box::pin(Self::admit_to_default_project(parts, app, presented)).await;
+        let secret_key = parts.headers.get(HEADER).map(HeaderValue::as_bytes);
+        if let Some(secret_key) = secret_key.filter(|secret_key| api_key_auth::has_key_prefix(secret_key)) {
+            return Box::pin(Self::admit_to_default_project(parts, app, secret_key)).await;
         }
         let deadline = app.deadline();
-        let (key, rights) = authenticate(app, parts, deadline).await?;
+        let (key, permissions) = authenticate(app, parts, deadline).await?;
         key_recheck::remember_key(&parts.extensions, app, &key);
         let (region, mounted_at) = region(app, parts)?;
-        let led = location::resolve_region(app, &rights, &mounted_at, deadline).await?;
-        let mut led = led.ok_or(AuthenticationError::Unknown)?;
-        let is_included = rights.includes_mount(&mounted_at);
+        let resolved_region = location::resolve_region(app, &permissions, &mounted_at, deadline).await?;
+        let mut resolved_region = resolved_region.ok_or(AuthenticationError::Unknown)?;
+        let is_included = permissions.includes_mount(&mounted_at);
         let identity = Identity {
             principal: key_principal(&key),
             device: None,
             grants: if is_included {
-                rights.grants(&led.store).into()
+                permissions.grants(&resolved_region.store).into()
             } else {
                 Arc::default()
             },
@@ -103,26 +103,30 @@ impl Call {
         let mut caller =
             admission::admit_as(app, parts, Ok(identity), ApiKind::Scaleway, request_action(parts))?;
         caller.identity = Some(key.content.audit_identity());
-        let holder = KeyStillValid {
+        let authorizer = KeyStillValid {
             app: app.clone(),
             key: key.id,
         };
-        caller.basis = AuthzPreconditions::new(Arc::new(holder.clone()), holder.preconditions());
+        caller.basis = AuthzPreconditions::new(Arc::new(authorizer.clone()), authorizer.preconditions());
         let (project, may_write) = (
-            rights.project,
-            is_included && rights.permission >= Permission::Write,
+            permissions.project,
+            is_included && permissions.permission >= Permission::Write,
         );
-        let missing_mount = led.free.take().filter(|_| may_write).map(|namespace| {
-            Box::new(MissingMount {
-                namespace,
-                path: mounted_at,
-                rights,
-                caller: caller.clone(),
-            })
-        });
+        let missing_mount = resolved_region
+            .free
+            .take()
+            .filter(|_| may_write)
+            .map(|namespace| {
+                Box::new(MissingMount {
+                    namespace,
+                    path: mounted_at,
+                    rights: permissions,
+                    caller: caller.clone(),
+                })
+            });
         Ok(Self {
             missing_mount,
-            ..Self::new(app, project, region, led, caller)
+            ..Self::new(app, project, region, resolved_region, caller)
         })
     }
 
@@ -159,13 +163,13 @@ impl Call {
     async fn admit_to_default_project(
         parts: &Parts,
         app: &Arc<AppState>,
-        presented: &[u8],
+        secret_key: &[u8],
     ) -> Result<Self, AdmissionError> {
         let caller =
-            api_key_auth::admit(app, parts, presented, ApiKind::Scaleway, request_action(parts)).await?;
+            api_key_auth::admit(app, parts, secret_key, ApiKind::Scaleway, request_action(parts)).await?;
         let (region, mounted_at) = region(app, parts)?;
         let project = app.scaleway.default_project;
-        let rights = ProjectPermissions {
+        let permissions = ProjectPermissions {
             project,
             namespace: app
                 .scaleway
@@ -176,25 +180,25 @@ impl Call {
             only_mounts: None,
         };
         let deadline = app.deadline();
-        let led = location::resolve_region(app, &rights, &mounted_at, deadline).await?;
-        let led = led.ok_or(AuthenticationError::Unknown)?;
-        Ok(Self::new(app, project, region, led, caller))
+        let resolved_region = location::resolve_region(app, &permissions, &mounted_at, deadline).await?;
+        let resolved_region = resolved_region.ok_or(AuthenticationError::Unknown)?;
+        Ok(Self::new(app, project, region, resolved_region, caller))
     }
 
     fn new(
         app: &Arc<AppState>,
         project_id: Uuid,
         region: Arc<str>,
-        led: ResolvedRegion,
+        resolved_region: ResolvedRegion,
         caller: Caller,
     ) -> Self {
         Self {
             app: app.clone(),
-            caller: led.bind(app, caller),
+            caller: resolved_region.bind(app, caller),
             place: Location {
                 project_id,
                 region,
-                store: led.store,
+                store: resolved_region.store,
                 organization_id: app.scaleway.default_project,
             },
             missing_mount: None,
@@ -213,48 +217,48 @@ async fn authenticate(
         .keyring_by(deadline)
         .await
         .map_err(OperationError::from)?;
-    let denied = |denied: AuthenticationError| {
-        let reason = match denied {
+    let reject = |error: AuthenticationError| {
+        let reason = match error {
             AuthenticationError::Missing => CallerAuthError::TokenMissing,
             _ => CallerAuthError::TokenUnknown,
         };
         // Called only to log and count the failure.
         let _ = admission::admit_as(app, parts, Err(reason), ApiKind::Scaleway, request_action(parts));
-        AdmissionError::from(denied)
+        AdmissionError::from(error)
     };
-    let presented = presented_key(&parts.headers).map_err(denied)?;
-    let (root, by) = (
+    let secret_key = presented_key(&parts.headers).map_err(reject)?;
+    let (root, selector) = (
         NamespacePath::root(),
-        leases::LeaseSelector::Bearer(presented.as_bytes()),
+        leases::LeaseSelector::Bearer(secret_key.as_bytes()),
     );
     let with_rights = |key: Lease<ApiKey>| match &key.content.allows {
-        KeyPermissions::Project(rights) => {
-            let rights = rights.clone();
-            Some((key, rights))
+        KeyPermissions::Project(permissions) => {
+            let permissions = permissions.clone();
+            Some((key, permissions))
         }
         _ => None,
     };
-    let found = app.leases.find::<ApiKey>(&root, by, 0, deadline).await?;
-    if let Some(found) = found.and_then(with_rights) {
-        return Ok(found);
+    let key = app.leases.find::<ApiKey>(&root, selector, 0, deadline).await?;
+    if let Some(key_and_permissions) = key.and_then(with_rights) {
+        return Ok(key_and_permissions);
     }
     // Another node may have just created the key. Checking takes a read barrier, so it is rate-limited per
     // address.
     admission::admit_anonymous(app, parts, ApiKind::Scaleway, Action::Login)?;
     let from = RequestContext::of(&parts.extensions).connection.remote.ip();
-    failed_auth_limiter::allow_lookup(app, presented.as_bytes(), from, deadline).await?;
-    let found = app.leases.find_now::<ApiKey>(&root, by, deadline).await?;
-    if let Some(found) = found.and_then(with_rights) {
-        return Ok(found);
+    failed_auth_limiter::allow_lookup(app, secret_key.as_bytes(), from, deadline).await?;
+    let key = app.leases.find_now::<ApiKey>(&root, selector, deadline).await?;
+    if let Some(key_and_permissions) = key.and_then(with_rights) {
+        return Ok(key_and_permissions);
     }
     app.guesses.count(from);
-    let reminder = ExpiredKeyMarker::bearer(&presented);
-    let by = leases::LeaseSelector::Bearer(reminder.as_bytes());
-    let expired = app
+    let reminder = ExpiredKeyMarker::bearer(&secret_key);
+    let selector = leases::LeaseSelector::Bearer(reminder.as_bytes());
+    let expiry_marker = app
         .leases
-        .find::<ExpiredKeyMarker>(&root, by, 0, deadline)
+        .find::<ExpiredKeyMarker>(&root, selector, 0, deadline)
         .await?;
-    Err(denied(expired.map_or(AuthenticationError::Unknown, |_| {
+    Err(reject(expiry_marker.map_or(AuthenticationError::Unknown, |_| {
         AuthenticationError::Expired
     })))
 }
@@ -287,7 +291,7 @@ fn region(app: &AppState, parts: &Parts) -> Result<(Arc<str>, StoreName), Admiss
 
 /// The action under which a request is counted: the route's, or else one derived from the HTTP method.
 fn request_action(parts: &Parts) -> Action {
-    let by_method = || match parts.method {
+    let method_action = || match parts.method {
         Method::POST => Action::Put,
         Method::PATCH => Action::Configure,
         Method::DELETE => Action::Delete,
@@ -296,7 +300,7 @@ fn request_action(parts: &Parts) -> Action {
     RequestContext::of(&parts.extensions)
         .route_labels()
         .action
-        .unwrap_or_else(by_method)
+        .unwrap_or_else(method_action)
 }
 
 fn key_principal(key: &Lease<ApiKey>) -> Principal {

@@ -79,8 +79,8 @@ impl EphemeralPolicy {
 
     /// A secret's policy, whichever API set it.
     pub(super) fn from_settings(settings: &SecretSettings) -> Option<Self> {
-        let ends = settings.default_lifetime_ms.is_some() || settings.default_disclosures.is_some();
-        ends.then(|| Self {
+        let is_ephemeral = settings.default_lifetime_ms.is_some() || settings.default_disclosures.is_some();
+        is_ephemeral.then(|| Self {
             time_to_live_ms: settings.default_lifetime_ms,
             expires_once_accessed: settings.default_disclosures == Some(1),
             action: settings.default_on_end.into(),
@@ -117,15 +117,16 @@ impl EphemeralProperties {
 
     /// A version's properties, whichever API set them.
     pub(super) fn from_version(version: &VersionFacts) -> Option<Self> {
-        let ends = version.expires_ms.is_some() || version.disclosures_left.is_some();
-        ends.then(|| Self {
+        let is_ephemeral = version.expires_ms.is_some() || version.disclosures_left.is_some();
+        is_ephemeral.then(|| Self {
             expires_at: version.expires_ms.map(|expires_ms| {
-                let said = TimeText::parse(&version.metadata.expires_at);
+                let original = TimeText::parse(&version.metadata.expires_at);
                 // Another API may have changed the expiry without updating the original text.
-                said.filter(|said| said.time_ms == expires_ms)
+                original
+                    .filter(|original| original.time_ms == expires_ms)
                     .unwrap_or_else(|| TimeText::from_ms(expires_ms))
             }),
-            expires_once_accessed: version.disclosures_left.is_some_and(|left| left <= 1),
+            expires_once_accessed: version.disclosures_left.is_some_and(|reads_left| reads_left <= 1),
             action: version.on_end.into(),
         })
     }
@@ -140,7 +141,7 @@ impl EphemeralProperties {
         version.disclosures_left = match properties {
             // A version that was already accessed does not get its read back.
             Some(properties) if properties.expires_once_accessed => {
-                Some(version.disclosures_left.map_or(1, |left| left.min(1)))
+                Some(version.disclosures_left.map_or(1, |reads_left| reads_left.min(1)))
             }
             _ => None,
         };
@@ -280,7 +281,7 @@ mod tests {
     /// The first two cases are what the Terraform provider sends and what Scaleway returns.
     #[test]
     fn a_policy_is_serialized_as_scaleway_does() {
-        for (sent, answered) in [
+        for (sent, expected) in [
             (
                 r#"{"time_to_live":"1800.000000000s","expires_once_accessed":false,"action":"disable"}"#,
                 r#"{"time_to_live":"1800s","expires_once_accessed":false,"action":"disable"}"#,
@@ -302,7 +303,7 @@ mod tests {
             let mut settings = SecretSettings::default();
             EphemeralPolicy::set(policy, &mut settings);
             assert_eq!(EphemeralPolicy::from_settings(&settings), policy);
-            assert_eq!(serde_json::to_string(&policy).unwrap(), answered);
+            assert_eq!(serde_json::to_string(&policy).unwrap(), expected);
         }
     }
 
@@ -395,9 +396,9 @@ mod tests {
             default_on_end: EndAction::Delete,
             ..SecretSettings::default()
         };
-        let shown = serde_json::to_string(&EphemeralPolicy::from_settings(&settings)).unwrap();
+        let json = serde_json::to_string(&EphemeralPolicy::from_settings(&settings)).unwrap();
         assert_eq!(
-            shown,
+            json,
             r#"{"time_to_live":"60s","expires_once_accessed":false,"action":"delete"}"#
         );
     }

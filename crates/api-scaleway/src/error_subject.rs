@@ -24,10 +24,10 @@ impl ErrorSubject<'_> {
 
     /// The resource kind and ID of the request's secret.
     pub(super) fn secret(&self) -> (&'static str, String) {
-        let in_path = self.segment_after("secrets").filter(|part| *part != "browse");
+        let path_segment = self.segment_after("secrets").filter(|part| *part != "browse");
         (
             "secret",
-            in_path.map_or_else(|| self.queried_secret(), ToOwned::to_owned),
+            path_segment.map_or_else(|| self.queried_secret(), ToOwned::to_owned),
         )
     }
 

@@ -25,28 +25,30 @@ struct AuthenticatedKey(Arc<OnceLock<(Arc<AppState>, Lease<ApiKey>)>>);
 
 /// Remembers the request's key for the recheck.
 pub(super) fn remember_key(extensions: &Extensions, app: &Arc<AppState>, key: &Lease<ApiKey>) {
-    if let Some(known_by) = extensions.get::<AuthenticatedKey>() {
-        let _ = known_by.0.set((app.clone(), key.clone()));
+    if let Some(key_slot) = extensions.get::<AuthenticatedKey>() {
+        let _ = key_slot.0.set((app.clone(), key.clone()));
     }
 }
 
 /// Replaces a 4xx response other than 429 with a 401 if the key is deleted or expired.
 pub(super) async fn recheck_key(mut request: Request, next: Next) -> Response {
-    let (known_by, uri) = (AuthenticatedKey::default(), request.uri().clone());
-    request.extensions_mut().insert(known_by.clone());
+    let (key_slot, uri) = (AuthenticatedKey::default(), request.uri().clone());
+    request.extensions_mut().insert(key_slot.clone());
     let response = next.run(request).await;
     let status = response.status();
     let is_refused = status.is_client_error() && status != StatusCode::TOO_MANY_REQUESTS;
-    let Some((app, key)) = known_by.0.get().filter(|_| is_refused) else {
+    let Some((app, key)) = key_slot.0.get().filter(|_| is_refused) else {
         return response;
     };
-    let refusal = match key_rejection(app, key).await {
+    let rejection = match key_rejection(app, key).await {
         Ok(None) => return response,
-        Ok(Some(denied)) => AdmissionError::from(denied),
+        Ok(Some(auth_error)) => AdmissionError::from(auth_error),
         Err(error) => error.into(),
     };
-    let about = RequestInfo { action: None, uri };
-    ScalewayError::from(refusal).answer(&about).into_response()
+    let request_info = RequestInfo { action: None, uri };
+    ScalewayError::from(rejection)
+        .answer(&request_info)
+        .into_response()
 }
 
 /// Looks the key up after a read barrier. `None` if it is still valid.
@@ -55,19 +57,19 @@ async fn key_rejection(
     key: &Lease<ApiKey>,
 ) -> Result<Option<AuthenticationError>, OperationError> {
     let (root, deadline) = (NamespacePath::root(), app.deadline());
-    let living = app
+    let key_lookup = app
         .leases
         .find_now::<ApiKey>(&root, LeaseSelector::Id(key.id), deadline);
-    if living.await?.is_some() {
+    if key_lookup.await?.is_some() {
         return Ok(None);
     }
     // The reminder outlives an expired key, but is deleted together with a deleted one.
     let reminder = match key.parent {
         Some(parent) => {
-            let found = app
-                .leases
-                .find::<ExpiredKeyMarker>(&root, LeaseSelector::Id(parent), 0, deadline);
-            found.await?
+            let marker_lookup =
+                app.leases
+                    .find::<ExpiredKeyMarker>(&root, LeaseSelector::Id(parent), 0, deadline);
+            marker_lookup.await?
         }
         None => None,
     };

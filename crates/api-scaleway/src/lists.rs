@@ -20,8 +20,8 @@ use conclave_types::name::{Folder, Uuid};
 use serde::Serialize;
 
 pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
-    let place = &call.place;
-    check_project(place, &query)?;
+    let location = &call.place;
+    check_project(location, &query)?;
     let selection = Selection {
         name: query.text("name").map(ToOwned::to_owned),
         folder: folder(&query, "path")?,
@@ -31,31 +31,33 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
     };
     let is_deleted = selection.is_deleted;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let selected = operations
-        .select(&call.caller, &place.store, selection, deadline)
+    let page = operations
+        .select(&call.caller, &location.store, selection, deadline)
         .await?;
     if !is_deleted {
-        update_omitted_gauge(place, &selected);
+        update_omitted_gauge(location, &page);
     }
-    let secrets = selected.secrets.iter().map(SecretSummary::from);
+    let secrets = page.secrets.iter().map(SecretSummary::from);
     Ok(responses::json_response(&SecretList {
-        secrets: secrets.filter_map(|known| Secret::new(place, known)).collect(),
-        total_count: selected.total,
+        secrets: secrets
+            .filter_map(|summary| Secret::new(location, summary))
+            .collect(),
+        total_count: page.total,
     }))
 }
 
 /// Lists a directory: subdirectories first, then secrets. The project is optional, because two of the SDKs
 /// omit it by default.
 pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
-    let place = &call.place;
-    names_project(place, &query)?;
+    let location = &call.place;
+    names_project(location, &query)?;
     let folder = folder(&query, "prefix")?.unwrap_or_default();
     let (current_path, selection) = (folder.to_string(), parse_selection(&query)?);
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let level = operations
-        .browse(&call.caller, &place.store, folder, selection, deadline)
+        .browse(&call.caller, &location.store, folder, selection, deadline)
         .await?;
-    update_omitted_gauge(place, &level.selected);
+    update_omitted_gauge(location, &level.selected);
     let folders = level.folders.iter().map(|name| BrowseItem::from_folder(name));
     let secrets = level.selected.secrets.iter().filter_map(BrowseItem::from_secret);
     Ok(responses::json_response(&BrowseResponse {
@@ -185,8 +187,8 @@ impl<'a> From<&'a SelectedSecret> for SecretSummary<'a> {
 }
 
 /// Rejects a request that names neither a project nor an organization.
-fn check_project(place: &Location, query: &ScalewayQuery) -> Result<(), ScalewayError> {
-    if names_project(place, query)? {
+fn check_project(location: &Location, query: &ScalewayQuery) -> Result<(), ScalewayError> {
+    if names_project(location, query)? {
         return Ok(());
     }
     let help = "specify the project (project_id) or the organization (organization_id)";
@@ -194,13 +196,13 @@ fn check_project(place: &Location, query: &ScalewayQuery) -> Result<(), Scaleway
 }
 
 /// Whether the request names a project or an organization. Fails if it is not the key's.
-fn names_project(place: &Location, query: &ScalewayQuery) -> Result<bool, ScalewayError> {
-    let named = |argument: &'static str| {
+fn names_project(location: &Location, query: &ScalewayQuery) -> Result<bool, ScalewayError> {
+    let parse_id = |argument: &'static str| {
         let id = query.text(argument).map(str::parse::<Uuid>).transpose();
         id.map_err(|error| Reason::Format.error(argument, error.to_string()))
     };
-    let (project, organization) = (named(PROJECT)?, named("organization_id")?);
-    if place.matches_ids(project, organization) {
+    let (project, organization) = (parse_id(PROJECT)?, parse_id("organization_id")?);
+    if location.matches_ids(project, organization) {
         Ok(project.is_some() || organization.is_some())
     } else {
         Err(ScalewayError::OtherProject)
@@ -244,14 +246,17 @@ fn parse_selection(query: &ScalewayQuery) -> Result<Selection, ArgumentError> {
 
 /// Parses the `type` filter. Clients send `unknown_type` to mean all types.
 fn parse_type_filter(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentError> {
-    let Some(wanted) = query.text("type").filter(|wanted| *wanted != "unknown_type") else {
+    let Some(type_name) = query
+        .text("type")
+        .filter(|type_name| *type_name != "unknown_type")
+    else {
         return Ok(None);
     };
     let unknown = || {
-        let known = SecretType::ALL.map(SecretType::as_str).join(", ");
-        Reason::Unknown.error("type", format!("must be one of {known}"))
+        let type_names = SecretType::ALL.map(SecretType::as_str).join(", ");
+        Reason::Unknown.error("type", format!("must be one of {type_names}"))
     };
-    Ok(Some(match SecretType::parse(wanted).ok_or_else(unknown)? {
+    Ok(Some(match SecretType::parse(type_name).ok_or_else(unknown)? {
         // Kinds that other APIs set count as opaque too.
         SecretType::Opaque => {
             let others = SecretType::ALL
@@ -259,19 +264,19 @@ fn parse_type_filter(query: &ScalewayQuery) -> Result<Option<Kind>, ArgumentErro
                 .filter(|other| *other != SecretType::Opaque);
             Kind::IsNoneOf(others.map(|other| other.as_str().to_owned()).collect())
         }
-        wanted => Kind::Is(wanted.as_str().to_owned()),
+        secret_type => Kind::Is(secret_type.as_str().to_owned()),
     }))
 }
 
-fn paginate<T>(all: &[T], page: Page) -> &[T] {
-    let from_here = all.get(page.skip..).unwrap_or_default();
-    &from_here[..page.limit.min(from_here.len())]
+fn paginate<T>(items: &[T], page: Page) -> &[T] {
+    let rest = items.get(page.skip..).unwrap_or_default();
+    &rest[..page.limit.min(rest.len())]
 }
 
 /// Updates the gauge of secrets that this API omits, because their names cannot be expressed as a path and
 /// name.
-fn update_omitted_gauge(place: &Location, selected: &SelectionPage) {
-    metric_definitions::set_secrets_without_path(place.project_id, &place.region, selected.left_out);
+fn update_omitted_gauge(location: &Location, page: &SelectionPage) {
+    metric_definitions::set_secrets_without_path(location.project_id, &location.region, page.left_out);
 }
 
 #[cfg(test)]

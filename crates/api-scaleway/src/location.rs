@@ -39,7 +39,9 @@ impl ResolvedRegion {
     /// A caller whose request succeeds only while the region resolves to this store.
     pub(super) fn bind(&self, app: &AppState, caller: Caller) -> Caller {
         match &self.mount {
-            Some((path, by)) => MountUnchanged::require(&app.mounts, path.clone(), by.clone(), caller),
+            Some((path, preconditions)) => {
+                MountUnchanged::require(&app.mounts, path.clone(), preconditions.clone(), caller)
+            }
             None => caller,
         }
     }
@@ -61,36 +63,36 @@ impl Location {
 /// Resolves a region in the key's namespace. `None` if the namespace was deleted.
 pub(super) async fn resolve_region(
     app: &AppState,
-    rights: &ProjectPermissions,
+    permissions: &ProjectPermissions,
     region: &StoreName,
     deadline: Instant,
 ) -> Result<Option<ResolvedRegion>, OperationError> {
     let setec = StorePath::setec();
-    if rights.namespace == setec.namespace && *region == setec.store {
+    if permissions.namespace == setec.namespace && *region == setec.store {
         return Ok(Some(ResolvedRegion {
             store: setec,
             mount: None,
             free: None,
         }));
     }
-    let (within, path) = (rights.namespace.as_str(), mount_path(region));
-    let Some(found) = app.mounts.find(within, &path, deadline).await? else {
+    let (namespace, path) = (permissions.namespace.as_str(), mount_path(region));
+    let Some(resolution) = app.mounts.find(namespace, &path, deadline).await? else {
         return Ok(None);
     };
-    let mounted = found.kv_mount();
-    let mounted = mounted.filter(|mounted| mounted.namespace.path == rights.namespace);
-    let (store, free) = match mounted {
-        Some(mounted) => (mounted.store(), None),
+    let mount = resolution.kv_mount();
+    let mount = mount.filter(|mount| mount.namespace.path == permissions.namespace);
+    let (store, free) = match mount {
+        Some(mount) => (mount.store(), None),
         None => {
             // No mount's store has this name, so it is always empty.
             let store = StorePath {
-                namespace: found.namespace.home.clone(),
+                namespace: resolution.namespace.home.clone(),
                 store: region.clone(),
             };
-            (store, Some(found.namespace.clone()))
+            (store, Some(resolution.namespace.clone()))
         }
     };
-    let mount = Some((Arc::new(KvMountPath::from_resolution(&found)), found.by));
+    let mount = Some((Arc::new(KvMountPath::from_resolution(&resolution)), resolution.by));
     Ok(Some(ResolvedRegion { store, mount, free }))
 }
 
@@ -98,7 +100,7 @@ pub(super) async fn resolve_region(
 pub(super) async fn create_mount(
     app: &AppState,
     caller: &Caller,
-    rights: &ProjectPermissions,
+    permissions: &ProjectPermissions,
     region: &StoreName,
     namespace: &Namespace,
     deadline: Instant,
@@ -114,21 +116,23 @@ pub(super) async fn create_mount(
         ..caller.clone()
     };
     let path = mount_path(region);
-    let refused = match app
+    let mount_error = match app
         .mounts
         .enable(&caller, namespace, &path, &mount, deadline)
         .await
     {
         Ok(()) => None,
         // Another request may have created the mount first.
-        Err(refused @ OperationError::Invalid(_)) => Some(refused),
+        Err(mount_error @ OperationError::Invalid(_)) => Some(mount_error),
         Err(error) => return Err(error),
     };
-    let led = resolve_region(app, rights, region, deadline).await?;
-    let is_still_free = led.as_ref().is_some_and(|led| led.free.is_some());
-    match refused.filter(|_| is_still_free) {
-        Some(refused) => Err(refused),
-        None => Ok(led),
+    let resolved_region = resolve_region(app, permissions, region, deadline).await?;
+    let is_still_free = resolved_region
+        .as_ref()
+        .is_some_and(|resolved_region| resolved_region.free.is_some());
+    match mount_error.filter(|_| is_still_free) {
+        Some(mount_error) => Err(mount_error),
+        None => Ok(resolved_region),
     }
 }
 

@@ -30,10 +30,10 @@ pub(super) struct Revision(pub(super) VersionRef);
 
 impl SecretParam {
     /// The target of an operation. The secret must be in the store of the caller's project and region.
-    pub(super) fn target(self, place: &Location) -> Target<'_> {
+    pub(super) fn target(self, location: &Location) -> Target<'_> {
         Target::Id {
             secret: self.0,
-            store: &place.store,
+            store: &location.store,
         }
     }
 }
@@ -63,7 +63,10 @@ impl FromRequestParts<Arc<AppState>> for VersionParams {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, ScalewayError> {
         let secret = SecretParam::from_request_parts(parts, app).await?;
-        let Revision(which) = Revision::from_request_parts(parts, app).await?;
-        Ok(Self { secret, which })
+        let Revision(version_ref) = Revision::from_request_parts(parts, app).await?;
+        Ok(Self {
+            secret,
+            which: version_ref,
+        })
     }
 }

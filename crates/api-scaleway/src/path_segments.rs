@@ -7,8 +7,8 @@ use std::borrow::Cow;
 /// The path segment that follows `word`. The router's path parameters are not used, because if one is invalid
 /// UTF-8 all are lost, and the error could not say which.
 pub(super) fn segment_after<'p>(path: &'p str, word: &str) -> Option<&'p str> {
-    let (_, region_on) = path.split_once(&format!("/{REGIONS}/"))?;
-    let mut parts = region_on.split('/');
+    let (_, rest) = path.split_once(&format!("/{REGIONS}/"))?;
+    let mut parts = rest.split('/');
     let region = parts.next();
     if word == REGIONS {
         return region;
@@ -20,8 +20,8 @@ pub(super) fn segment_after<'p>(path: &'p str, word: &str) -> Option<&'p str> {
 /// Like [`segment_after`], percent-decoded. Invalid UTF-8 gives an empty string, which every parser rejects.
 pub(super) fn decoded_segment_after(parts: &Parts, word: &str) -> String {
     let part = segment_after(parts.uri.path(), word).unwrap_or_default();
-    let decoded = percent_decode_str(part).decode_utf8();
-    decoded.map(Cow::into_owned).unwrap_or_default()
+    let segment = percent_decode_str(part).decode_utf8();
+    segment.map(Cow::into_owned).unwrap_or_default()
 }
 
 /// The path segment that precedes the region.

@@ -31,11 +31,11 @@ pub(super) fn check(data: &[u8]) -> Result<(), PemError> {
     // Buffers for one block, allocated once because there may be many blocks.
     let mut base64 = Zeroizing::new(String::with_capacity(text.len()));
     let mut bytes = Zeroizing::new(vec![0; text.len()]);
-    while let Some((at, line)) = lines.next() {
+    while let Some((index, line)) = lines.next() {
         let Some(label) = label(line, BEGIN) else {
             continue;
         };
-        let line = at + 1;
+        let line = index + 1;
         base64.clear();
         let end = loop {
             let (_, inner) = lines.next().ok_or(PemError::NoEnd { line })?;
@@ -54,8 +54,8 @@ pub(super) fn check(data: &[u8]) -> Result<(), PemError> {
         if end != Some(label) {
             return Err(PemError::OtherEnd { line });
         }
-        let decoded = STANDARD.decode_slice(base64.as_bytes(), bytes.as_mut_slice());
-        if decoded.is_err() || base64.is_empty() {
+        let decode_result = STANDARD.decode_slice(base64.as_bytes(), bytes.as_mut_slice());
+        if decode_result.is_err() || base64.is_empty() {
             return Err(PemError::NotBase64 { line });
         }
         blocks += 1;

@@ -71,14 +71,14 @@ pub(super) struct Version<'a> {
 }
 
 impl<'a> From<&'a SecretDetails> for SecretSummary<'a> {
-    fn from(seen: &'a SecretDetails) -> Self {
-        let secret = &seen.secret;
+    fn from(details: &'a SecretDetails) -> Self {
+        let secret = &details.secret;
         Self {
             secret: secret.secret,
             name: &secret.name.name,
             made_ms: secret.made_ms,
             updated_ms: secret.updated_ms(),
-            version_count: seen.version_count(),
+            version_count: details.version_count(),
             settings: &secret.settings,
             deletion: secret.deletion,
             description: &secret.metadata.description,
@@ -91,34 +91,34 @@ impl<'a> From<&'a SecretDetails> for SecretSummary<'a> {
 
 impl<'a> Secret<'a> {
     /// `None` if the secret's name cannot be expressed as a Scaleway path and name.
-    pub(super) fn new(place: &Location, known: SecretSummary<'a>) -> Option<Self> {
-        let (folder, name) = Folder::of(known.name)?;
+    pub(super) fn new(location: &Location, summary: SecretSummary<'a>) -> Option<Self> {
+        let (folder, name) = Folder::of(summary.name)?;
         Some(Self {
-            id: uuid(known.secret),
-            project_id: place.project_id,
+            id: uuid(summary.secret),
+            project_id: location.project_id,
             name,
             status: "ready",
-            created_at: format_time(known.made_ms),
-            updated_at: format_time(known.updated_ms),
-            tags: known.tags,
-            version_count: known.version_count,
-            description: known.description,
+            created_at: format_time(summary.made_ms),
+            updated_at: format_time(summary.updated_ms),
+            tags: summary.tags,
+            version_count: summary.version_count,
+            description: summary.description,
             managed: false,
-            secret_type: SecretType::from_kind(known.kind).as_str(),
-            protected: known.settings.protected,
+            secret_type: SecretType::from_kind(summary.kind).as_str(),
+            protected: summary.settings.protected,
             path: folder.to_string(),
-            ephemeral_policy: EphemeralPolicy::from_settings(known.settings),
-            used_by: known.used_by,
-            deletion_requested_at: known.deletion.map(|deletion| format_time(deletion.since_ms)),
+            ephemeral_policy: EphemeralPolicy::from_settings(summary.settings),
+            used_by: summary.used_by,
+            deletion_requested_at: summary.deletion.map(|deletion| format_time(deletion.since_ms)),
             key_id: None,
-            region: place.region.clone(),
+            region: location.region.clone(),
         })
     }
 }
 
 impl<'a> Version<'a> {
     pub(super) fn new(
-        place: &Location,
+        location: &Location,
         secret: &SecretFacts,
         version: &'a VersionFacts,
         is_latest: bool,
@@ -145,7 +145,7 @@ impl<'a> Version<'a> {
             latest: is_latest,
             ephemeral_properties: EphemeralProperties::from_version(version),
             deletion_requested_at: requested_ms.map(format_time),
-            region: place.region.clone(),
+            region: location.region.clone(),
         }
     }
 
@@ -156,8 +156,8 @@ impl<'a> Version<'a> {
 }
 
 /// A 200 response with a JSON body.
-pub(super) fn json_response(shown: &impl Serialize) -> ApiResponse {
-    ApiResponse::json(StatusCode::OK, shown)
+pub(super) fn json_response(body: &impl Serialize) -> ApiResponse {
+    ApiResponse::json(StatusCode::OK, body)
 }
 
 /// A 204 response.

@@ -29,30 +29,30 @@ pub(super) struct NewSecret {
 }
 
 impl NewSecret {
-    pub(super) fn parse(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
-        check_project(fields, place)?;
-        let said = SecretFields::parse(fields, place)?;
-        let name = said
+    pub(super) fn parse(fields: &ScalewayBody, location: &Location) -> Result<Self, ScalewayError> {
+        check_project(fields, location)?;
+        let secret_fields = SecretFields::parse(fields, location)?;
+        let name = secret_fields
             .name
             .as_deref()
             .ok_or_else(|| Reason::Required.error("name", "a secret must have a name"))?;
-        let name = place
+        let name = location
             .store
-            .secret(said.folder.clone().unwrap_or_default().secret(name)?);
+            .secret(secret_fields.folder.clone().unwrap_or_default().secret(name)?);
         let mut configuration = SecretConfiguration::default();
         configuration.settings.protected = fields.flag("protected")?.unwrap_or_default();
         configuration.metadata.kind = kind(fields)?.to_owned();
-        said.apply_metadata(&mut configuration);
+        secret_fields.apply_metadata(&mut configuration);
         Ok(Self { name, configuration })
     }
 }
 
 impl SecretFields {
-    pub(super) fn parse(fields: &ScalewayBody, place: &Location) -> Result<Self, ScalewayError> {
+    pub(super) fn parse(fields: &ScalewayBody, location: &Location) -> Result<Self, ScalewayError> {
         // The name and the path are checked separately, so that the error names the right argument.
         let check_new = |argument, folder: &Folder, name: &str| -> Result<(), ScalewayError> {
-            let checked = place.store.secret(folder.secret(name)?).check_new();
-            checked.map_err(|error| Reason::Format.error(argument, error.to_string()).into())
+            let validation = location.store.secret(folder.secret(name)?).check_new();
+            validation.map_err(|error| Reason::Format.error(argument, error.to_string()).into())
         };
         let name = fields.text("name")?.map(|name| name.to_string());
         if let Some(name) = &name {
@@ -82,25 +82,25 @@ impl SecretFields {
     /// Applies these fields to the secret's current configuration.
     pub(super) fn apply(
         &self,
-        place: &Location,
-        present: &SecretFacts,
+        location: &Location,
+        current: &SecretFacts,
     ) -> Result<SecretConfiguration, OperationError> {
-        let mut wanted = SecretConfiguration::of(present);
-        self.apply_metadata(&mut wanted);
+        let mut configuration = SecretConfiguration::of(current);
+        self.apply_metadata(&mut configuration);
         if self.name.is_some() || self.folder.is_some() {
-            let (folder, name) = Folder::of(&present.name.name).ok_or(OperationError::NotFound)?;
+            let (folder, name) = Folder::of(&current.name.name).ok_or(OperationError::NotFound)?;
             let folder = self.folder.as_ref().unwrap_or(&folder);
             let name = folder.secret(self.name.as_deref().unwrap_or(name));
-            let name = place
+            let name = location
                 .store
                 .secret(name.map_err(|error| OperationError::Invalid(error.to_string()))?);
-            wanted.name = Some(name).filter(|name| *name != present.name);
+            configuration.name = Some(name).filter(|name| *name != current.name);
         }
-        Ok(wanted)
+        Ok(configuration)
     }
 
-    fn apply_metadata(&self, wanted: &mut SecretConfiguration) {
-        let metadata = &mut wanted.metadata;
+    fn apply_metadata(&self, configuration: &mut SecretConfiguration) {
+        let metadata = &mut configuration.metadata;
         if let Some(description) = &self.description {
             metadata.description.clone_from(description);
         }
@@ -108,31 +108,31 @@ impl SecretFields {
             metadata.tags.clone_from(tags);
         }
         if let Some(policy) = self.ephemeral_policy {
-            EphemeralPolicy::set(policy, &mut wanted.settings);
+            EphemeralPolicy::set(policy, &mut configuration.settings);
         }
     }
 }
 
 /// Checks `project_id`. It is required, although a key can create secrets only in its own project.
-fn check_project(fields: &ScalewayBody, place: &Location) -> Result<(), ScalewayError> {
+fn check_project(fields: &ScalewayBody, location: &Location) -> Result<(), ScalewayError> {
     const PROJECT: &str = "project_id";
-    let own = place.project_id;
-    let said = fields.text(PROJECT)?;
-    let said = said.as_ref().map_or("", |said| said.as_str());
-    if said.is_empty() {
-        let help = format!("must be the project's UUID; the API key's project is {own}");
+    let key_project = location.project_id;
+    let text = fields.text(PROJECT)?;
+    let text = text.as_ref().map_or("", |text| text.as_str());
+    if text.is_empty() {
+        let help = format!("must be the project's UUID; the API key's project is {key_project}");
         return Err(Reason::Required.error(PROJECT, help).into());
     }
-    let project: Uuid = said.parse().map_err(|_| {
-        let help = if said.contains('$') {
+    let project: Uuid = text.parse().map_err(|_| {
+        let help = if text.contains('$') {
             "the shell does not expand variables inside single quotes; close the quotes around the \
              variable, as in '{\"project_id\": \"'\"$PROJECT_ID\"'\"}'"
         } else {
             "must be a UUID"
         };
-        Reason::Format.error(PROJECT, format!("{help}; the API key's project is {own}"))
+        Reason::Format.error(PROJECT, format!("{help}; the API key's project is {key_project}"))
     })?;
-    if place.matches_ids(Some(project), None) {
+    if location.matches_ids(Some(project), None) {
         Ok(())
     } else {
         Err(ScalewayError::OtherProject)
@@ -141,14 +141,14 @@ fn check_project(fields: &ScalewayBody, place: &Location) -> Result<(), Scaleway
 
 /// The secret's type as the `kind` that other APIs see. Opaque is stored as no kind.
 fn kind(fields: &ScalewayBody) -> Result<&'static str, ArgumentError> {
-    let said = fields.text("type")?;
-    let known = SecretType::parse(said.as_ref().map_or("", |said| said.as_str()));
-    match known {
+    let text = fields.text("type")?;
+    let secret_type = SecretType::parse(text.as_ref().map_or("", |text| text.as_str()));
+    match secret_type {
         Some(SecretType::Opaque) => Ok(""),
-        Some(known) => Ok(known.as_str()),
+        Some(secret_type) => Ok(secret_type.as_str()),
         None => {
-            let known = SecretType::ALL.map(SecretType::as_str).join(", ");
-            Err(Reason::Unknown.error("type", format!("must be one of {known}")))
+            let type_names = SecretType::ALL.map(SecretType::as_str).join(", ");
+            Err(Reason::Unknown.error("type", format!("must be one of {type_names}")))
         }
     }
 }
@@ -158,8 +158,8 @@ fn validate_tags(tags: Vec<String>) -> Result<Vec<String>, ArgumentError> {
     if tags.iter().any(|tag| tag.is_empty()) {
         return Err(Reason::Constraint.error("tags", "a tag must not be empty"));
     }
-    let mut known = BTreeSet::new();
-    let is_first: Vec<bool> = tags.iter().map(|tag| known.insert(tag.as_str())).collect();
+    let mut unique_tags = BTreeSet::new();
+    let is_first: Vec<bool> = tags.iter().map(|tag| unique_tags.insert(tag.as_str())).collect();
     let tags = tags.iter().zip(is_first).filter(|(_, is_first)| *is_first);
     Ok(tags.map(|(tag, _)| tag.clone()).collect())
 }

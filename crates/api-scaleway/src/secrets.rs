@@ -33,7 +33,7 @@ pub(super) async fn create(mut call: Call, fields: ScalewayBody) -> HandlerResul
         .await
     {
         Err(OperationError::AlreadyExists) => Err(name_taken_error(&call, &name, NAME_TAKEN_HELP).await),
-        made => secret_response(&call, &made?),
+        details => secret_response(&call, &details?),
     }
 }
 
@@ -42,15 +42,15 @@ pub(super) async fn show(call: Call, secret: SecretParam) -> HandlerResult {
 }
 
 pub(super) async fn update(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
-    let said = SecretFields::parse(&fields, &call.place)?;
-    let configure = |present: &SecretFacts| said.apply(&call.place, present);
+    let secret_fields = SecretFields::parse(&fields, &call.place)?;
+    let configure = |current: &SecretFacts| secret_fields.apply(&call.place, current);
     match configure_secret(&call, secret, &configure).await {
         Err(ScalewayError::Operation(OperationError::AlreadyExists)) => {
-            let present = read_metadata(&call, secret).await?.secret;
-            let name = configure(&present)?.name.unwrap_or(present.name);
+            let current = read_metadata(&call, secret).await?.secret;
+            let name = configure(&current)?.name.unwrap_or(current.name);
             Err(name_taken_error(&call, &name, NAME_TAKEN_HELP).await)
         }
-        answered => answered,
+        response => response,
     }
 }
 
@@ -76,7 +76,7 @@ pub(super) async fn restore(call: Call, secret: SecretParam) -> HandlerResult {
             let name = read_metadata(&call, secret).await?.secret.name;
             Err(name_taken_error(&call, &name, "rename or delete that one first").await)
         }
-        answered => answered,
+        response => response,
     }
 }
 
@@ -91,18 +91,18 @@ pub(super) async fn unprotect(call: Call, secret: SecretParam) -> HandlerResult 
 /// Adds a product to the secret's `used_by`. No product runs here, so that grants nothing.
 pub(super) async fn add_owner(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
     let product = product(&fields)?;
-    let add = |present: &SecretFacts| {
-        let mut wanted = SecretConfiguration::of(present);
-        let used_by = &mut wanted.metadata.used_by;
-        if let Some(product) = product.as_ref().filter(|product| !used_by.contains(product)) {
-            if used_by.len() >= OWNERS_MAX {
+    let add = |current: &SecretFacts| {
+        let mut configuration = SecretConfiguration::of(current);
+        let products = &mut configuration.metadata.used_by;
+        if let Some(product) = product.as_ref().filter(|product| !products.contains(product)) {
+            if products.len() >= OWNERS_MAX {
                 return Err(OperationError::Invalid(format!(
                     "a secret may have at most {OWNERS_MAX} owners"
                 )));
             }
-            used_by.push(product.clone());
+            products.push(product.clone());
         }
-        Ok(wanted)
+        Ok(configuration)
     };
     configure_secret(&call, secret, &add).await?;
     Ok(responses::no_content())
@@ -126,11 +126,11 @@ fn product(fields: &ScalewayBody) -> Result<Option<String>, ScalewayError> {
     Ok(Some(product).filter(|product| !matches!(product.as_str(), "" | "unknown_product")))
 }
 
-fn set_protected(protected: bool) -> impl Fn(&SecretFacts) -> Result<SecretConfiguration, OperationError> {
-    move |present| {
-        let mut wanted = SecretConfiguration::of(present);
-        wanted.settings.protected = protected;
-        Ok(wanted)
+fn set_protected(is_protected: bool) -> impl Fn(&SecretFacts) -> Result<SecretConfiguration, OperationError> {
+    move |current| {
+        let mut configuration = SecretConfiguration::of(current);
+        configuration.settings.protected = is_protected;
+        Ok(configuration)
     }
 }
 
@@ -138,7 +138,7 @@ fn set_protected(protected: bool) -> impl Fn(&SecretFacts) -> Result<SecretConfi
 type ConfigureFn<'a> = dyn Fn(&SecretFacts) -> Result<SecretConfiguration, OperationError> + Send + Sync + 'a;
 
 async fn configure_secret(call: &Call, secret: SecretParam, configure: &ConfigureFn<'_>) -> HandlerResult {
-    let configure = |present: Option<&SecretFacts>| configure(present.ok_or(OperationError::NotFound)?);
+    let configure = |current: Option<&SecretFacts>| configure(current.ok_or(OperationError::NotFound)?);
     let configure: &ConfigureSecretFn<'_> = &configure;
     apply_change(call, secret, Change::Configure(configure)).await
 }
@@ -146,10 +146,10 @@ async fn configure_secret(call: &Call, secret: SecretParam, configure: &Configur
 async fn apply_change(call: &Call, secret: SecretParam, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let target = secret.target(&call.place);
-    let seen = operations
+    let details = operations
         .change_and_see(&call.caller, target, change, deadline)
         .await?;
-    secret_response(call, &seen)
+    secret_response(call, &details)
 }
 
 async fn read_metadata(call: &Call, secret: SecretParam) -> Result<SecretDetails, OperationError> {
@@ -159,23 +159,23 @@ async fn read_metadata(call: &Call, secret: SecretParam) -> Result<SecretDetails
         .await
 }
 
-fn secret_response(call: &Call, seen: &SecretDetails) -> HandlerResult {
+fn secret_response(call: &Call, details: &SecretDetails) -> HandlerResult {
     // A secret whose name this API cannot express does not exist for its clients.
-    let secret = Secret::new(&call.place, seen.into()).ok_or(OperationError::NotFound)?;
+    let secret = Secret::new(&call.place, details.into()).ok_or(OperationError::NotFound)?;
     Ok(responses::json_response(&secret))
 }
 
 const NAME_TAKEN_HELP: &str = "choose another name or path, or add a version to that secret";
 
 /// The error for a name that is taken. It includes the other secret's ID if the caller may see it.
-async fn name_taken_error(call: &Call, name: &FullName, instead: &str) -> ScalewayError {
+async fn name_taken_error(call: &Call, name: &FullName, advice: &str) -> ScalewayError {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let seen = operations.describe(&call.caller, name, deadline).await;
-    let id = seen.map_or_else(
+    let details = operations.describe(&call.caller, name, deadline).await;
+    let id = details.map_or_else(
         |_| String::new(),
-        |seen| responses::uuid(seen.secret.secret).to_string(),
+        |details| responses::uuid(details.secret.secret).to_string(),
     );
     let folder = Folder::of(&name.name).map_or_else(String::new, |(folder, _)| folder.to_string());
-    let help = format!("the directory {folder} already has a secret with this name: {instead}");
+    let help = format!("the directory {folder} already has a secret with this name: {advice}");
     ScalewayError::Taken { id, help }
 }

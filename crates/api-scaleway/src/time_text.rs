@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn a_timestamp_keeps_its_original_text() {
-        for (sent, answered, time_ms) in [
+        for (sent, expected, time_ms) in [
             ("2023-11-14T22:13:20Z", "2023-11-14T22:13:20Z", 1_700_000_000_000),
             (
                 "2023-11-14T23:13:20.123456789+01:00",
@@ -107,8 +107,8 @@ mod tests {
             ),
         ] {
             let moment = TimeText::parse(sent).expect(sent);
-            assert_eq!((moment.as_str(), moment.time_ms), (answered, time_ms));
-            assert_eq!(TimeText::parse(answered), Some(moment));
+            assert_eq!((moment.as_str(), moment.time_ms), (expected, time_ms));
+            assert_eq!(TimeText::parse(expected), Some(moment));
         }
     }
 

@@ -55,7 +55,9 @@ impl SecretType {
     pub(super) fn parse(text: &str) -> Option<Self> {
         match text {
             "" | "unknown_type" => Some(Self::Opaque),
-            text => Self::ALL.into_iter().find(|known| known.as_str() == text),
+            text => Self::ALL
+                .into_iter()
+                .find(|secret_type| secret_type.as_str() == text),
         }
     }
 
@@ -78,9 +80,9 @@ impl SecretType {
 
     /// Validates a version's data.
     pub(super) fn check(self, data: &[u8]) -> Result<(), SecretTypeError> {
-        let checked = match self {
+        let validation = match self {
             Self::Opaque => Ok(()),
-            Self::Certificate => pem::check(data).map_err(|wrong| wrong.to_string()),
+            Self::Certificate => pem::check(data).map_err(|error| error.to_string()),
             Self::KeyValue => FlatObject::parse(data).map(drop),
             Self::BasicCredentials => {
                 FlatObject::parse(data).and_then(|flat| flat.require_strings(&["username", "password"]))
@@ -93,9 +95,9 @@ impl SecretType {
                 require_non_empty(&key, "ssh_private_key")
             }),
         };
-        checked.map_err(|because| SecretTypeError {
+        validation.map_err(|reason| SecretTypeError {
             secret_type: self,
-            because,
+            because: reason,
         })
     }
 }
@@ -108,7 +110,7 @@ impl FlatObject {
         let object = Object::parse(data)
             .map_err(|error| format!("the data must be a flat JSON object, but {error}"))?;
         for (name, value) in object.fields() {
-            let given = match value.as_bytes().first() {
+            let actual_type = match value.as_bytes().first() {
                 Some(b'{') => "an object",
                 Some(b'[') => "a list",
                 Some(b'n') => "null",
@@ -116,7 +118,7 @@ impl FlatObject {
             };
             let name = quote_field_name(&name);
             return Err(format!(
-                "{name} must be a string, a number or a boolean, but is {given}"
+                "{name} must be a string, a number or a boolean, but is {actual_type}"
             ));
         }
         Ok(Self(object))
@@ -226,7 +228,7 @@ mod tests {
         let number = DATABASE.replace("\"8080\"", "8080");
         let port = DATABASE.replace("8080", "65536");
         let engine = DATABASE.replace("mysql", "oracle");
-        for (secret_type, data, said) in [
+        for (secret_type, data, expected) in [
             (KeyValue, r#"{"key":"value","invalid":{}}"#, "\"invalid\""),
             (KeyValue, r#"{"a":["hunter2"]}"#, "a list"),
             (KeyValue, r#"{"a":null}"#, "null"),
@@ -251,7 +253,7 @@ mod tests {
             (Certificate, "hunter2", "PEM"),
         ] {
             let refused = error_message(secret_type, data);
-            assert!(refused.contains(said), "{data}: {refused}");
+            assert!(refused.contains(expected), "{data}: {refused}");
             assert!(refused.contains(secret_type.as_str()) && !refused.contains("hunter2"));
         }
         let misplaced = format!(r#"{{"{}":{{}}}}"#, "s".repeat(65));

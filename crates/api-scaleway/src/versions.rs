@@ -36,16 +36,16 @@ pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) 
     let page = query.page()?;
     let statuses = parse_status_filter(&query)?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let seen = operations
+    let details = operations
         .describe(&call.caller, secret.target(&call.place), deadline)
         .await?;
-    let is_wanted = |version: &Version<'_>| match statuses.as_slice() {
+    let matches_status = |version: &Version<'_>| match statuses.as_slice() {
         [] => version.status() != DELETED,
         statuses => statuses.contains(&version.status()),
     };
-    let versions = seen.versions.iter().rev();
-    let versions = versions.map(|version| version_view(&call, &seen, version));
-    let versions: Vec<Version<'_>> = versions.filter(is_wanted).collect();
+    let versions = details.versions.iter().rev();
+    let versions = versions.map(|version| version_view(&call, &details, version));
+    let versions: Vec<Version<'_>> = versions.filter(matches_status).collect();
     let from = page.skip.min(versions.len());
     let to = page.skip.saturating_add(page.limit).min(versions.len());
     Ok(responses::json_response(&VersionList {
@@ -56,37 +56,37 @@ pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) 
 
 /// Creates a version and activates it for all APIs.
 pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
-    let said = CreateVersionRequest::parse(&fields)?;
+    let request = CreateVersionRequest::parse(&fields)?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let rules = WriteRules {
-        disable_previous: said.disables_previous,
+        disable_previous: request.disables_previous,
         ..WriteRules::activating(None)
     };
     // The type check needs its own copy, because the write consumes the value.
-    let data = Plaintext::new(said.data.as_bytes().to_vec());
+    let data = Plaintext::new(request.data.as_bytes().to_vec());
     let check_type = |secret: &mut SecretMetadata| {
-        let checked = SecretType::from_kind(&secret.kind).check(data.as_bytes());
-        checked.map_err(|wrong| OperationError::Invalid(wrong.to_string()))
+        let validation = SecretType::from_kind(&secret.kind).check(data.as_bytes());
+        validation.map_err(|error| OperationError::Invalid(error.to_string()))
     };
     let new = NewVersion {
-        metadata: said.metadata,
+        metadata: request.metadata,
         about: Some(&check_type),
-        ..NewValue::Value(said.data).into()
+        ..NewValue::Value(request.data).into()
     };
-    let written = operations.write(&call.caller, secret.target(&call.place), new, &rules, deadline);
-    let written = written.await.map_err(|error| match error {
-        OperationError::Invalid(why) => Reason::Format.error(payload::DATA, why).into(),
+    let write = operations.write(&call.caller, secret.target(&call.place), new, &rules, deadline);
+    let write_result = write.await.map_err(|error| match error {
+        OperationError::Invalid(reason) => Reason::Format.error(payload::DATA, reason).into(),
         error => ScalewayError::from(error),
     })?;
-    let version = Version::new(&call.place, &written.secret, &written.version, true);
+    let version = Version::new(&call.place, &write_result.secret, &write_result.version, true);
     Ok(responses::json_response(&version))
 }
 
 pub(super) async fn show(call: Call, version: VersionParams) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let secret = version.secret.target(&call.place);
-    let seen = operations.describe(&call.caller, secret, deadline).await?;
-    version_response(&call, &seen, version.which)
+    let details = operations.describe(&call.caller, secret, deadline).await?;
+    version_response(&call, &details, version.which)
 }
 
 /// Updates a version. Absent fields stay unchanged, and `ephemeral_properties` is replaced as a whole.
@@ -95,23 +95,31 @@ pub(super) async fn update(call: Call, version: VersionParams, fields: ScalewayB
     let properties = fields.object("ephemeral_properties")?;
     let properties = properties.map(|properties| EphemeralProperties::parse(&properties));
     let properties = properties.transpose()?;
-    let configure = |present: &VersionFacts| {
-        if is_deleted(present) {
-            let why = "the version is scheduled for deletion: restore it first";
-            return Err(OperationError::PreconditionFailed(why.to_owned()));
+    let configure = |current: &VersionFacts| {
+        if is_deleted(current) {
+            let reason = "the version is scheduled for deletion: restore it first";
+            return Err(OperationError::PreconditionFailed(reason.to_owned()));
         }
-        let mut wanted = VersionConfiguration::of(present);
+        let mut configuration = VersionConfiguration::of(current);
         if let Some(description) = &description {
-            wanted.metadata.description = description.to_string();
+            configuration.metadata.description = description.to_string();
         }
         if let Some(properties) = &properties {
-            EphemeralProperties::set(properties.as_ref(), &mut wanted);
+            EphemeralProperties::set(properties.as_ref(), &mut configuration);
         }
-        Ok(wanted)
+        Ok(configuration)
     };
     let configure: &ConfigureVersionFn<'_> = &configure;
-    let which = version.which;
-    apply_change(&call, version, Change::ConfigureVersion { which, configure }).await
+    let version_ref = version.which;
+    apply_change(
+        &call,
+        version,
+        Change::ConfigureVersion {
+            which: version_ref,
+            configure,
+        },
+    )
+    .await
 }
 
 /// Schedules a version for deletion. It can be restored for seven days, and its number is never reused.
@@ -136,41 +144,49 @@ pub(super) async fn restore(call: Call, version: VersionParams) -> HandlerResult
 }
 
 async fn change_status(call: &Call, version: VersionParams, change: VersionChange) -> HandlerResult {
-    let which = version.which;
-    apply_change(call, version, Change::Switch { which, change }).await
+    let version_ref = version.which;
+    apply_change(
+        call,
+        version,
+        Change::Switch {
+            which: version_ref,
+            change,
+        },
+    )
+    .await
 }
 
 /// Applies a change and responds with the changed version, which `latest_enabled` may no longer name.
 async fn apply_change(call: &Call, version: VersionParams, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let secret = version.secret.target(&call.place);
-    let seen = operations
+    let details = operations
         .change_and_see(&call.caller, secret, change, deadline)
         .await?;
     version_response(
         call,
-        &seen,
-        seen.changed.map_or(version.which, VersionRef::Number),
+        &details,
+        details.changed.map_or(version.which, VersionRef::Number),
     )
 }
 
-fn version_response(call: &Call, seen: &SecretDetails, which: VersionRef) -> HandlerResult {
-    let version = select_version(seen, which).ok_or(OperationError::VersionNotFound)?;
-    Ok(responses::json_response(&version_view(call, seen, version)))
+fn version_response(call: &Call, details: &SecretDetails, version_ref: VersionRef) -> HandlerResult {
+    let version = select_version(details, version_ref).ok_or(OperationError::VersionNotFound)?;
+    Ok(responses::json_response(&version_view(call, details, version)))
 }
 
-fn version_view<'a>(call: &Call, seen: &SecretDetails, version: &'a VersionFacts) -> Version<'a> {
-    let is_latest = seen.secret.highest == Some(version.version);
-    Version::new(&call.place, &seen.secret, version, is_latest)
+fn version_view<'a>(call: &Call, details: &SecretDetails, version: &'a VersionFacts) -> Version<'a> {
+    let is_latest = details.secret.highest == Some(version.version);
+    Version::new(&call.place, &details.secret, version, is_latest)
 }
 
-/// The version that `which` selects, if it exists.
-fn select_version(seen: &SecretDetails, which: VersionRef) -> Option<&VersionFacts> {
-    let mut versions = seen.versions.iter();
-    match which {
+/// The version that `version_ref` selects, if it exists.
+fn select_version(details: &SecretDetails, version_ref: VersionRef) -> Option<&VersionFacts> {
+    let mut versions = details.versions.iter();
+    match version_ref {
         VersionRef::Number(number) => versions.find(|version| version.version == number),
-        VersionRef::Active => versions.find(|version| Some(version.version) == seen.secret.active),
-        VersionRef::Highest => versions.find(|version| Some(version.version) == seen.secret.highest),
+        VersionRef::Active => versions.find(|version| Some(version.version) == details.secret.active),
+        VersionRef::Highest => versions.find(|version| Some(version.version) == details.secret.highest),
         VersionRef::Latest => versions.rfind(|version| version.state != VersionState::Destroyed),
         VersionRef::LatestEnabled => versions.rfind(|version| version.unavailable.is_none()),
     }
@@ -189,8 +205,8 @@ const DELETED: &str = "deleted";
 fn parse_status_filter(query: &ScalewayQuery) -> Result<Vec<&str>, ArgumentError> {
     const STATUS: &str = "status";
     const KNOWN_STATUSES: [&str; 4] = ["enabled", "disabled", "scheduled_for_deletion", DELETED];
-    let asked = query.texts(STATUS).filter(|status| *status != "unknown_status");
-    let statuses = asked.map(|status| match KNOWN_STATUSES.contains(&status) {
+    let status_names = query.texts(STATUS).filter(|status| *status != "unknown_status");
+    let statuses = status_names.map(|status| match KNOWN_STATUSES.contains(&status) {
         true => Ok(status),
         false => Err(Reason::Unknown.error(STATUS, format!("must be one of {}", KNOWN_STATUSES.join(", ")))),
     });

@@ -34,8 +34,8 @@ impl FromRequest<Arc<AppState>> for Call {
     async fn from_request(request: extract::Request, app: &Arc<AppState>) -> Result<Self, SetecError> {
         let (parts, _) = request.into_parts();
         check_method_and_headers(&parts.method, &parts.headers)?;
-        let arrival = RequestContext::of(&parts.extensions);
-        let action = arrival
+        let request_context = RequestContext::of(&parts.extensions);
+        let action = request_context
             .route_labels()
             .action
             .expect("every setec route has an audit action");
@@ -50,7 +50,7 @@ impl FromRequest<Arc<AppState>> for Call {
             (caller, Credential::default())
         };
         Ok(Self {
-            body: body::read(app, arrival).await?,
+            body: body::read(app, request_context).await?,
             app: app.clone(),
             caller,
             credential,

@@ -28,9 +28,9 @@ pub(super) enum SetecError {
 
 impl IntoResponse for SetecError {
     fn into_response(self) -> Response {
-        let answer = match self {
+        let response = match self {
             Self::Form(HeaderError(status, message)) => ApiResponse::text(status, message),
-            Self::NotAdmitted(refusal) => admission_error_response(&refusal),
+            Self::NotAdmitted(error) => admission_error_response(&error),
             Self::Body(error @ BodyError::TooSlow { .. }) => {
                 ApiResponse::text(StatusCode::REQUEST_TIMEOUT, &error.to_string())
             }
@@ -38,19 +38,19 @@ impl IntoResponse for SetecError {
             Self::Malformed(error) => ApiResponse::text(StatusCode::BAD_REQUEST, &error.to_string()),
             Self::Operation(error) => operation_error_response(&error),
         };
-        answer.into_response()
+        response.into_response()
     }
 }
 
 impl From<HeaderError> for SetecError {
-    fn from(wrong: HeaderError) -> Self {
-        Self::Form(wrong)
+    fn from(error: HeaderError) -> Self {
+        Self::Form(error)
     }
 }
 
 impl From<CallerAdmissionError> for SetecError {
-    fn from(refusal: CallerAdmissionError) -> Self {
-        Self::NotAdmitted(refusal)
+    fn from(error: CallerAdmissionError) -> Self {
+        Self::NotAdmitted(error)
     }
 }
 
@@ -83,27 +83,27 @@ impl From<OperationError> for SetecError {
 }
 
 fn operation_error_response(error: &OperationError) -> ApiResponse {
-    let with = |status: StatusCode| ApiResponse::text(status, &error.to_string());
+    let respond = |status: StatusCode| ApiResponse::text(status, &error.to_string());
     match error {
         OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
-            with(StatusCode::NOT_FOUND)
+            respond(StatusCode::NOT_FOUND)
         }
-        OperationError::Denied | OperationError::Protected => with(StatusCode::FORBIDDEN),
+        OperationError::Denied | OperationError::Protected => respond(StatusCode::FORBIDDEN),
         OperationError::Invalid(_)
         | OperationError::TooLarge { .. }
         | OperationError::MetadataTooLarge { .. }
         | OperationError::ActiveVersion
         | OperationError::CheckAndSetRequired
-        | OperationError::NumbersExhausted => with(StatusCode::BAD_REQUEST),
+        | OperationError::NumbersExhausted => respond(StatusCode::BAD_REQUEST),
         OperationError::VersionUsed
         | OperationError::CheckAndSet
         | OperationError::AlreadyExists
         | OperationError::NumbersOverlap
         | OperationError::Deleted
         | OperationError::NotDeleted
-        | OperationError::NotRestorable => with(StatusCode::PRECONDITION_FAILED),
+        | OperationError::NotRestorable => respond(StatusCode::PRECONDITION_FAILED),
         OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            with(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
+            respond(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
         }
         OperationError::NoMajority
         | OperationError::OutcomeUnknown
@@ -113,13 +113,13 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         | OperationError::Sealed { .. }
         | OperationError::NoSpace
         | OperationError::AuditFull => {
-            with(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::for_outage(error))
+            respond(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::for_outage(error))
         }
         OperationError::PreconditionFailed(_)
         | OperationError::Changing
         | OperationError::JudgedAnew
         | OperationError::NeedsUpgrade => {
-            with(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::TRANSIENT_OUTAGE)
+            respond(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::TRANSIENT_OUTAGE)
         }
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
@@ -132,19 +132,17 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
 }
 
 /// The response for a request that was rejected before its body was read.
-fn admission_error_response(refusal: &CallerAdmissionError) -> ApiResponse {
-    match refusal {
+fn admission_error_response(error: &CallerAdmissionError) -> ApiResponse {
+    match error {
         CallerAdmissionError::Unidentified
         | CallerAdmissionError::UnknownDevice
         | CallerAdmissionError::UnknownKey
         | CallerAdmissionError::KeyWithoutSecrets => {
-            ApiResponse::text(StatusCode::FORBIDDEN, &refusal.to_string())
+            ApiResponse::text(StatusCode::FORBIDDEN, &error.to_string())
         }
         CallerAdmissionError::Limited(error) => operation_error_response(error),
-        CallerAdmissionError::Busy => {
-            ApiResponse::text(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string())
-                .retry_after(retry::TRANSIENT_OUTAGE)
-        }
+        CallerAdmissionError::Busy => ApiResponse::text(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
+            .retry_after(retry::TRANSIENT_OUTAGE),
     }
 }
 
@@ -188,21 +186,21 @@ mod tests {
             (OperationError::AuditFull, 500, Some("30")),
             (OperationError::Damaged("the path".into()), 500, None),
         ] {
-            let answer = operation_error_response(&error);
-            assert_eq!(answer.status().as_u16(), status, "{error}");
-            let found = answer
+            let response = operation_error_response(&error);
+            assert_eq!(response.status().as_u16(), status, "{error}");
+            let retry_after = response
                 .headers()
                 .get(RETRY_AFTER)
                 .map(|value| value.to_str().unwrap());
-            assert_eq!(found, retry, "{error}");
+            assert_eq!(retry_after, retry, "{error}");
             // Operators must be able to tell an outage from corruption, which has the same status.
-            assert_eq!(answer.is_outage(), status == 500 && retry.is_some(), "{error}");
+            assert_eq!(response.is_outage(), status == 500 && retry.is_some(), "{error}");
         }
     }
 
     #[test]
     fn corruption_is_not_described_to_callers() {
-        let answer = operation_error_response(&OperationError::Damaged("the path".into()));
-        assert!(!String::from_utf8_lossy(answer.body()).contains("the path"));
+        let response = operation_error_response(&OperationError::Damaged("the path".into()));
+        assert!(!String::from_utf8_lossy(response.body()).contains("the path"));
     }
 }

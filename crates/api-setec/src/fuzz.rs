@@ -92,7 +92,7 @@ fn reference_parse(body: &[u8]) -> Option<Option<ParsedFields>> {
         Err(_) => return None,
     };
     let (mut name, mut version, mut update_if_changed, mut value) = Default::default();
-    for (key, found) in fields {
+    for (key, field_value) in fields {
         let key: String = key.replace('\u{17f}', "s").replace('\u{212a}', "k");
         let field = match key.to_ascii_lowercase().as_str() {
             "name" => &mut name,
@@ -101,8 +101,8 @@ fn reference_parse(body: &[u8]) -> Option<Option<ParsedFields>> {
             "value" => &mut value,
             _ => continue,
         };
-        if found != Value::Null {
-            *field = Some(found);
+        if field_value != Value::Null {
+            *field = Some(field_value);
         }
     }
     let read = || {

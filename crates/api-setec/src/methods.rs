@@ -20,10 +20,12 @@ pub(super) async fn get(call: Call) -> HandlerResult {
     let request = call.parse_request()?;
     let (name, deadline) = (request.name()?, call.app.deadline());
     // A poll reads the active version, whichever one the client has.
-    let numbered = request
+    let explicit_version = request
         .optional_version()
         .filter(|_| !request.update_if_changed());
-    let caller = call.caller_for(&name, SecretAccess::Read(numbered)).await?;
+    let caller = call
+        .caller_for(&name, SecretAccess::Read(explicit_version))
+        .await?;
     let operations = &call.app.operations;
     Ok(match request.optional_version() {
         Some(have) if request.update_if_changed() => {
@@ -32,9 +34,9 @@ pub(super) async fn get(call: Call) -> HandlerResult {
                 PollResult::Changed(value) => responses::value(&value),
             }
         }
-        wanted => {
-            let which = wanted.map_or(VersionRef::Active, VersionRef::Number);
-            responses::value(&operations.get(&caller, &name, which, deadline).await?)
+        version => {
+            let version_ref = version.map_or(VersionRef::Active, VersionRef::Number);
+            responses::value(&operations.get(&caller, &name, version_ref, deadline).await?)
         }
     })
 }

@@ -120,8 +120,8 @@ fn read_value(raw: &str) -> Result<Option<Plaintext>, ParseError> {
         return Ok(None);
     }
     let value = base64_value::read(raw);
-    let malformed = || ParseError("Value must be a string in standard base64".to_owned());
-    value.map(Some).ok_or_else(malformed)
+    let base64_error = || ParseError("Value must be a string in standard base64".to_owned());
+    value.map(Some).ok_or_else(base64_error)
 }
 
 impl<'de: 'a, 'a> Deserialize<'de> for Fields<'a> {
@@ -182,14 +182,14 @@ impl<'de> Deserialize<'de> for FieldName {
             }
 
             fn visit_str<E: Error>(self, key: &str) -> Result<FieldName, E> {
-                let is = |name: &str| is_key(key, name);
-                Ok(if is("name") {
+                let is_field = |name: &str| is_key(key, name);
+                Ok(if is_field("name") {
                     FieldName::Name
-                } else if is("version") {
+                } else if is_field("version") {
                     FieldName::Version
-                } else if is("updateifchanged") {
+                } else if is_field("updateifchanged") {
                     FieldName::UpdateIfChanged
-                } else if is("value") {
+                } else if is_field("value") {
                     FieldName::Value
                 } else {
                     FieldName::Unknown

@@ -24,16 +24,16 @@ pub(super) fn value(value: &SecretValue) -> ApiResponse {
 
 /// A secret's metadata.
 pub(super) fn info(info: &SecretInfo) -> ApiResponse {
-    let shown = to_info(info.name.name.as_str(), info.held_versions(), info.active);
-    ApiResponse::json(StatusCode::OK, &shown)
+    let view = to_info(info.name.name.as_str(), info.held_versions(), info.active);
+    ApiResponse::json(StatusCode::OK, &view)
 }
 
 /// Metadata of several secrets.
 pub(super) fn list(secrets: &[ListedSecret]) -> ApiResponse {
-    let listed = secrets
+    let infos = secrets
         .iter()
         .map(|ListedSecret { name, versions }| to_info(name.as_str(), versions.numbers(), versions.active()));
-    ApiResponse::json(StatusCode::OK, &listed.collect::<Vec<_>>())
+    ApiResponse::json(StatusCode::OK, &infos.collect::<Vec<_>>())
 }
 
 /// A version's number.
@@ -46,10 +46,10 @@ pub(super) fn null() -> ApiResponse {
     ApiResponse::json(StatusCode::OK, &())
 }
 
-fn to_info(name: &str, held: impl Iterator<Item = Version>, active: Option<Version>) -> Info<'_> {
+fn to_info(name: &str, versions: impl Iterator<Item = Version>, active: Option<Version>) -> Info<'_> {
     Info {
         name,
-        versions: held.map(Version::get).collect(),
+        versions: versions.map(Version::get).collect(),
         active_version: active.map_or(0, Version::get),
     }
 }
@@ -79,8 +79,8 @@ mod tests {
     use conclave_types::name::FullName;
     use proptest::prelude::*;
 
-    fn text(answer: &ApiResponse) -> &str {
-        std::str::from_utf8(answer.body()).unwrap()
+    fn text(response: &ApiResponse) -> &str {
+        std::str::from_utf8(response.body()).unwrap()
     }
 
     fn secret(states: &[VersionState], active: Option<u32>) -> SecretInfo {

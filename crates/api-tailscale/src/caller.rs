@@ -49,19 +49,18 @@ impl FromRequestParts<Arc<AppState>> for Call {
             let _ = admission::admit_as(app, parts, Err(reason), ApiKind::Tailscale, action);
             TailscaleError::UnknownCaller
         };
-        let presented =
-            presented_key(&parts.headers).ok_or_else(|| unknown(CallerAuthError::TokenMissing))?;
-        let holder = authenticate(app, parts, presented.as_bytes(), deadline).await?;
-        let holder = holder.ok_or_else(|| unknown(CallerAuthError::TokenUnknown))?;
+        let key = presented_key(&parts.headers).ok_or_else(|| unknown(CallerAuthError::TokenMissing))?;
+        let key_holder = authenticate(app, parts, key.as_bytes(), deadline).await?;
+        let key_holder = key_holder.ok_or_else(|| unknown(CallerAuthError::TokenUnknown))?;
         let identity = Identity {
-            principal: holder.principal(),
+            principal: key_holder.principal(),
             device: None,
             // Scopes authorize this API, not grants.
             grants: Arc::new(Grants::all()),
         };
         let caller = Caller {
-            basis: holder.basis(),
-            identity: Some(holder.identity.clone()),
+            basis: key_holder.basis(),
+            identity: Some(key_holder.identity.clone()),
             ..admission::admit_as(app, parts, Ok(identity), ApiKind::Tailscale, action)?
         };
         let path = RawPathParams::from_request_parts(parts, app).await;
@@ -72,7 +71,7 @@ impl FromRequestParts<Arc<AppState>> for Call {
         let call = Self {
             app: app.clone(),
             caller,
-            holder,
+            holder: key_holder,
             action,
             path: path.collect(),
         };
@@ -98,7 +97,7 @@ impl Call {
 
     fn find_path_parameter(&self, name: &str) -> Option<&str> {
         let mut path = self.path.iter();
-        path.find_map(|(known, value)| (known == name).then_some(value.as_str()))
+        path.find_map(|(parameter, value)| (parameter == name).then_some(value.as_str()))
     }
 
     /// Fails, and audits the denial, unless the caller has this scope.
@@ -106,8 +105,8 @@ impl Call {
         if self.has_scope(scope, access) {
             return Ok(());
         }
-        let needed = Scopes::new([(scope, access)]).to_string();
-        let reason = format!("the key lacks the scope {needed}");
+        let required_scope = Scopes::new([(scope, access)]).to_string();
+        let reason = format!("the key lacks the scope {required_scope}");
         Err(self.deny(&reason, &reason).await)
     }
 
@@ -120,8 +119,8 @@ impl Call {
     pub(super) async fn deny(&self, audit_detail: &str, message: &str) -> TailscaleError {
         let (subject, deadline) = (Subject::Other(audit_detail), self.app.deadline());
         let operations = &self.app.operations;
-        let denied = operations.deny(&self.caller, self.action, subject, deadline);
-        match denied.await {
+        let denial = operations.deny(&self.caller, self.action, subject, deadline);
+        match denial.await {
             OperationError::Denied => TailscaleError::Denied(message.to_owned()),
             error => error.into(),
         }
@@ -130,21 +129,21 @@ impl Call {
 
 /// The action under which a request is counted and audited.
 fn request_action(parts: &Parts) -> Action {
-    let asked = RequestContext::of(&parts.extensions).route_labels();
-    asked.action.unwrap_or(Action::Info)
+    let labels = RequestContext::of(&parts.extensions).route_labels();
+    labels.action.unwrap_or(Action::Info)
 }
 
 /// Looks up a key after a read barrier, so that an acknowledged deletion applies on every node.
 async fn authenticate(
     app: &AppState,
     parts: &Parts,
-    presented: &[u8],
+    key: &[u8],
     deadline: Instant,
 ) -> Result<Option<KeyHolder>, TailscaleError> {
-    if api_key_auth::find(app, parts, presented).await?.is_none() {
+    if api_key_auth::find(app, parts, key).await?.is_none() {
         return Ok(None);
     }
-    Ok(app.leases.holder_now(presented, deadline).await?)
+    Ok(app.leases.holder_now(key, deadline).await?)
 }
 
 /// The presented key: the bearer token, or else the user name of basic authentication.
@@ -167,8 +166,8 @@ pub(super) fn basic_credentials(headers: &HeaderMap) -> Option<(Zeroizing<String
     let length = STANDARD.decode_slice(encoded, &mut decoded).ok()?;
     let text = std::str::from_utf8(&decoded[..length]).ok()?;
     let (user, password) = text.split_once(':')?;
-    let wiped = |text: &str| Zeroizing::new(text.to_owned());
-    Some((wiped(user), wiped(password)))
+    let to_zeroizing = |text: &str| Zeroizing::new(text.to_owned());
+    Some((to_zeroizing(user), to_zeroizing(password)))
 }
 
 #[cfg(test)]
@@ -183,16 +182,19 @@ mod tests {
 
     #[test]
     fn a_key_is_the_bearer_token_or_the_basic_user_name() {
-        let found = |credential: &str| presented_key(&headers(credential)).map(|key| key.to_string());
+        let parse_key = |credential: &str| presented_key(&headers(credential)).map(|key| key.to_string());
         let encoded = |text: &str| format!("Basic {}", STANDARD.encode(text));
-        assert_eq!(found("Bearer tskey-api-a-b").as_deref(), Some("tskey-api-a-b"));
         assert_eq!(
-            found(&encoded("tskey-api-a-b:")).as_deref(),
+            parse_key("Bearer tskey-api-a-b").as_deref(),
             Some("tskey-api-a-b")
         );
-        assert_eq!(found(&encoded("key:password")).as_deref(), Some("key"));
+        assert_eq!(
+            parse_key(&encoded("tskey-api-a-b:")).as_deref(),
+            Some("tskey-api-a-b")
+        );
+        assert_eq!(parse_key(&encoded("key:password")).as_deref(), Some("key"));
         for nothing in ["Basic", "Basic ?", "Digest a", &encoded("key"), "Basic /zo="] {
-            assert_eq!(found(nothing), None, "{nothing}");
+            assert_eq!(parse_key(nothing), None, "{nothing}");
         }
         assert!(presented_key(&HeaderMap::new()).is_none());
     }

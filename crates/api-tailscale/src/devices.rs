@@ -45,16 +45,16 @@ const PAGE_SIZE: usize = 1_024;
 /// Lists the devices that match the query.
 pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     call.require(Scope::Devices, Access::Read).await?;
-    let wanted = DeviceFilter::parse(&query)?;
+    let filter = DeviceFilter::parse(&query)?;
     let devices = &call.app.devices;
-    let _turn = devices.begin_listing(&call.caller, call.app.deadline()).await?;
+    let _permit = devices.begin_listing(&call.caller, call.app.deadline()).await?;
     let (mut body, mut after) = (b"{\"devices\":[".to_vec(), None::<String>);
     loop {
-        let wanted = wanted.clone();
-        let are_wanted = move |id: &str, device: &Device| wanted.matches(id, device);
+        let filter = filter.clone();
+        let is_match = move |id: &str, device: &Device| filter.matches(id, device);
         let page = devices
             // Each page gets a new deadline, because 100,000 devices take longer than one request timeout.
-            .list_page(after.as_deref(), PAGE_SIZE, are_wanted, call.app.deadline())
+            .list_page(after.as_deref(), PAGE_SIZE, is_match, call.app.deadline())
             .await?;
         for device in &page.devices {
             if !body.ends_with(b"[") {
@@ -66,7 +66,10 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
         if !page.has_more {
             break;
         }
-        after = page.devices.last().map(|known| known.device.name.clone());
+        after = page
+            .devices
+            .last()
+            .map(|known_device| known_device.device.name.clone());
     }
     body.extend_from_slice(b"]}");
     Ok(ApiResponse::json_bytes(StatusCode::OK, Zeroizing::new(body)))
@@ -182,9 +185,9 @@ enum FilterField {
 
 impl DeviceFilter {
     fn parse(query: &Query) -> Result<Self, TailscaleError> {
-        let mut wanted = BTreeMap::<_, Vec<String>>::new();
+        let mut values_by_field = BTreeMap::<_, Vec<String>>::new();
         for (name, value) in query.pairs() {
-            let selecting = match name {
+            let field = match name {
                 // Responses always contain all fields.
                 "fields" => continue,
                 "id" | "nodeId" => FilterField::Id,
@@ -202,24 +205,24 @@ impl DeviceFilter {
                     return Err(TailscaleError::invalid("query", help));
                 }
             };
-            wanted.entry(selecting).or_default().push(value.to_owned());
+            values_by_field.entry(field).or_default().push(value.to_owned());
         }
-        Ok(Self(wanted))
+        Ok(Self(values_by_field))
     }
 
     fn matches(&self, id: &str, device: &Device) -> bool {
-        self.0.iter().all(|(selecting, values)| {
-            let is = |said: &str| values.iter().any(|value| value == said);
-            match selecting {
-                FilterField::Id => is(id),
+        self.0.iter().all(|(field, values)| {
+            let has_value = |text: &str| values.iter().any(|value| value == text);
+            match field {
+                FilterField::Id => has_value(id),
                 FilterField::Name => values
                     .iter()
                     .any(|value| value.eq_ignore_ascii_case(&device.name)),
-                FilterField::Os => is(&device.kind),
-                FilterField::User => is(device.owner.as_deref().unwrap_or_default()),
-                FilterField::Tags => device.tags.iter().any(|tag| is(tag.as_str())),
-                FilterField::Authorized => is(if device.is_authorized() { "true" } else { "false" }),
-                FilterField::IsEphemeral => is(if device.is_ephemeral { "true" } else { "false" }),
+                FilterField::Os => has_value(&device.kind),
+                FilterField::User => has_value(device.owner.as_deref().unwrap_or_default()),
+                FilterField::Tags => device.tags.iter().any(|tag| has_value(tag.as_str())),
+                FilterField::Authorized => has_value(if device.is_authorized() { "true" } else { "false" }),
+                FilterField::IsEphemeral => has_value(if device.is_ephemeral { "true" } else { "false" }),
             }
         })
     }

@@ -97,9 +97,11 @@ impl RouteError for TailscaleError {
         Self::NoSuchPath
     }
 
-    fn no_such_method(allowed: &str) -> Self {
-        let allowed = allowed.to_owned();
-        Self::NoSuchMethod { allowed }
+    fn no_such_method(allowed_methods: &str) -> Self {
+        let allowed_methods = allowed_methods.to_owned();
+        Self::NoSuchMethod {
+            allowed: allowed_methods,
+        }
     }
 
     fn answer(&self, _: &RequestInfo) -> ApiResponse {
@@ -113,14 +115,16 @@ impl RouteError for TailscaleError {
                 let message = format!("the body must be a JSON object: {error}");
                 message_response(StatusCode::BAD_REQUEST, &message)
             }
-            Self::NotFound(what) => message_response(StatusCode::NOT_FOUND, &format!("{what} not found")),
+            Self::NotFound(resource) => {
+                message_response(StatusCode::NOT_FOUND, &format!("{resource} not found"))
+            }
             Self::NoSuchPath => message_response(StatusCode::NOT_FOUND, "no such route"),
             Self::NoSuchMethod { allowed } => {
                 let message = format!("method not allowed; this route supports {allowed}");
                 message_response(StatusCode::METHOD_NOT_ALLOWED, &message)
             }
             Self::Body(error) => body_error_response(*error),
-            Self::NotAdmitted(refusal) => admission_error_response(refusal),
+            Self::NotAdmitted(error) => admission_error_response(error),
             Self::Operation(error) => operation_error_response(error),
             Self::Oauth { code, help } => {
                 let body = json!({ "message": help, "error": code.as_str(), "error_description": help });
@@ -136,11 +140,11 @@ fn unauthenticated_response() -> ApiResponse {
 }
 
 /// Adds `WWW-Authenticate` to a 401 response.
-fn with_auth_challenge(status: StatusCode, answer: ApiResponse) -> ApiResponse {
+fn with_auth_challenge(status: StatusCode, response: ApiResponse) -> ApiResponse {
     if status != StatusCode::UNAUTHORIZED {
-        return answer;
+        return response;
     }
-    answer.with_header(
+    response.with_header(
         WWW_AUTHENTICATE,
         HeaderValue::from_static("Basic realm=\"conclave\""),
     )
@@ -155,29 +159,29 @@ fn body_error_response(error: BodyError) -> ApiResponse {
     message_response(status, &error.to_string())
 }
 
-fn admission_error_response(refusal: &CallerAdmissionError) -> ApiResponse {
-    match refusal {
+fn admission_error_response(error: &CallerAdmissionError) -> ApiResponse {
+    match error {
         CallerAdmissionError::Unidentified
         | CallerAdmissionError::UnknownDevice
         | CallerAdmissionError::UnknownKey
         | CallerAdmissionError::KeyWithoutSecrets => unauthenticated_response(),
         CallerAdmissionError::Limited(error) => operation_error_response(error),
-        CallerAdmissionError::Busy => message_response(StatusCode::SERVICE_UNAVAILABLE, &refusal.to_string())
+        CallerAdmissionError::Busy => message_response(StatusCode::SERVICE_UNAVAILABLE, &error.to_string())
             .retry_after(retry::TRANSIENT_OUTAGE),
     }
 }
 
 fn operation_error_response(error: &OperationError) -> ApiResponse {
     let message = error.to_string();
-    let with = |status| message_response(status, &message);
+    let respond = |status| message_response(status, &message);
     match error {
         OperationError::NotFound | OperationError::VersionNotFound => {
             message_response(StatusCode::NOT_FOUND, "not found")
         }
-        OperationError::Denied => with(StatusCode::FORBIDDEN),
+        OperationError::Denied => respond(StatusCode::FORBIDDEN),
         OperationError::Invalid(_)
         | OperationError::TooLarge { .. }
-        | OperationError::MetadataTooLarge { .. } => with(StatusCode::BAD_REQUEST),
+        | OperationError::MetadataTooLarge { .. } => respond(StatusCode::BAD_REQUEST),
         OperationError::NotAvailable
         | OperationError::ActiveVersion
         | OperationError::VersionUsed
@@ -190,9 +194,9 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         | OperationError::NumbersOverlap
         | OperationError::Deleted
         | OperationError::NotDeleted
-        | OperationError::NotRestorable => with(StatusCode::CONFLICT),
+        | OperationError::NotRestorable => respond(StatusCode::CONFLICT),
         OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            with(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
+            respond(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
         }
         OperationError::Sealed { .. }
         | OperationError::NoMajority
@@ -201,9 +205,11 @@ fn operation_error_response(error: &OperationError) -> ApiResponse {
         | OperationError::CorruptAuditFile
         | OperationError::Stopping
         | OperationError::NoSpace
-        | OperationError::AuditFull => with(StatusCode::SERVICE_UNAVAILABLE).outage(retry::for_outage(error)),
+        | OperationError::AuditFull => {
+            respond(StatusCode::SERVICE_UNAVAILABLE).outage(retry::for_outage(error))
+        }
         OperationError::JudgedAnew | OperationError::Changing | OperationError::NeedsUpgrade => {
-            with(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
+            respond(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
         }
         OperationError::Damaged(reason) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
@@ -225,8 +231,8 @@ impl From<OperationError> for TailscaleError {
 }
 
 impl From<CallerAdmissionError> for TailscaleError {
-    fn from(refusal: CallerAdmissionError) -> Self {
-        Self::NotAdmitted(refusal)
+    fn from(error: CallerAdmissionError) -> Self {
+        Self::NotAdmitted(error)
     }
 }
 
@@ -248,23 +254,23 @@ mod tests {
     use conclave_seal::SealedReason;
     use hyper::header::{CONTENT_TYPE, RETRY_AFTER};
 
-    fn response_parts(refusal: impl Into<TailscaleError>) -> (u16, Value, Option<String>) {
+    fn response_parts(error: impl Into<TailscaleError>) -> (u16, Value, Option<String>) {
         let about = RequestInfo {
             action: None,
             uri: "/api/v2/tailnet/-/keys".parse().expect("a path"),
         };
-        let answer = refusal.into().answer(&about);
-        assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
-        let after = answer.headers().get(RETRY_AFTER);
+        let response = error.into().answer(&about);
+        assert_eq!(response.headers()[CONTENT_TYPE], "application/json");
+        let after = response.headers().get(RETRY_AFTER);
         let after = after.map(|after| after.to_str().expect("digits").to_owned());
-        let body: Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
+        let body: Value = serde_json::from_slice(response.body()).expect("the body is JSON");
         assert!(body["message"].is_string(), "{body}");
-        (answer.status().as_u16(), body, after)
+        (response.status().as_u16(), body, after)
     }
 
     #[test]
     fn every_error_has_a_message() {
-        let status = |refusal: TailscaleError| response_parts(refusal).0;
+        let status = |error: TailscaleError| response_parts(error).0;
         assert_eq!(status(TailscaleError::UnknownCaller), 401);
         assert_eq!(status(TailscaleError::Denied("why".to_owned())), 403);
         assert_eq!(status(TailscaleError::NoSuchPath), 404);

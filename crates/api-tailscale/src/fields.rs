@@ -32,10 +32,10 @@ impl FromRequest<Arc<AppState>> for TailscaleBody {
 /// Reads a body, within this API's smaller limit.
 pub(super) async fn read_body(
     app: &AppState,
-    arrival: &RequestContext,
+    request_context: &RequestContext,
 ) -> Result<Zeroizing<Vec<u8>>, TailscaleError> {
     let limit_bytes = BODY_BYTES_MAX.min(app.limits.body_bytes);
-    let read = arrival.read_body(limit_bytes, app.limits.body_timeout_ms);
+    let read = request_context.read_body(limit_bytes, app.limits.body_timeout_ms);
     Ok(read.await?)
 }
 
@@ -47,8 +47,8 @@ impl TailscaleBody {
 
     /// An object field.
     pub(super) fn object(&self, name: &'static str) -> Result<Option<Self>, TailscaleError> {
-        let wrong = |_| TailscaleError::invalid(name, "must be an object");
-        let object = self.0.object(name).map_err(wrong)?;
+        let type_error = |_| TailscaleError::invalid(name, "must be an object");
+        let object = self.0.object(name).map_err(type_error)?;
         Ok(object.map(|object| Self(object.into())))
     }
 

@@ -103,19 +103,19 @@ impl KeyType {
 /// Builds the response for a key. `None` for a Scaleway key.
 pub(super) fn render_key<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Option<KeyView<'a>> {
     let kind = KeyType::from_key(&key.key)?;
-    let rights = match &key.key.allows {
-        KeyPermissions::Tailnet(rights) => Some(rights),
+    let permissions = match &key.key.allows {
+        KeyPermissions::Tailnet(permissions) => Some(permissions),
         KeyPermissions::Client(client) => Some(&client.rights),
         KeyPermissions::Project(_) | KeyPermissions::Machines(_) => None,
     };
     let capabilities = match &key.key.allows {
-        KeyPermissions::Machines(enrols) => Some(Capabilities {
+        KeyPermissions::Machines(capabilities) => Some(Capabilities {
             devices: DeviceCapabilities {
                 create: CreateCapability {
-                    reusable: enrols.reusable,
-                    ephemeral: enrols.ephemeral,
-                    preauthorized: enrols.preauthorized,
-                    tags: &enrols.tags,
+                    reusable: capabilities.reusable,
+                    ephemeral: capabilities.ephemeral,
+                    preauthorized: capabilities.preauthorized,
+                    tags: &capabilities.tags,
                 },
             },
         }),
@@ -134,8 +134,8 @@ pub(super) fn render_key<'a>(key: &'a KnownKey, secret: Option<&'a str>) -> Opti
         revoked: key.deleted_ms.map(state_time::rfc3339_seconds),
         invalid: key.living.is_none(),
         capabilities,
-        scopes: rights.map(|rights| rights.scopes.texts().collect()),
-        tags: rights.map(|rights| &rights.tags),
+        scopes: permissions.map(|permissions| permissions.scopes.texts().collect()),
+        tags: permissions.map(|permissions| &permissions.tags),
         user_id: key.key.owner.as_deref().unwrap_or_default(),
     })
 }

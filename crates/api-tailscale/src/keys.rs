@@ -24,31 +24,31 @@ use std::{ops::ControlFlow, time::Duration};
 /// Lists the caller's valid keys, of the kinds that its scopes allow. With `all=true` it lists all owners'
 /// keys and OAuth clients too.
 pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
-    let all = query_flag(&query, "all")?;
-    let seen = KeyType::ALL.map(|kind| call.has_scope(kind.scope(), Access::Read));
-    if !seen.contains(&true) {
+    let lists_all = query_flag(&query, "all")?;
+    let can_read = KeyType::ALL.map(|kind| call.has_scope(kind.scope(), Access::Read));
+    if !can_read.contains(&true) {
         call.require(Scope::AuthKeys, Access::Read).await?;
     }
     let is_listed = |key: &ApiKey| {
         KeyType::from_key(key).is_some_and(|kind| {
             let is_own = kind != KeyType::Client && key.owner == call.holder.owner;
-            (all || is_own) && call.has_scope(kind.scope(), Access::Read)
+            (lists_all || is_own) && call.has_scope(kind.scope(), Access::Read)
         })
     };
     let (leases, deadline) = (&call.app.leases, call.app.deadline());
     leases.record_listing::<ApiKey>(&call.caller, deadline).await?;
-    let mut found = Vec::new();
+    let mut keys = Vec::new();
     let take = |lease: Lease<ApiKey>| {
         if is_listed(&lease.content) {
-            found.push(KnownKey::from(lease));
+            keys.push(KnownKey::from(lease));
         }
         ControlFlow::Continue(())
     };
     leases
         .each::<ApiKey>(&NamespacePath::root(), None, take, deadline)
         .await?;
-    found.sort_unstable_by(|a, b| (a.made_ms, &a.id).cmp(&(b.made_ms, &b.id)));
-    let keys: Vec<_> = found.iter().filter_map(|key| render_key(key, None)).collect();
+    keys.sort_unstable_by(|a, b| (a.made_ms, &a.id).cmp(&(b.made_ms, &b.id)));
+    let keys: Vec<_> = keys.iter().filter_map(|key| render_key(key, None)).collect();
     Ok(ApiResponse::json(StatusCode::OK, &KeyList { keys }))
 }
 
@@ -62,11 +62,11 @@ pub(super) async fn create(call: Call, body: TailscaleBody) -> HandlerResult {
         }
         "client" => {
             call.require(Scope::OauthKeys, Access::Write).await?;
-            let (description, rights) = client_fields(&call, &body).await?;
-            let about = (call.holder.owner.clone(), description);
+            let (description, permissions) = client_fields(&call, &body).await?;
+            let metadata = (call.holder.owner.clone(), description);
             let (leases, deadline) = (&call.app.leases, call.app.deadline());
-            let made = leases.make_client(&call.caller, about, rights, deadline);
-            key_response_with_secret(made.await?)
+            let creation = leases.make_client(&call.caller, metadata, permissions, deadline);
+            key_response_with_secret(creation.await?)
         }
         "api" => Err(TailscaleError::invalid(
             "keyType",
@@ -86,7 +86,7 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
         Some(capabilities) => capabilities.object("devices")?,
         None => None,
     };
-    let enrols = match devices.ok_or_else(missing)?.object("create")? {
+    let capabilities = match devices.ok_or_else(missing)?.object("create")? {
         None => AuthKeyCapabilities::default(),
         Some(create) => AuthKeyCapabilities {
             reusable: create.flag("reusable")?,
@@ -96,17 +96,17 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
         },
     };
     let (description, lifetime) = (description(body)?, lifetime(body)?);
-    let holder = &call.holder;
-    let may_tag = holder.may_tag(&enrols.tags);
+    let key_holder = &call.holder;
+    let may_tag = key_holder.may_tag(&capabilities.tags);
     if !may_tag {
         let audit_detail = "the key has to be given tags, and none but those of whoever makes it";
         let message = "the key must have at least one tag, and only tags that the caller has";
         return Err(call.deny(audit_detail, message).await);
     }
     let key = ApiKey {
-        owner: holder.owner.clone(),
+        owner: key_holder.owner.clone(),
         description,
-        allows: KeyPermissions::Machines(enrols),
+        allows: KeyPermissions::Machines(capabilities),
     };
     let (leases, deadline) = (&call.app.leases, call.app.deadline());
     key_response_with_secret(leases.make_key(&call.caller, key, lifetime, deadline).await?)
@@ -136,11 +136,13 @@ pub(super) async fn update(call: Call, body: TailscaleBody) -> HandlerResult {
             "the key is not an OAuth client, and only OAuth clients can be changed",
         ));
     }
-    let said = client_fields(&call, &body).await?;
+    let fields = client_fields(&call, &body).await?;
     let client = key.living.as_ref().ok_or(TailscaleError::NotFound("key"))?;
     let (leases, deadline) = (&call.app.leases, call.app.deadline());
-    let changed = leases.change_client(&call.caller, client, said, deadline).await?;
-    key_response(&changed.into())
+    let updated_client = leases
+        .change_client(&call.caller, client, fields, deadline)
+        .await?;
+    key_response(&updated_client.into())
 }
 
 /// Deletes a key. After the response, every node rejects it.
@@ -156,8 +158,8 @@ pub(super) async fn delete(call: Call) -> HandlerResult {
 /// The key that the path names, if the caller's scopes cover its kind.
 async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
     let id = call.path_parameter("key");
-    let found = call.app.leases.known_key(id, call.app.deadline()).await?;
-    let kind = found.as_ref().and_then(|key| KeyType::from_key(&key.key));
+    let key = call.app.leases.known_key(id, call.app.deadline()).await?;
+    let kind = key.as_ref().and_then(|key| KeyType::from_key(&key.key));
     let is_own = access == Access::Read && id == &*call.holder.key_id;
     let is_reached = |kind: KeyType| call.has_scope(kind.scope(), access);
     if !is_own && !KeyType::ALL.into_iter().any(is_reached) {
@@ -165,7 +167,7 @@ async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
         call.require(kind.unwrap_or(KeyType::Auth).scope(), access)
             .await?;
     }
-    let key = found.ok_or(TailscaleError::NotFound("key"))?;
+    let key = key.ok_or(TailscaleError::NotFound("key"))?;
     if let Some(kind) = kind.filter(|_| !is_own) {
         call.require(kind.scope(), access).await?;
     }
@@ -176,33 +178,33 @@ async fn client_fields(
     call: &Call,
     body: &TailscaleBody,
 ) -> Result<(String, TailnetPermissions), TailscaleError> {
-    let rights = TailnetPermissions {
+    let permissions = TailnetPermissions {
         scopes: body.scopes("scopes")?,
         tags: body.tags("tags")?,
     };
     let description = description(body)?;
-    if rights.scopes.is_empty() {
+    if permissions.scopes.is_empty() {
         return Err(TailscaleError::invalid(
             "scopes",
             "an OAuth client needs at least one scope",
         ));
     }
-    if rights.scopes.need_tags() && rights.tags.is_empty() {
+    if permissions.scopes.need_tags() && permissions.tags.is_empty() {
         let help = "the scopes auth_keys and devices:core require at least one tag";
         return Err(TailscaleError::invalid("tags", help));
     }
-    if !call.holder.may_give(&rights) {
+    if !call.holder.may_give(&permissions) {
         let audit_detail = "nobody can give an OAuth client more scopes or other tags than his own";
         let message = "an OAuth client may have only scopes and tags that the caller has";
         return Err(call.deny(audit_detail, message).await);
     }
-    Ok((description, rights))
+    Ok((description, permissions))
 }
 
 fn description(body: &TailscaleBody) -> Result<String, TailscaleError> {
     let description = body.text("description")?;
-    let checked = ApiKey::check_description(&description);
-    checked.map_err(|error| TailscaleError::invalid("description", error.to_string()))?;
+    let validation = ApiKey::check_description(&description);
+    validation.map_err(|error| TailscaleError::invalid("description", error.to_string()))?;
     Ok(description)
 }
 
@@ -219,17 +221,17 @@ fn lifetime(body: &TailscaleBody) -> Result<Duration, TailscaleError> {
 }
 
 fn key_response(key: &KnownKey) -> HandlerResult {
-    let shown = render_key(key, None).ok_or(TailscaleError::NotFound("key"))?;
-    Ok(ApiResponse::json(StatusCode::OK, &shown))
+    let view = render_key(key, None).ok_or(TailscaleError::NotFound("key"))?;
+    Ok(ApiResponse::json(StatusCode::OK, &view))
 }
 
 /// The response to a creation, which is the only one that contains the key's secret.
-fn key_response_with_secret(made: GrantedLease<ApiKey>) -> HandlerResult {
-    let key = KnownKey::from(made.lease);
-    let shown = render_key(&key, Some(&made.bearer)).ok_or_else(|| {
-        let what = "the created key has a different type than requested";
-        OperationError::Damaged(what.to_owned())
+fn key_response_with_secret(new_key: GrantedLease<ApiKey>) -> HandlerResult {
+    let key = KnownKey::from(new_key.lease);
+    let view = render_key(&key, Some(&new_key.bearer)).ok_or_else(|| {
+        let message = "the created key has a different type than requested";
+        OperationError::Damaged(message.to_owned())
     })?;
     let no_store = HeaderValue::from_static("no-store");
-    Ok(ApiResponse::json(StatusCode::OK, &shown).with_header(CACHE_CONTROL, no_store))
+    Ok(ApiResponse::json(StatusCode::OK, &view).with_header(CACHE_CONTROL, no_store))
 }

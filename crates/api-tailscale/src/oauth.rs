@@ -57,14 +57,14 @@ impl FromRequest<Arc<AppState>> for TokenRequest {
         // A sealed node cannot look up clients, and must not report that the client is unknown.
         let keyring = app.sealer.keyring_by(deadline).await;
         keyring.map_err(OperationError::from)?;
-        let arrival = RequestContext::of(&parts.extensions);
-        let from = arrival.connection.remote.ip();
+        let request_context = RequestContext::of(&parts.extensions);
+        let from = request_context.connection.remote.ip();
         app.guesses.allow(from)?;
         admission::admit_anonymous(app, &parts, ApiKind::Tailscale, Action::Login)?;
-        let form = TokenForm::parse(&read_body(app, arrival).await?)?;
+        let form = TokenForm::parse(&read_body(app, request_context).await?)?;
         let secret = presented_secret(&parts.headers, &form)?;
-        let found = app.leases.oauth_client(secret.as_bytes(), from, deadline).await?;
-        let Some((client_id, client, basis)) = found else {
+        let client = app.leases.oauth_client(secret.as_bytes(), from, deadline).await?;
+        let Some((client_id, client, basis)) = client else {
             app.guesses.count(from);
             // Called only to log and count the failure.
             let _ = admit(app, &parts, Err(CallerAuthError::TokenUnknown));
@@ -94,34 +94,34 @@ impl FromRequest<Arc<AppState>> for TokenRequest {
 fn admit(
     app: &AppState,
     parts: &Parts,
-    identified: Result<Identity, CallerAuthError>,
+    identity: Result<Identity, CallerAuthError>,
 ) -> Result<Caller, TailscaleError> {
-    let admitted = admission::admit_as(app, parts, identified, ApiKind::Tailscale, Action::Login);
-    Ok(admitted?)
+    let caller = admission::admit_as(app, parts, identity, ApiKind::Tailscale, Action::Login);
+    Ok(caller?)
 }
 
 /// Issues a token with the requested scopes and tags, or by default with all of the client's.
-pub(super) async fn token(asking: TokenRequest) -> HandlerResult {
+pub(super) async fn token(request: TokenRequest) -> HandlerResult {
     let TokenRequest {
         app,
         caller,
         client_id,
         client,
         form,
-    } = asking;
-    let rights = requested_permissions(&form, &client.rights)?;
-    let scope = rights.scopes.to_string();
-    let made = app
+    } = request;
+    let permissions = requested_permissions(&form, &client.rights)?;
+    let scope = permissions.scopes.to_string();
+    let new_token = app
         .leases
-        .make_token(&caller, (&client_id, client.tokens), rights, app.deadline())
+        .make_token(&caller, (&client_id, client.tokens), permissions, app.deadline())
         .await;
-    let made = made.map_err(|error| match error {
+    let new_token = new_token.map_err(|error| match error {
         // The client was changed concurrently. A retry sees the new version.
         OperationError::NotFound => OperationError::JudgedAnew,
         error => error,
     })?;
     let token = TokenResponse {
-        access_token: &made.bearer,
+        access_token: &new_token.bearer,
         token_type: "Bearer",
         expires_in: AccessToken::LIFETIME.as_secs(),
         scope,
@@ -171,8 +171,8 @@ impl TokenForm {
 
 /// The client's secret: in the form, or as the password of basic authentication.
 fn presented_secret(headers: &HeaderMap, form: &TokenForm) -> Result<Zeroizing<String>, TailscaleError> {
-    let in_form = form.client_secret.clone().filter(|secret| !secret.is_empty());
-    match (basic_credentials(headers), in_form) {
+    let form_secret = form.client_secret.clone().filter(|secret| !secret.is_empty());
+    match (basic_credentials(headers), form_secret) {
         (Some(_), Some(_)) => {
             let help = "the client secret is in both the form and the Authorization header; send only one";
             Err(oauth_error(OauthError::InvalidRequest, help))
@@ -192,7 +192,7 @@ fn presented_secret(headers: &HeaderMap, form: &TokenForm) -> Result<Zeroizing<S
 /// The token's scopes and tags: the requested ones, which the client must have.
 fn requested_permissions(
     form: &TokenForm,
-    held: &TailnetPermissions,
+    client_permissions: &TailnetPermissions,
 ) -> Result<TailnetPermissions, TailscaleError> {
     // `grant_type` is optional, because Tailscale's own examples omit it.
     if form
@@ -204,24 +204,24 @@ fn requested_permissions(
         return Err(oauth_error(OauthError::UnsupportedGrantType, help));
     }
     let invalid = |help: &dyn std::fmt::Display| oauth_error(OauthError::InvalidScope, &help.to_string());
-    let said = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
-    let scopes = match said(&form.scope) {
+    let non_blank = |text: &Option<String>| text.clone().filter(|text| !text.trim().is_empty());
+    let scopes = match non_blank(&form.scope) {
         Some(text) => text.parse::<Scopes>().map_err(|error| invalid(&error))?,
-        None => held.scopes.clone(),
+        None => client_permissions.scopes.clone(),
     };
-    let tags = match said(&form.tags) {
+    let tags = match non_blank(&form.tags) {
         Some(text) => {
             let tags = text.split_whitespace().map(str::parse::<Tag>);
             let tags: Vec<_> = tags.collect::<Result<_, _>>().map_err(|error| invalid(&error))?;
             Tags::new(tags).map_err(|error| invalid(&error))?
         }
-        None => held.tags.clone(),
+        None => client_permissions.tags.clone(),
     };
-    let wanted = TailnetPermissions { scopes, tags };
-    if !wanted.are_within(held) {
+    let permissions = TailnetPermissions { scopes, tags };
+    if !permissions.are_within(client_permissions) {
         return Err(invalid(&"the client does not have all of these scopes and tags"));
     }
-    Ok(wanted)
+    Ok(permissions)
 }
 
 fn oauth_error(code: OauthError, help: &str) -> TailscaleError {
@@ -241,9 +241,9 @@ mod tests {
     }
 
     fn permissions_for(form: &str) -> Result<TailnetPermissions, OauthError> {
-        let wanted = TokenForm::parse(form.as_bytes())
+        let permissions = TokenForm::parse(form.as_bytes())
             .and_then(|form| requested_permissions(&form, &client_permissions()));
-        wanted.map_err(|refusal| match refusal {
+        permissions.map_err(|error| match error {
             TailscaleError::Oauth { code, .. } => code,
             _ => panic!("expected an OAuth error"),
         })

@@ -53,10 +53,10 @@ pub async fn admit_without_quorum(
     // The permissions of a device or key are stored in the cluster, and this request may run no command whose
     // preconditions would check them.
     if !caller.basis.is_empty() {
-        let judging = caller
+        let reauthorization = caller
             .basis
             .reauthorize(PreconditionGranularity::Records, app.deadline());
-        let is_allowed = judging
+        let is_allowed = reauthorization
             .await
             .map_err(|error| CallerAdmissionError::Limited(error.into()))?;
         if !is_allowed {
@@ -90,14 +90,14 @@ async fn admit_caller(
             ..admit_as(app, parts, Ok(identity), api, action)?
         }),
         Err(CallerAuthError::Unjudged(error)) => Err(CallerAdmissionError::Limited(error.into())),
-        Err(unidentified) => {
-            let is_device = matches!(unidentified, CallerAuthError::DeviceUnknown);
-            let refused = admit_as(app, parts, Err(unidentified), api, action);
-            refused.map_err(|refusal| {
+        Err(auth_error) => {
+            let is_device = matches!(auth_error, CallerAuthError::DeviceUnknown);
+            let rejection = admit_as(app, parts, Err(auth_error), api, action);
+            rejection.map_err(|error| {
                 if is_device {
                     CallerAdmissionError::UnknownDevice
                 } else {
-                    refusal
+                    error
                 }
             })
         }

@@ -21,8 +21,8 @@ use conclave_service::{
 use hyper::{HeaderMap, header::AUTHORIZATION};
 
 /// Whether a credential has the prefix of Tailscale keys and tokens. No other credential starts with it.
-pub fn has_key_prefix(presented: &[u8]) -> bool {
-    presented.starts_with(TailnetPrefix::COMMON.as_bytes())
+pub fn has_key_prefix(key: &[u8]) -> bool {
+    key.starts_with(TailnetPrefix::COMMON.as_bytes())
 }
 
 /// The bearer token in the `Authorization` header.
@@ -38,41 +38,43 @@ pub fn bearer(headers: &HeaderMap) -> Option<&str> {
 pub async fn admit(
     app: &AppState,
     parts: &Parts,
-    presented: &[u8],
+    key: &[u8],
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let Some(holder) = find(app, parts, presented).await? else {
+    let Some(key_holder) = find(app, parts, key).await? else {
         // Called only to log and count the failure.
         let _ = caller_limits::admit_as(app, parts, Err(CallerAuthError::TokenUnknown), api, action);
         return Err(CallerAdmissionError::UnknownKey);
     };
-    let principal = holder.principal();
-    let is_caller = holder.rights.scopes.allow(Scope::Secrets, Access::Write);
+    let principal = key_holder.principal();
+    let is_caller = key_holder.rights.scopes.allow(Scope::Secrets, Access::Write);
     let identity = Identity {
         device: None,
         grants: match is_caller {
-            true => app.grants.of_tagged(&principal, &holder.rights.tags),
+            true => app.grants.of_tagged(&principal, &key_holder.rights.tags),
             false => Default::default(),
         },
         principal: principal.clone(),
     };
-    let (grants, tags) = (app.grants.clone(), holder.rights.tags.clone());
-    let named = principal.clone();
+    let (grants, tags) = (app.grants.clone(), key_holder.rights.tags.clone());
+    let key_principal = principal.clone();
     let caller = Caller {
-        basis: holder.basis().granting(move || grants.of_tagged(&named, &tags)),
-        identity: Some(holder.identity.clone()),
+        basis: key_holder
+            .basis()
+            .granting(move || grants.of_tagged(&key_principal, &tags)),
+        identity: Some(key_holder.identity.clone()),
         ..caller_limits::admit_as(app, parts, Ok(identity), api, action)?
     };
     if is_caller {
         return caller_limits::resolve_mounts(app, caller).await;
     }
     let subject = Subject::Other("an API that a key without the scope secrets does not open");
-    let denied = app
+    let error = app
         .operations
         .deny(&caller, action, subject, app.deadline())
         .await;
-    Err(match denied {
+    Err(match error {
         OperationError::Denied => CallerAdmissionError::KeyWithoutSecrets,
         // The denial could not be audited.
         error => CallerAdmissionError::Limited(error),
@@ -84,21 +86,21 @@ pub async fn admit(
 pub async fn find(
     app: &AppState,
     parts: &Parts,
-    presented: &[u8],
+    key: &[u8],
 ) -> Result<Option<KeyHolder>, CallerAdmissionError> {
     let deadline = app.deadline();
-    let known = app.leases.holder_here(presented, deadline).await;
-    if let Some(holder) = known.map_err(CallerAdmissionError::Limited)? {
-        return Ok(Some(holder));
+    let local_holder = app.leases.holder_here(key, deadline).await;
+    if let Some(key_holder) = local_holder.map_err(CallerAdmissionError::Limited)? {
+        return Ok(Some(key_holder));
     }
     let from = RequestContext::of(&parts.extensions).connection.remote.ip();
     app.guesses.allow(from).map_err(CallerAdmissionError::Limited)?;
-    let found = app.leases.tailnet_key(presented, from, deadline).await;
-    let found = found.map_err(CallerAdmissionError::Limited)?;
-    if found.is_none() {
+    let key_holder = app.leases.tailnet_key(key, from, deadline).await;
+    let key_holder = key_holder.map_err(CallerAdmissionError::Limited)?;
+    if key_holder.is_none() {
         app.guesses.count(from);
     }
-    Ok(found)
+    Ok(key_holder)
 }
 
 #[cfg(test)]
@@ -108,15 +110,15 @@ mod tests {
 
     #[test]
     fn the_bearer_token_is_extracted() {
-        let found = |credential: &'static str| {
+        let parse_bearer = |credential: &'static str| {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_static(credential))]);
             bearer(&headers).map(ToOwned::to_owned)
         };
-        assert_eq!(found("Bearer a.b.c").as_deref(), Some("a.b.c"));
-        assert_eq!(found("bearer  a.b.c ").as_deref(), Some("a.b.c"));
-        assert_eq!(found("Basic YTpi"), None);
-        assert_eq!(found("Bearer"), None);
-        assert_eq!(found("Bearer  "), None);
+        assert_eq!(parse_bearer("Bearer a.b.c").as_deref(), Some("a.b.c"));
+        assert_eq!(parse_bearer("bearer  a.b.c ").as_deref(), Some("a.b.c"));
+        assert_eq!(parse_bearer("Basic YTpi"), None);
+        assert_eq!(parse_bearer("Bearer"), None);
+        assert_eq!(parse_bearer("Bearer  "), None);
         assert_eq!(bearer(&HeaderMap::new()), None);
     }
 }

@@ -147,16 +147,16 @@ impl ApiResponse {
     }
 
     fn with_content_type(status: StatusCode, content_type: &'static str, content: ResponseBody) -> Self {
-        let mut answer = Self {
+        let mut response = Self {
             status,
             headers: HeaderMap::with_capacity(HEADER_CAPACITY),
             content,
             is_outage: false,
         };
-        answer
+        response
             .headers
             .insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-        answer
+        response
     }
 }
 

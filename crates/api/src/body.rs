@@ -22,18 +22,23 @@ impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<AppState>> for Bod
     type Rejection = Refusal;
 
     async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, Refusal> {
-        let (bytes, refusal) = (
+        let (bytes, error_type) = (
             read(app, RequestContext::of(request.extensions())).await?,
             PhantomData,
         );
-        Ok(Self { bytes, refusal })
+        Ok(Self {
+            bytes,
+            refusal: error_type,
+        })
     }
 }
 
 /// Reads a request's body.
-pub async fn read(app: &AppState, arrival: &RequestContext) -> Result<Zeroizing<Vec<u8>>, BodyError> {
+pub async fn read(app: &AppState, request_context: &RequestContext) -> Result<Zeroizing<Vec<u8>>, BodyError> {
     let limits = &app.limits;
-    arrival.read_body(limits.body_bytes, limits.body_timeout_ms).await
+    request_context
+        .read_body(limits.body_bytes, limits.body_timeout_ms)
+        .await
 }
 
 impl<Refusal> Deref for Body<Refusal> {

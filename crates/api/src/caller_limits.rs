@@ -54,14 +54,16 @@ pub async fn resolve_mounts(app: &AppState, mut caller: Caller) -> Result<Caller
         return Ok(caller);
     }
     let deadline = app.deadline();
-    let resolving = async {
+    let resolution = async {
         app.sealer.keyring_by(deadline).await?;
         app.cluster.read_barrier(deadline).await?;
         app.mounts.resolve_grants(&caller.grants, deadline).await
     };
     // Boxed, because few callers get here.
-    let resolved = Box::pin(resolving).await.map_err(CallerAdmissionError::Limited)?;
-    caller.grants = resolved;
+    let grants = Box::pin(resolution)
+        .await
+        .map_err(CallerAdmissionError::Limited)?;
+    caller.grants = grants;
     Ok(caller)
 }
 
@@ -88,27 +90,27 @@ pub fn admit_anonymous(
 pub fn admit_as(
     app: &AppState,
     parts: &Parts,
-    identified: Result<Identity, CallerAuthError>,
+    identity: Result<Identity, CallerAuthError>,
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    admit_with_shared_limits(app, parts, identified, None, api, action)
+    admit_with_shared_limits(app, parts, identity, None, api, action)
 }
 
 /// Like [`admit_as`], but the limits apply to `account`, so that one user's credentials share them.
 pub fn admit_with_shared_limits(
     app: &AppState,
     parts: &Parts,
-    identified: Result<Identity, CallerAuthError>,
+    identity: Result<Identity, CallerAuthError>,
     account: Option<Principal>,
     api: ApiKind,
     action: Action,
 ) -> Result<Caller, CallerAdmissionError> {
-    let arrival = RequestContext::of(&parts.extensions);
-    arrival.count_as(action_name(action));
-    let identity = identified.map_err(|reason| {
+    let request_context = RequestContext::of(&parts.extensions);
+    request_context.count_as(action_name(action));
+    let identity = identity.map_err(|reason| {
         conclave_service::metric_definitions::count_authentication_failure(&reason);
-        log_authentication_failure(arrival, &reason);
+        log_authentication_failure(request_context, &reason);
         CallerAdmissionError::Unidentified
     })?;
     let caller = Caller {
@@ -120,23 +122,25 @@ pub fn admit_with_shared_limits(
         decision: None,
         asked: None,
         identity: None,
-        remote: arrival.connection.remote,
+        remote: request_context.connection.remote,
         api,
-        request_id: arrival.request_id.clone(),
+        request_id: request_context.request_id.clone(),
     };
     let permit = app.operations.admit(&caller, action);
     let permit = permit.map_err(CallerAdmissionError::Limited)?;
     let slot = app.slots.take(&caller, permit);
-    arrival.hold_slot(slot.ok_or(CallerAdmissionError::Busy)?);
+    request_context.hold_slot(slot.ok_or(CallerAdmissionError::Busy)?);
     Ok(caller)
 }
 
-fn log_authentication_failure(arrival: &RequestContext, reason: &CallerAuthError) {
+fn log_authentication_failure(request_context: &RequestContext, reason: &CallerAuthError) {
     static REPORTS: LogThrottleByKind = LogThrottleByKind::new();
-    let (remote, request_id) = (&arrival.connection.remote, &arrival.request_id);
-    let what = "rejected an unauthenticated caller";
+    let (remote, request_id) = (&request_context.connection.remote, &request_context.request_id);
+    let message = "rejected an unauthenticated caller";
     match REPORTS.count(reason.kind(), Instant::now()) {
-        Some(refused) => tracing::warn!(target: LOG_TARGET, %remote, %request_id, %reason, refused, "{what}"),
-        None => tracing::debug!(target: LOG_TARGET, %remote, %request_id, %reason, "{what}"),
+        Some(rejection_count) => {
+            tracing::warn!(target: LOG_TARGET, %remote, %request_id, %reason, refused = rejection_count, "{message}")
+        }
+        None => tracing::debug!(target: LOG_TARGET, %remote, %request_id, %reason, "{message}"),
     }
 }

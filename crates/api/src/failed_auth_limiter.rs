@@ -23,14 +23,14 @@ const REPLICATION_WAIT: Duration = Duration::from_millis(100);
 /// own state: many clients can share the address of one that is misconfigured.
 pub async fn allow_lookup(
     app: &AppState,
-    presented: &[u8],
+    credential: &[u8],
     from: IpAddr,
     deadline: Instant,
 ) -> Result<(), OperationError> {
-    let Err(limited) = app.guesses.allow(from) else {
+    let Err(limit_error) = app.guesses.allow(from) else {
         return Ok(());
     };
-    let lease = LeaseId(app.sealer.keyring_by(deadline).await?.lease_id(presented));
+    let lease = LeaseId(app.sealer.keyring_by(deadline).await?.lease_id(credential));
     if is_valid_locally(app, lease)? {
         return Ok(());
     }
@@ -38,14 +38,14 @@ pub async fn allow_lookup(
     if is_valid_locally(app, lease)? {
         Ok(())
     } else {
-        Err(limited)
+        Err(limit_error)
     }
 }
 
 fn is_valid_locally(app: &AppState, lease: LeaseId) -> Result<bool, OperationError> {
     let view = app.cluster.view();
-    let found = view.lease(lease, view.time_ms())?;
-    Ok(found.is_some_and(|found| found.is_living))
+    let lease_state = view.lease(lease, view.time_ms())?;
+    Ok(lease_state.is_some_and(|lease_state| lease_state.is_living))
 }
 
 /// A leaky bucket of failed attempts for each [source](source_of).
@@ -89,8 +89,8 @@ impl FailedAuthLimiter {
 
     fn allow_at(&self, from: IpAddr, now: Instant) -> Result<(), OperationError> {
         let sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
-        let missed = sources.peek(&source_of(from));
-        let excess = missed.map_or(0.0, |missed| self.level(missed, now)) + 1.0 - self.per_s * Self::BURST_S;
+        let bucket = sources.peek(&source_of(from));
+        let excess = bucket.map_or(0.0, |bucket| self.level(bucket, now)) + 1.0 - self.per_s * Self::BURST_S;
         if excess > 0.0 {
             let retry_after = Duration::from_secs_f64((excess / self.per_s).ceil());
             return Err(OperationError::RateLimited { retry_after });
@@ -101,20 +101,20 @@ impl FailedAuthLimiter {
     fn count_at(&self, from: IpAddr, now: Instant) {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let source = source_of(from);
-        sources.make_room(&source, |missed| self.level(missed, now) <= 0.0);
-        let missed = sources.get_or_evict(source, || FailureBucket {
+        sources.make_room(&source, |bucket| self.level(bucket, now) <= 0.0);
+        let bucket = sources.get_or_evict(source, || FailureBucket {
             keys: 0.0,
             as_of: now,
         });
-        *missed = FailureBucket {
-            keys: self.level(missed, now) + 1.0,
+        *bucket = FailureBucket {
+            keys: self.level(bucket, now) + 1.0,
             as_of: now,
         };
     }
 
-    fn level(&self, missed: &FailureBucket, now: Instant) -> f64 {
-        let since_s = now.saturating_duration_since(missed.as_of).as_secs_f64();
-        (missed.keys - since_s * self.per_s).max(0.0)
+    fn level(&self, bucket: &FailureBucket, now: Instant) -> f64 {
+        let since_s = now.saturating_duration_since(bucket.as_of).as_secs_f64();
+        (bucket.keys - since_s * self.per_s).max(0.0)
     }
 }
 

@@ -59,8 +59,8 @@ impl MetricsRenderer {
         metrics::set_dropped_log_lines(telemetry::dropped_lines());
         metrics::set_stream_gauges(streams.count(), streams.lag_records());
         // Read errors are ignored here, because the node detects and reports corruption itself.
-        if let Ok(room) = AuditCapacity::of(&cluster.view()) {
-            metrics::set_audit_gauges(&room);
+        if let Ok(capacity) = AuditCapacity::of(&cluster.view()) {
+            metrics::set_audit_gauges(&capacity);
         }
         cluster.show_metrics();
         self.process.collect();

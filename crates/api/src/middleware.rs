@@ -98,20 +98,24 @@ impl Routes {
         T: 'static,
     {
         let label = path.split("/{").next().unwrap_or(path);
-        let asked = RouteLabels {
+        let labels = RouteLabels {
             api: self.api.as_str(),
             counted: Some(label.trim_end_matches('/')),
             action,
         };
-        let entering = MiddlewareSettings {
-            asked,
+        let settings = MiddlewareSettings {
+            asked: labels,
             refuse: self.refuse,
             by_any_name: action.is_none(),
         };
         let path = format!("{}{path}", self.prefix);
-        self.router = self
-            .router
-            .route(&path, any(GuardedHandler { entering, handler }));
+        self.router = self.router.route(
+            &path,
+            any(GuardedHandler {
+                entering: settings,
+                handler,
+            }),
+        );
         self
     }
 }
@@ -131,27 +135,27 @@ impl MiddlewareSettings {
         [ApiKind::Conclave.as_str(), ApiKind::Vault.as_str(), Self::NO_API].contains(&self.asked.api)
     }
 
-    /// Runs `answer` unless the server's request checks reject the request.
+    /// Runs `handler` unless the server's request checks reject the request.
     pub(super) fn run_guarded<F>(
         self,
         request: Request,
-        answer: impl FnOnce(Request) -> F,
+        handler: impl FnOnce(Request) -> F,
     ) -> GuardedFuture<F> {
-        let arrival = RequestContext::of(request.extensions()).clone();
-        arrival.set_route_labels(self.asked);
-        let checked = if arrival.is_from_console() && !self.is_open_to_console() {
+        let request_context = RequestContext::of(request.extensions()).clone();
+        request_context.set_route_labels(self.asked);
+        let guard_result = if request_context.is_from_console() && !self.is_open_to_console() {
             Err(RequestGuardError::ClosedToConsole)
         } else {
-            arrival.check_guard(self.by_any_name)
+            request_context.check_guard(self.by_any_name)
         };
-        let answer = match checked {
-            Ok(()) => Ok(answer(request)),
-            Err(refused) => Err(Some((self.refuse)(refused.status(), refused.message()))),
+        let inner = match guard_result {
+            Ok(()) => Ok(handler(request)),
+            Err(error) => Err(Some((self.refuse)(error.status(), error.message()))),
         };
         GuardedFuture {
-            arrival,
+            arrival: request_context,
             refuse: self.refuse,
-            answer,
+            answer: inner,
         }
     }
 }
@@ -174,14 +178,14 @@ impl<F: Future<Output = Response> + Unpin> Future for GuardedFuture<F> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
         let response = match &mut self.answer {
-            Ok(answering) => ready!(Pin::new(answering).poll(context)),
-            Err(refusal) => refusal
+            Ok(future) => ready!(Pin::new(future).poll(context)),
+            Err(rejection) => rejection
                 .take()
                 .expect("the future is not polled after completion")
                 .into_response(),
         };
         let bytes = response.body().size_hint().exact().unwrap_or(0);
-        let refused = match self.arrival.reserve_response_bytes(bytes as usize) {
+        let rejection = match self.arrival.reserve_response_bytes(bytes as usize) {
             Ok(()) => return Poll::Ready(response),
             Err(ResponseBudgetError::Now) => {
                 (self.refuse)(StatusCode::SERVICE_UNAVAILABLE, BUDGET_EXHAUSTED_MESSAGE)
@@ -191,6 +195,6 @@ impl<F: Future<Output = Response> + Unpin> Future for GuardedFuture<F> {
                 (self.refuse)(StatusCode::INTERNAL_SERVER_ERROR, RESPONSE_TOO_LARGE_MESSAGE)
             }
         };
-        Poll::Ready(refused.into_response())
+        Poll::Ready(rejection.into_response())
     }
 }

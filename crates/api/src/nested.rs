@@ -40,28 +40,28 @@ impl Service<Request> for NestedRouter {
     }
 
     fn call(&mut self, mut request: Request) -> Self::Future {
-        let asked = match request.method().as_str() {
+        let parameter = match request.method().as_str() {
             "LIST" => Some("list=true"),
             "SCAN" => Some("scan=true"),
             "HELP" => Some("help=1"),
             _ => None,
         };
-        if let Some(uri) = asked.and_then(|asked| prepend_query_parameter(request.uri(), asked)) {
+        if let Some(uri) = parameter.and_then(|parameter| prepend_query_parameter(request.uri(), parameter)) {
             *request.method_mut() = Method::GET;
             *request.uri_mut() = uri;
         }
-        let entering = MiddlewareSettings {
+        let settings = MiddlewareSettings {
             by_any_name: (self.is_by_any_name)(request.uri()),
             ..self.entering
         };
-        entering.run_guarded(request, &*self.respond).never_error()
+        settings.run_guarded(request, &*self.respond).never_error()
     }
 }
 
 /// Prepends a parameter to the URI's query. `None` if the URI would be too long.
-fn prepend_query_parameter(uri: &Uri, asked: &str) -> Option<Uri> {
+fn prepend_query_parameter(uri: &Uri, parameter: &str) -> Option<Uri> {
     let query = uri.query().map_or_else(String::new, |query| format!("&{query}"));
-    let path_and_query = format!("{}?{asked}{query}", uri.path());
+    let path_and_query = format!("{}?{parameter}{query}", uri.path());
     let mut parts = uri.clone().into_parts();
     parts.path_and_query = Some(PathAndQuery::try_from(path_and_query).ok()?);
     Uri::from_parts(parts).ok()
@@ -73,13 +73,13 @@ mod tests {
 
     #[test]
     fn rewriting_the_method_preserves_the_query() {
-        for (asked, arrives) in [
+        for (uri, arrives) in [
             ("/secret/metadata/a%2Fb", "/secret/metadata/a%2Fb?list=true"),
             ("/x?after=a&limit=1", "/x?list=true&after=a&limit=1"),
             ("https://node:8200/x", "https://node:8200/x?list=true"),
         ] {
             assert_eq!(
-                prepend_query_parameter(&asked.parse().unwrap(), "list=true").unwrap(),
+                prepend_query_parameter(&uri.parse().unwrap(), "list=true").unwrap(),
                 arrives
             );
         }

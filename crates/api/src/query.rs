@@ -34,7 +34,7 @@ impl Query {
     /// All values of a parameter.
     pub fn values(&self, name: &'static str) -> impl Iterator<Item = &str> {
         self.pairs()
-            .filter(move |(known, _)| *known == name)
+            .filter(move |(parameter, _)| *parameter == name)
             .map(|(_, value)| value)
     }
 

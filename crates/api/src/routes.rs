@@ -38,12 +38,12 @@ pub trait RouteError: IntoResponse + Clone + Send + Sync + 'static {
     /// The error for an unknown path.
     fn no_such_path() -> Self;
 
-    /// The error for an unsupported method. `allowed` is the value of the `Allow` header, which the router
+    /// The error for an unsupported method. `allowed_methods` is the value of the `Allow` header, which the router
     /// adds.
-    fn no_such_method(allowed: &str) -> Self;
+    fn no_such_method(allowed_methods: &str) -> Self;
 
     /// Renders this error for the given request.
-    fn answer(&self, about: &RequestInfo) -> ApiResponse;
+    fn answer(&self, request_info: &RequestInfo) -> ApiResponse;
 }
 
 /// The facts about a request that an error response may name.
@@ -83,9 +83,9 @@ macro_rules! methods {
 }
 
 impl<R: RouteError> Routes<R> {
-    pub const fn with_prefix(below: &'static str) -> Self {
+    pub const fn with_prefix(prefix: &'static str) -> Self {
         Self {
-            below,
+            below: prefix,
             paths: Vec::new(),
             refusal: PhantomData,
         }
@@ -99,10 +99,10 @@ impl<R: RouteError> Routes<R> {
         path: &'static str,
         add: impl FnOnce(MethodRouter<Arc<AppState>>) -> MethodRouter<Arc<AppState>>,
     ) -> Self {
-        match self.paths.iter_mut().find(|at| at.path == path) {
-            Some(at) => {
-                at.allowed = format!("{}, {method}", at.allowed);
-                at.methods = add(mem::take(&mut at.methods));
+        match self.paths.iter_mut().find(|handlers| handlers.path == path) {
+            Some(handlers) => {
+                handlers.allowed = format!("{}, {method}", handlers.allowed);
+                handlers.methods = add(mem::take(&mut handlers.methods));
             }
             None => self.paths.push(PathHandlers {
                 path,
@@ -121,18 +121,21 @@ impl<R: RouteError> Routes<R> {
 
 impl<R: RouteError> From<Routes<R>> for Router<Arc<AppState>> {
     fn from(routes: Routes<R>) -> Self {
-        let add = |router: Self, at: PathHandlers| {
-            let path = format!("{}{}", routes.below, at.path);
-            router.route(&path, allow_only_methods::<R>(&at.allowed, at.methods))
+        let add = |router: Self, handlers: PathHandlers| {
+            let path = format!("{}{}", routes.below, handlers.path);
+            router.route(
+                &path,
+                allow_only_methods::<R>(&handlers.allowed, handlers.methods),
+            )
         };
         routes.paths.into_iter().fold(Self::new(), add)
     }
 }
 
 /// Stores an error in an empty response. The route's wrapper renders it, with the request's details.
-pub fn defer_error(refusal: impl RouteError) -> Response {
+pub fn defer_error(error: impl RouteError) -> Response {
     let mut response = Response::default();
-    response.extensions_mut().insert(refusal);
+    response.extensions_mut().insert(error);
     response
 }
 
@@ -155,12 +158,12 @@ where
 /// Responds to other methods with 405 and `Allow`. HEAD is rejected too, because it would be audited as a
 /// read that returned nothing.
 fn allow_only_methods<R: RouteError>(
-    allowed: &str,
+    allowed_methods: &str,
     methods: MethodRouter<Arc<AppState>>,
 ) -> MethodRouter<Arc<AppState>> {
-    let header = HeaderValue::from_str(allowed).expect("HTTP method names are a valid header value");
-    let refusal = R::no_such_method(allowed);
-    let refuse = with_middleware::<R, _>(None, move || async move { ([(ALLOW, header)], refusal) });
+    let header = HeaderValue::from_str(allowed_methods).expect("HTTP method names are a valid header value");
+    let error = R::no_such_method(allowed_methods);
+    let refuse = with_middleware::<R, _>(None, move || async move { ([(ALLOW, header)], error) });
     methods.head(refuse.clone()).fallback(refuse)
 }
 
@@ -168,13 +171,13 @@ fn with_middleware<R: RouteError, H>(
     action: Option<Action>,
     handler: H,
 ) -> GuardedHandler<ErrorRenderer<R, H>> {
-    let asked = RouteLabels {
+    let labels = RouteLabels {
         api: R::API.as_str(),
         counted: None,
         action,
     };
-    let entering = MiddlewareSettings {
-        asked,
+    let settings = MiddlewareSettings {
+        asked: labels,
         refuse: R::at_entrance,
         by_any_name: false,
     };
@@ -183,7 +186,10 @@ fn with_middleware<R: RouteError, H>(
         action,
         refusal: PhantomData,
     };
-    GuardedHandler { entering, handler }
+    GuardedHandler {
+        entering: settings,
+        handler,
+    }
 }
 
 /// A handler wrapper that renders errors with the request's URI and action.
@@ -208,12 +214,12 @@ where
     type Future = RenderErrorFuture<R, H::Future>;
 
     fn call(self, request: Request, app: Arc<AppState>) -> Self::Future {
-        let about = RequestInfo {
+        let request_info = RequestInfo {
             action: self.action,
             uri: request.uri().clone(),
         };
         RenderErrorFuture {
-            about,
+            about: request_info,
             answering: self.handler.call(request, app),
             refusal: PhantomData,
         }
@@ -231,11 +237,13 @@ impl<R: RouteError, F: Future<Output = Response> + Unpin> Future for RenderError
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
         let mut response = ready!(Pin::new(&mut self.answering).poll(context));
-        let Some(refusal) = response.extensions_mut().remove::<R>() else {
+        let Some(error) = response.extensions_mut().remove::<R>() else {
             return Poll::Ready(response);
         };
-        let mut explained = refusal.answer(&self.about).into_response();
-        explained.headers_mut().extend(mem::take(response.headers_mut()));
-        Poll::Ready(explained)
+        let mut error_response = error.answer(&self.about).into_response();
+        error_response
+            .headers_mut()
+            .extend(mem::take(response.headers_mut()));
+        Poll::Ready(error_response)
     }
 }

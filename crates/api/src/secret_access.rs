@@ -69,12 +69,12 @@ pub trait PolicyAccess: Send + Sync {
 /// Builds a holder's rows: one for each secret, rule and condition.
 pub fn access_rows(
     kind: HolderKind,
-    who: &str,
+    principal_name: &str,
     description: &str,
-    allowed: Vec<AllowedAccess>,
+    accesses: Vec<AllowedAccess>,
 ) -> Vec<AccessRow> {
     let mut rows: Vec<AccessRow> = Vec::new();
-    for access in allowed {
+    for access in accesses {
         let condition = access.conditions.join("; ");
         let is_same = |row: &&mut AccessRow| {
             row.path == access.path && row.rule == access.rule && row.condition == condition
@@ -86,7 +86,7 @@ pub fn access_rows(
             continue;
         }
         let mut row = AccessRow::default();
-        (row.kind, row.who, row.description) = (kind, who.to_owned(), description.to_owned());
+        (row.kind, row.who, row.description) = (kind, principal_name.to_owned(), description.to_owned());
         (row.path, row.rule, row.condition) = (access.path, access.rule, condition);
         row.permissions.push(access.permission);
         rows.push(row);
@@ -95,9 +95,9 @@ pub fn access_rows(
 }
 
 /// Adds a condition to each of these permissions.
-pub fn with_condition(mut allowed: Vec<AllowedAccess>, condition: &str) -> Vec<AllowedAccess> {
-    for access in &mut allowed {
+pub fn with_condition(mut accesses: Vec<AllowedAccess>, condition: &str) -> Vec<AllowedAccess> {
+    for access in &mut accesses {
         access.conditions.push(condition.to_owned());
     }
-    allowed
+    accesses
 }

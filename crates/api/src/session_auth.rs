@@ -72,20 +72,20 @@ pub async fn find(
     parts: &Parts,
     deadline: Instant,
 ) -> Result<Option<Lease<BrowserSession>>, OperationError> {
-    let arrival = RequestContext::of(&parts.extensions);
-    let Some(presented) = presented_bearer(&parts.headers).filter(|_| arrival.is_from_console()) else {
+    let request_context = RequestContext::of(&parts.extensions);
+    let Some(bearer) = presented_bearer(&parts.headers).filter(|_| request_context.is_from_console()) else {
         return Ok(None);
     };
-    let from = arrival.connection.remote.ip();
-    failed_auth_limiter::allow_lookup(app, presented.as_bytes(), from, deadline).await?;
-    let found = app
+    let from = request_context.connection.remote.ip();
+    failed_auth_limiter::allow_lookup(app, bearer.as_bytes(), from, deadline).await?;
+    let session = app
         .leases
-        .presented_session(presented.as_bytes(), from, deadline)
+        .presented_session(bearer.as_bytes(), from, deadline)
         .await?;
-    if found.is_none() {
+    if session.is_none() {
         app.guesses.count(from);
     }
-    Ok(found)
+    Ok(session)
 }
 
 fn presented_bearer(headers: &HeaderMap) -> Option<Zeroizing<String>> {

@@ -211,11 +211,11 @@ pub fn is_presented(app: &AppState, parts: &Parts) -> bool {
     }
     let is_token = |bearer: &str| {
         let connection = &RequestContext::of(&parts.extensions).connection;
-        let as_dev_root = || {
+        let identify_dev_root = || {
             app.identifier
                 .identify_by_token(connection, Some(bearer.as_bytes()))
         };
-        bearer.starts_with(Token::PREFIX) || as_dev_root().is_ok()
+        bearer.starts_with(Token::PREFIX) || identify_dev_root().is_ok()
     };
     token_header(parts).is_some() || api_key_auth::bearer(&parts.headers).is_some_and(is_token)
 }
@@ -228,7 +228,7 @@ pub fn admit<'a>(
     action: Action,
     scope: TokenScope,
 ) -> BoxFuture<'a, Result<(Caller, Credential), TokenError>> {
-    match token_header(parts).filter(|presented| api_key_auth::has_key_prefix(presented)) {
+    match token_header(parts).filter(|token| api_key_auth::has_key_prefix(token)) {
         Some(key) => Box::pin(async move {
             let caller = api_key_auth::admit(app, parts, key, api, action).await;
             Ok((caller.map_err(TokenError::NotAdmitted)?, Credential::default()))

@@ -131,14 +131,14 @@ impl InFlightGuard {
 impl TrackedBody {
     /// Wraps a request's response body; the request ends when it is dropped. A streamed body releases the
     /// request's slot immediately, because the limit on open streams bounds it instead.
-    pub(super) fn new(mut busy: InFlightGuard, arrival: Arc<RequestContext>, body: Body) -> Self {
+    pub(super) fn new(mut busy: InFlightGuard, request_context: Arc<RequestContext>, body: Body) -> Self {
         let span = if hyper::body::Body::size_hint(&body).exact().is_none() {
-            arrival.release_slot();
-            arrival.span.clone()
+            request_context.release_slot();
+            request_context.span.clone()
         } else {
             Span::none()
         };
-        busy.arrival = Some(arrival);
+        busy.arrival = Some(request_context);
         let busy = Arc::new(busy);
         Self {
             body,
@@ -179,18 +179,18 @@ impl hyper::body::Body for TrackedBody {
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let answer = self.get_mut();
-        let _entered = answer.span.enter();
+        let this = self.get_mut();
+        let _span_guard = this.span.enter();
         // The first chunk counts as unsent from when the response was created, each later one from when it is
         // produced.
-        let has_begun = mem::replace(&mut answer.has_begun, true);
-        let waiting = answer.waiting.take().filter(|_| !has_begun);
-        let Some(part) = ready!(Pin::new(&mut answer.body).poll_frame(context)?) else {
+        let has_begun = mem::replace(&mut this.has_begun, true);
+        let unsent_guard = this.waiting.take().filter(|_| !has_begun);
+        let Some(part) = ready!(Pin::new(&mut this.body).poll_frame(context)?) else {
             return Poll::Ready(None);
         };
-        let waiting = waiting.unwrap_or_else(|| UnsentGuard::new(&answer.busy));
-        answer.waiting = Some(waiting.clone());
-        Poll::Ready(Some(Ok(part.map_data(|bytes| waiting.attach_to(bytes)))))
+        let unsent_guard = unsent_guard.unwrap_or_else(|| UnsentGuard::new(&this.busy));
+        this.waiting = Some(unsent_guard.clone());
+        Poll::Ready(Some(Ok(part.map_data(|bytes| unsent_guard.attach_to(bytes)))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -219,6 +219,6 @@ impl Drop for InFlightGuard {
 impl Drop for UnsentGuard {
     fn drop(&mut self) {
         let mut state = self.busy.activity.state();
-        state.unsent.retain(|(unsent, _)| *unsent != self.number);
+        state.unsent.retain(|(number, _)| *number != self.number);
     }
 }

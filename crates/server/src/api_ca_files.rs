@@ -32,17 +32,14 @@ impl ApiCaFiles {
         let chain = pem::certificates(&self.certificate).ok()?;
         let last = chain.last()?;
         let nodes = pem::certificates(&self.node_authority).unwrap_or_default();
-        let found = if nodes
-            .iter()
-            .any(|authority| has_signed(authority, last) || authority == last)
-        {
+        let cas = if nodes.iter().any(|ca| has_signed(ca, last) || ca == last) {
             nodes
         } else if chain.len() > 1 && has_signed(last, last) {
             vec![last.clone()]
         } else {
             return None;
         };
-        Some(found.iter().map(|found| certificate_pem(found)).collect())
+        Some(cas.iter().map(|ca| certificate_pem(ca)).collect())
     }
 
     #[doc(hidden)]
@@ -52,13 +49,13 @@ impl ApiCaFiles {
     }
 }
 
-fn has_signed(authority: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
-    let parsed = |der| X509Certificate::from_der(der).map(|(_, parsed)| parsed);
-    let (Ok(authority), Ok(certificate)) = (parsed(authority), parsed(certificate)) else {
+fn has_signed(ca: &CertificateDer<'_>, certificate: &CertificateDer<'_>) -> bool {
+    let parse = |der| X509Certificate::from_der(der).map(|(_, certificate)| certificate);
+    let (Ok(ca), Ok(certificate)) = (parse(ca), parse(certificate)) else {
         return false;
     };
-    certificate.issuer().as_raw() == authority.subject().as_raw()
-        && certificate.verify_signature(Some(authority.public_key())).is_ok()
+    certificate.issuer().as_raw() == ca.subject().as_raw()
+        && certificate.verify_signature(Some(ca.public_key())).is_ok()
 }
 
 #[cfg(test)]
@@ -86,15 +83,15 @@ mod tests {
             certificate: certificate.clone(),
             node_authority,
         };
-        let told = |api: String| {
+        let ca_pem_for = |api: String| {
             fs::write(&certificate, api).unwrap();
             authorities.to_pem().map(|pem| pem.replace('\r', ""))
         };
         let bundle = bundle.replace('\r', "");
-        assert_eq!(told(issue(&old)).as_deref(), Some(&*bundle));
-        assert_eq!(told(issue(&new)).as_deref(), Some(&*bundle));
-        assert_eq!(told(issue(&other)), None);
+        assert_eq!(ca_pem_for(issue(&old)).as_deref(), Some(&*bundle));
+        assert_eq!(ca_pem_for(issue(&new)).as_deref(), Some(&*bundle));
+        assert_eq!(ca_pem_for(issue(&other)), None);
         let chain = format!("{}{}", issue(&other), other.certificate_pem());
-        assert_eq!(told(chain), Some(other.certificate_pem().replace('\r', "")));
+        assert_eq!(ca_pem_for(chain), Some(other.certificate_pem().replace('\r', "")));
     }
 }

@@ -53,15 +53,15 @@ pub(super) async fn serve(
     remote: SocketAddr,
     requests: Arc<Requests>,
     limits: ListenerLimits,
-    ending: CloseTriggers,
+    triggers: CloseTriggers,
 ) {
-    let client = ending.tls.handshake(&ending.in_use);
-    let config = ending.in_use.config(client.clone());
-    let handshaking = timeout(limits.handshake_timeout, handshake(stream, config));
+    let client = triggers.tls.handshake(&triggers.in_use);
+    let config = triggers.in_use.config(client.clone());
+    let tls_handshake = timeout(limits.handshake_timeout, handshake(stream, config));
     let stream = tokio::select! {
         biased;
-        () = ending.gracefully.cancelled() => return,
-        stream = handshaking => match stream {
+        () = triggers.gracefully.cancelled() => return,
+        stream = tls_handshake => match stream {
             Ok(Ok(stream)) => stream,
             Ok(Err(error)) => return log_rejected_connection(remote, &describe_io_error(&error)),
             Err(_) => return log_rejected_connection(remote, "the TLS handshake timed out"),
@@ -79,9 +79,9 @@ pub(super) async fn serve(
         Instant::now() + rest.unwrap_or_default().min(LIFETIME_MAX)
     });
     // Anyone can present a device certificate, because it is verified per request and not in the handshake.
-    let vouched_for = certificate.filter(|certificate| !certificate.is_device());
-    let shown = vouched_for.map(|certificate| {
-        ending.tls.certificates.in_use(
+    let trusted_certificate = certificate.filter(|certificate| !certificate.is_device());
+    let usage = trusted_certificate.map(|certificate| {
+        triggers.tls.certificates.in_use(
             certificate.fingerprint,
             certificate.principal.to_string(),
             CertificatePresenter::Client(remote.ip().to_canonical().to_string()),
@@ -89,12 +89,12 @@ pub(super) async fn serve(
         )
     });
     let client_refused = async {
-        match &shown {
-            Some(shown) => {
+        match &usage {
+            Some(usage) => {
                 let chain = &identity.for_logins;
-                ending
+                triggers
                     .tls
-                    .client_rejected(ending.in_use.clone(), chain, shown)
+                    .client_rejected(triggers.in_use.clone(), chain, usage)
                     .await
             }
             None => std::future::pending().await,
@@ -107,7 +107,7 @@ pub(super) async fn serve(
     if unconstrained(&mut client_refused).now_or_never().is_some() {
         return log_rejected_connection(remote, CLIENT_REJECTED_REASON);
     }
-    let expired = async {
+    let expiry_signal = async {
         match expires {
             Some(expires) => sleep_until(expires).await,
             None => std::future::pending().await,
@@ -115,19 +115,19 @@ pub(super) async fn serve(
         Signal::End
     };
     let activity = Activity::new();
-    let replaced = async {
-        ending.in_use.replaced.cancelled().await;
+    let reload_signal = async {
+        triggers.in_use.replaced.cancelled().await;
         // Clients do not retry the first request of a connection, so it must not be closed as idle.
         let _ = timeout(limits.shutdown_grace, activity.first_request()).await;
         Signal::End
     };
     let signals = Signals::from_iter([
-        ending.gracefully.cancelled().map(|()| Signal::End).boxed(),
-        replaced.boxed(),
-        expired.boxed(),
+        triggers.gracefully.cancelled().map(|()| Signal::End).boxed(),
+        reload_signal.boxed(),
+        expiry_signal.boxed(),
         client_refused,
     ]);
-    let answer = {
+    let handler = {
         let (activity, identity) = (activity.clone(), identity.clone());
         move |request: Request<Incoming>| {
             let (requests, identity, busy) = (requests.clone(), identity.clone(), activity.begin());
@@ -144,7 +144,7 @@ pub(super) async fn serve(
             .max_concurrent_streams(MAX_STREAMS)
             .keep_alive_interval(Some(limits.header_timeout))
             .keep_alive_timeout(limits.header_timeout);
-        let connection = pin!(builder.serve_connection(io, service_fn(answer)));
+        let connection = pin!(builder.serve_connection(io, service_fn(handler)));
         drive(connection, &wakes, remote, &activity, &limits, signals).await;
     } else {
         let mut builder = hyper::server::conn::http1::Builder::new();
@@ -153,10 +153,10 @@ pub(super) async fn serve(
             .header_read_timeout(limits.header_timeout)
             .max_buf_size(limits.header_bytes)
             .half_close(false);
-        let of_connection = wakes.clone();
+        let connection_wakers = wakes.clone();
         let service = service_fn(move |request| {
-            let (wakes, answering) = (of_connection.clone(), answer(request));
-            async move { wakes.request(answering).await }
+            let (wakes, response_future) = (connection_wakers.clone(), handler(request));
+            async move { wakes.request(response_future).await }
         });
         let mut connection = builder.serve_connection(io, service);
         let error = drive(
@@ -173,13 +173,13 @@ pub(super) async fn serve(
             if !parts.read_buf.is_empty() {
                 let text = "the request's headers took too long\n";
                 let stream = parts.io.into_inner();
-                let told = send_raw_error(stream, &parts.read_buf, "408 Request Timeout", text);
-                let _ = timeout(CLOSE_TIMEOUT, told).await;
+                let error_write = send_raw_error(stream, &parts.read_buf, "408 Request Timeout", text);
+                let _ = timeout(CLOSE_TIMEOUT, error_write).await;
             }
         } else if activity.has_unread_body() && activity.unsent_since().is_none() {
             let (socket, _) = connection.into_parts().io.into_inner().into_inner();
-            let lingering = ending.gracefully.run_until_cancelled(linger(socket));
-            let _ = timeout(LINGER_TIMEOUT, lingering).await;
+            let linger_future = triggers.gracefully.run_until_cancelled(linger(socket));
+            let _ = timeout(LINGER_TIMEOUT, linger_future).await;
         }
     }
 }
@@ -235,15 +235,15 @@ async fn send_raw_error(
     status: &str,
     text: &str,
 ) -> io::Result<()> {
-    let mut answer = format!(
+    let mut response = format!(
         "HTTP/1.1 {status}\r\nContent-Type: text/plain; charset=utf-8\r\n\
          Content-Length: {}\r\nConnection: close\r\n\r\n",
         text.len()
     );
     if !request.starts_with(HEAD) {
-        answer.push_str(text);
+        response.push_str(text);
     }
-    stream.write_all(answer.as_bytes()).await?;
+    stream.write_all(response.as_bytes()).await?;
     stream.shutdown().await?;
     // Closing with unread bytes would reset the connection, and the response might be lost.
     tokio::io::copy(&mut stream, &mut tokio::io::sink()).await?;
@@ -254,8 +254,8 @@ fn log_rejected_connection(remote: SocketAddr, reason: &str) {
     static REPORTS: LogThrottle = LogThrottle::new();
     conclave_service::metric_definitions::count_rejected_connection();
     match REPORTS.count(Instant::now()) {
-        Some(refused) => {
-            tracing::info!(target: LOG_TARGET, %remote, reason, refused, "a connection was refused")
+        Some(rejection_count) => {
+            tracing::info!(target: LOG_TARGET, %remote, reason, refused = rejection_count, "a connection was refused")
         }
         None => tracing::debug!(target: LOG_TARGET, %remote, reason, "a connection was refused"),
     }
@@ -263,10 +263,10 @@ fn log_rejected_connection(remote: SocketAddr, reason: &str) {
 
 fn log_stalled_reader(remote: SocketAddr) {
     static REPORTS: LogThrottle = LogThrottle::new();
-    let what = "closed a connection whose peer does not read its responses";
+    let message = "closed a connection whose peer does not read its responses";
     match REPORTS.count(Instant::now()) {
-        Some(closed) => tracing::info!(target: LOG_TARGET, %remote, closed, "{what}"),
-        None => tracing::debug!(target: LOG_TARGET, %remote, "{what}"),
+        Some(closed_count) => tracing::info!(target: LOG_TARGET, %remote, closed = closed_count, "{message}"),
+        None => tracing::debug!(target: LOG_TARGET, %remote, "{message}"),
     }
 }
 
@@ -283,31 +283,31 @@ async fn drive<C: GracefulConnection>(
     limits: &ListenerLimits,
     mut signals: Signals<'_>,
 ) -> Option<C::Error> {
-    let mut closed_by: Option<Instant> = None;
+    let mut close_deadline: Option<Instant> = None;
     let mut has_to_end = false;
     let longest_pause = limits.header_timeout.min(limits.send_timeout);
     loop {
         let now = Instant::now();
-        let sent_by = activity.unsent_since().map(|since| since + limits.send_timeout);
-        if sent_by.is_some_and(|by| by <= now) {
+        let send_deadline = activity.unsent_since().map(|since| since + limits.send_timeout);
+        if send_deadline.is_some_and(|deadline| deadline <= now) {
             log_stalled_reader(remote);
             return None;
         }
-        if closed_by.is_some_and(|by| by <= now) {
+        if close_deadline.is_some_and(|deadline| deadline <= now) {
             return None;
         }
-        let idle_by = activity.idle_since().map(|since| since + limits.header_timeout);
-        let must_end = has_to_end || idle_by.is_some_and(|by| by <= now);
-        if must_end && closed_by.is_none() {
+        let idle_deadline = activity.idle_since().map(|since| since + limits.header_timeout);
+        let must_end = has_to_end || idle_deadline.is_some_and(|deadline| deadline <= now);
+        if must_end && close_deadline.is_none() {
             connection.as_mut().graceful_shutdown();
-            closed_by = Some(now + limits.shutdown_grace);
+            close_deadline = Some(now + limits.shutdown_grace);
         }
-        let next_look = match closed_by {
-            Some(by) => Some(by),
-            None => idle_by,
+        let next_check = match close_deadline {
+            Some(deadline) => Some(deadline),
+            None => idle_deadline,
         };
-        let next_look = [next_look, sent_by, Some(now + longest_pause)];
-        let next_look = next_look
+        let next_check = [next_check, send_deadline, Some(now + longest_pause)];
+        let next_check = next_check
             .into_iter()
             .flatten()
             .min()
@@ -316,7 +316,7 @@ async fn drive<C: GracefulConnection>(
             tokio::select! {
                 biased;
                 Some(signal) = signals.next() => Some(signal),
-                () = sleep_until(next_look) => None,
+                () = sleep_until(next_check) => None,
             }
         };
         let signal = tokio::select! {
@@ -331,11 +331,11 @@ async fn drive<C: GracefulConnection>(
             Some(Signal::End) => has_to_end = true,
             Some(Signal::ClientRefused) => {
                 log_rejected_connection(remote, CLIENT_REJECTED_REASON);
-                if closed_by.is_none() {
+                if close_deadline.is_none() {
                     connection.as_mut().graceful_shutdown();
                 }
-                let by = Instant::now() + CLOSE_TIMEOUT;
-                closed_by = Some(closed_by.map_or(by, |earlier| earlier.min(by)));
+                let deadline = Instant::now() + CLOSE_TIMEOUT;
+                close_deadline = Some(close_deadline.map_or(deadline, |earlier| earlier.min(deadline)));
             }
         }
     }

@@ -65,8 +65,8 @@ fn is_allowed_host(host: &[u8]) -> bool {
     let without_port = host.trim_end_matches(|c: char| c.is_ascii_digit());
     let names = [host.as_str(), without_port.strip_suffix(':').unwrap_or(&host)];
     names.iter().any(|name| {
-        let unbracketed = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
-        let name = unbracketed.unwrap_or(name);
+        let inside_brackets = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
+        let name = inside_brackets.unwrap_or(name);
         let bare = name.strip_suffix('.').unwrap_or(name);
         let pod = bare.strip_suffix(".pods.example");
         let address = bare

@@ -53,14 +53,14 @@ impl Listener {
     }
 
     /// Serves `router` until `stop` is cancelled, then gives open connections the shutdown grace period.
-    pub async fn serve(self, router: Router, entrance: RequestGuard, stop: CancellationToken) {
+    pub async fn serve(self, router: Router, guard: RequestGuard, stop: CancellationToken) {
         let Self {
             socket,
             tls,
             limits,
             serves_console,
         } = self;
-        let requests = Requests::new(router, entrance, serves_console, tls.clone());
+        let requests = Requests::new(router, guard, serves_console, tls.clone());
         let slots = Arc::new(Semaphore::new(limits.connections));
         let sources = SourceLimits::new(limits.connections_per_source);
         let failures = LogThrottle::new();
@@ -68,7 +68,7 @@ impl Listener {
         let abandon = CancellationToken::new();
         loop {
             // Beyond the limit connections wait in the kernel's queue.
-            let accepted = async {
+            let accept = async {
                 let slot = slots
                     .clone()
                     .acquire_owned()
@@ -76,13 +76,13 @@ impl Listener {
                     .expect("the semaphore is never closed");
                 (slot, socket.accept().await)
             };
-            let (slot, accepted) = tokio::select! {
+            let (slot, accept_result) = tokio::select! {
                 biased;
                 () = stop.cancelled() => break,
-                accepted = accepted => accepted,
+                slot_and_result = accept => slot_and_result,
             };
-            let (stream, remote) = match accepted {
-                Ok(accepted) => accepted,
+            let (stream, remote) = match accept_result {
+                Ok(connection) => connection,
                 Err(error) => {
                     // Most likely the process is out of file descriptors. Wait for some to be closed.
                     if let Some(times) = failures.count(Instant::now()) {
@@ -96,11 +96,11 @@ impl Listener {
                 Ok(share) => share,
                 Err(SourceLimitError { to_report }) => {
                     conclave_service::metric_definitions::count_rejected_connection();
-                    if let Some(refused) = to_report {
+                    if let Some(rejection_count) = to_report {
                         tracing::warn!(
                             target: LOG_TARGET,
                             source = %remote.ip(),
-                            refused,
+                            refused = rejection_count,
                             "closing new connections from a source that has reached \
                              limits.connections_per_source ({})",
                             sources.limit()
@@ -109,21 +109,21 @@ impl Listener {
                     continue;
                 }
             };
-            let ending = connection::CloseTriggers {
+            let triggers = connection::CloseTriggers {
                 gracefully: stop.clone(),
                 in_use: tls.current(),
                 tls: tls.clone(),
             };
-            let serving = connection::serve(stream, remote, requests.clone(), limits, ending);
+            let connection_future = connection::serve(stream, remote, requests.clone(), limits, triggers);
             let abandon = abandon.clone();
             connections.spawn(async move {
                 let open = conclave_service::metric_definitions::OpenConnection::count();
                 // In a `FuturesUnordered`, the token is polled only when it is woken, not on every request.
-                let mut abandoned = FuturesUnordered::from_iter([abandon.cancelled()]);
+                let mut abandon_signal = FuturesUnordered::from_iter([abandon.cancelled()]);
                 tokio::select! {
                     biased;
-                    () = serving => {}
-                    Some(()) = abandoned.next() => {}
+                    () = connection_future => {}
+                    Some(()) = abandon_signal.next() => {}
                 }
                 drop((slot, share, open));
             });
@@ -323,8 +323,8 @@ mod tests {
             stream
                 .write_all(b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n")
                 .await?;
-            let answer = read_to_end(&mut stream).await?;
-            let (_, body) = answer
+            let response = read_to_end(&mut stream).await?;
+            let (_, body) = response
                 .split_once("\r\n\r\n")
                 .ok_or(io::ErrorKind::UnexpectedEof)?;
             Ok(body.to_owned())
@@ -332,9 +332,9 @@ mod tests {
     }
 
     async fn read_to_end(stream: &mut (impl AsyncReadExt + Unpin)) -> io::Result<String> {
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        Ok(String::from_utf8_lossy(&answer).into_owned())
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        Ok(String::from_utf8_lossy(&response).into_owned())
     }
 
     #[tokio::test]
@@ -375,10 +375,10 @@ mod tests {
             .await
             .unwrap();
         stream.shutdown().await.unwrap();
-        let answer = read_to_end(&mut stream).await.unwrap();
+        let response = read_to_end(&mut stream).await.unwrap();
         assert!(
-            answer.starts_with("HTTP/1.1 400 ") && answer.contains("use https://"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 400 ") && response.contains("use https://"),
+            "{response}"
         );
         assert_eq!(server.request_caller_name(None).await.unwrap(), "nobody");
     }
@@ -400,26 +400,27 @@ mod tests {
             ..limits()
         })
         .await;
-        let mut answer = String::new();
+        let mut response = String::new();
         for _ in 0..100 {
             // On a busy host even the handshake may time out, as a silent peer's does.
             let Ok(mut half) = server.connect(None, b"http/1.1").await else {
                 continue;
             };
             let _ = half.write_all(b"GET / HTTP/1.1\r\nhost:").await;
-            answer = read_to_end(&mut half).await.unwrap_or_default();
-            if !answer.is_empty() {
+            response = read_to_end(&mut half).await.unwrap_or_default();
+            if !response.is_empty() {
                 break;
             }
         }
         assert!(
-            answer.starts_with("HTTP/1.1 408 ") && answer.ends_with("the request's headers took too long\n"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 408 ")
+                && response.ends_with("the request's headers took too long\n"),
+            "{response}"
         );
         for protocol in [&b"http/1.1"[..], b"h2"] {
             let mut idle = server.connect(None, protocol).await.unwrap();
-            let said = read_to_end(&mut idle).await.unwrap_or_default();
-            assert!(!said.contains("408"), "no request was sent: {said}");
+            let response = read_to_end(&mut idle).await.unwrap_or_default();
+            assert!(!response.contains("408"), "no request was sent: {response}");
         }
         assert_eq!(server.handler.handled.load(Ordering::SeqCst), 0);
     }
@@ -467,10 +468,10 @@ mod tests {
         server.stop.cancel();
         let _ = read_to_end(&mut idle).await;
         server.handler.go.notify_one();
-        let answer = read_to_end(&mut stream).await.unwrap();
+        let response = read_to_end(&mut stream).await.unwrap();
         assert!(
-            answer.starts_with("HTTP/1.1 200") && answer.ends_with("nobody"),
-            "{answer}"
+            response.starts_with("HTTP/1.1 200") && response.ends_with("nobody"),
+            "{response}"
         );
         server.serving.await.unwrap();
         assert!(TcpStream::connect(server.address).await.is_err());
@@ -586,16 +587,16 @@ mod tests {
             ..limits()
         })
         .await;
-        let (answer, _connection) = large_http_2(&server).await;
+        let (response, _connection) = large_http_2(&server).await;
         assert_eq!(Arc::strong_count(&server.handler.large), 2);
         // The stream is reset.
-        drop(answer);
+        drop(response);
         timeout(HANG_TIMEOUT, wait_until_responses_dropped(&server))
             .await
             .unwrap();
 
-        let (answer, _connection) = large_http_2(&server).await;
-        let whole = http_body_util::BodyExt::collect(answer.into_body())
+        let (response, _connection) = large_http_2(&server).await;
+        let whole = http_body_util::BodyExt::collect(response.into_body())
             .await
             .unwrap();
         assert_eq!(whole.to_bytes().len(), 32 << 20);
@@ -612,7 +613,7 @@ mod tests {
             ..limits()
         })
         .await;
-        let (_answer, connection) = large_http_2(&server).await;
+        let (_response, connection) = large_http_2(&server).await;
         timeout(HANG_TIMEOUT, wait_until_responses_dropped(&server))
             .await
             .unwrap();
@@ -705,13 +706,13 @@ mod tests {
         for protocol in [&b"http/1.1"[..], b"h2"] {
             for (client, connections) in [(&stolen, &mut ended), (&other, &mut stays)] {
                 let mut stream = server.connect(Some(client), protocol).await.unwrap();
-                let (first, answer) = if protocol == b"h2" {
+                let (first, response_bytes) = if protocol == b"h2" {
                     (HTTP_2_PREFACE, 9)
                 } else {
                     (&b"GET / HTTP/1.1\r\nhost: x\r\n\r\n"[..], 12)
                 };
                 stream.write_all(first).await.unwrap();
-                stream.read_exact(&mut vec![0; answer]).await.unwrap();
+                stream.read_exact(&mut vec![0; response_bytes]).await.unwrap();
                 connections.push(stream);
             }
         }

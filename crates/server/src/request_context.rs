@@ -87,7 +87,7 @@ pub enum BodyError {
 impl RequestContext {
     pub(super) fn new(
         connection: Arc<ConnectionIdentity>,
-        entrance: GuardResults,
+        guard_results: GuardResults,
         headers: &HeaderMap,
         body: Body,
     ) -> Arc<Self> {
@@ -96,7 +96,7 @@ impl RequestContext {
             connection,
             span: request_span(&request_id),
             request_id,
-            entrance,
+            entrance: guard_results,
             asks_first: headers.contains_key(EXPECT),
             is_reading: AtomicBool::new(false),
             state: Mutex::new(State {
@@ -114,9 +114,9 @@ impl RequestContext {
             .expect("the server adds a context to every request")
     }
 
-    /// Fails if the `Host` or `Origin` check failed. With `by_any_name`, any `Host` is accepted.
-    pub fn check_guard(&self, by_any_name: bool) -> Result<(), RequestGuardError> {
-        if by_any_name {
+    /// Fails if the `Host` or `Origin` check failed. With `allows_any_host`, any `Host` is accepted.
+    pub fn check_guard(&self, allows_any_host: bool) -> Result<(), RequestGuardError> {
+        if allows_any_host {
             self.entrance.page
         } else {
             self.entrance.host.and(self.entrance.page)
@@ -134,13 +134,13 @@ impl RequestContext {
     }
 
     /// Sets the route's labels.
-    pub fn set_route_labels(&self, asked: RouteLabels) {
-        self.state().asked = asked;
+    pub fn set_route_labels(&self, labels: RouteLabels) {
+        self.state().asked = labels;
     }
 
     /// Sets the `action` label for metrics, unless the route already has.
-    pub fn count_as(&self, counted: &'static str) {
-        self.state().asked.counted.get_or_insert(counted);
+    pub fn count_as(&self, label: &'static str) {
+        self.state().asked.counted.get_or_insert(label);
     }
 
     /// The route's labels.
@@ -183,21 +183,21 @@ impl RequestContext {
             return Ok(Zeroizing::default());
         };
         let read = {
-            let mut reading = pin!(read_to_limit(&mut body, limit_bytes));
+            let mut read_future = pin!(read_to_limit(&mut body, limit_bytes));
             self.is_reading.store(true, Ordering::Relaxed);
-            let read = match poll_twice(reading.as_mut()).await {
+            let read = match poll_twice(read_future.as_mut()).await {
                 Some(read) => Ok(read),
-                None => timeout(Duration::from_millis(limit_ms), reading).await,
+                None => timeout(Duration::from_millis(limit_ms), read_future).await,
             };
             self.is_reading.store(false, Ordering::Relaxed);
             read.unwrap_or(Err(BodyError::TooSlow { limit_ms }))
         };
-        let whole = read.inspect_err(|_| self.state().body = Some(body))?;
-        let delay = self.charge_body(whole.len());
+        let buffer = read.inspect_err(|_| self.state().body = Some(body))?;
+        let delay = self.charge_body(buffer.len());
         if !delay.is_zero() {
             sleep(delay).await;
         }
-        Ok(whole)
+        Ok(buffer)
     }
 
     fn charge_body(&self, body_bytes: usize) -> Duration {
@@ -219,19 +219,19 @@ impl RequestContext {
         if self.asks_first || body.size_hint().lower() > DISCARD_BYTES_MAX as u64 {
             return false;
         }
-        let reading = async {
-            let mut left_bytes = DISCARD_BYTES_MAX;
+        let discard = async {
+            let mut remaining_bytes = DISCARD_BYTES_MAX;
             while let Some(Ok(frame)) = body.frame().await {
                 let bytes = frame.data_ref().map_or(0, Bytes::len);
-                let Some(left) = left_bytes.checked_sub(bytes) else {
+                let Some(remainder) = remaining_bytes.checked_sub(bytes) else {
                     return false;
                 };
-                left_bytes = left;
+                remaining_bytes = remainder;
             }
             true
         };
         // Boxed, because nearly every body has already been read.
-        Box::pin(timeout(DISCARD_TIMEOUT, reading)).await.unwrap_or(false)
+        Box::pin(timeout(DISCARD_TIMEOUT, discard)).await.unwrap_or(false)
     }
 
     fn take_body(&self) -> Option<Body> {
@@ -244,14 +244,14 @@ impl RequestContext {
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `check_guard`")]
-    pub fn enter(&self, by_any_name: bool) -> Result<(), RequestGuardError> {
-        self.check_guard(by_any_name)
+    pub fn enter(&self, allows_any_host: bool) -> Result<(), RequestGuardError> {
+        self.check_guard(allows_any_host)
     }
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `set_route_labels`")]
-    pub fn asks(&self, asked: RouteLabels) {
-        self.set_route_labels(asked)
+    pub fn asks(&self, labels: RouteLabels) {
+        self.set_route_labels(labels)
     }
 
     #[doc(hidden)]
@@ -289,9 +289,9 @@ impl RouteLabels {
 
 /// Polls a future twice, with a yield in between. hyper delivers a body only after it is first polled, even
 /// if it has already arrived, and that common case should not need a timer.
-async fn poll_twice<F: Future>(mut reading: Pin<&mut F>) -> Option<F::Output> {
+async fn poll_twice<F: Future>(mut future: Pin<&mut F>) -> Option<F::Output> {
     let mut is_first = true;
-    poll_fn(|context| match reading.as_mut().poll(context) {
+    poll_fn(|context| match future.as_mut().poll(context) {
         Poll::Ready(read) => Poll::Ready(Some(read)),
         Poll::Pending if mem::take(&mut is_first) => {
             context.waker().wake_by_ref();
@@ -310,26 +310,26 @@ async fn read_to_limit(body: &mut Body, limit_bytes: usize) -> Result<Zeroizing<
     // Allocate the announced size if it is known, so that the buffer never reallocates and leaves a copy
     // behind.
     let capacity = expected.exact().map_or(4096, |bytes| bytes as usize);
-    let mut whole = Zeroizing::new(Vec::with_capacity(capacity));
+    let mut buffer = Zeroizing::new(Vec::with_capacity(capacity));
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| BodyError::Broken)?;
         let Ok(mut data) = frame.into_data() else { continue };
-        if whole.len() + data.remaining() > limit_bytes {
+        if buffer.len() + data.remaining() > limit_bytes {
             return Err(BodyError::TooLarge { limit_bytes });
         }
-        append(&mut whole, &mut data);
+        append(&mut buffer, &mut data);
     }
-    Ok(whole)
+    Ok(buffer)
 }
 
 /// Appends without leaving an unwiped copy behind when the buffer has to grow.
-fn append(whole: &mut Zeroizing<Vec<u8>>, data: &mut Bytes) {
-    if whole.len() + data.len() > whole.capacity() {
-        let mut larger = Zeroizing::new(Vec::with_capacity(2 * (whole.len() + data.len())));
-        larger.extend_from_slice(whole);
-        *whole = larger;
+fn append(buffer: &mut Zeroizing<Vec<u8>>, data: &mut Bytes) {
+    if buffer.len() + data.len() > buffer.capacity() {
+        let mut larger = Zeroizing::new(Vec::with_capacity(2 * (buffer.len() + data.len())));
+        larger.extend_from_slice(buffer);
+        *buffer = larger;
     }
-    whole.extend_from_slice(data);
+    buffer.extend_from_slice(data);
     data.advance(data.len());
 }
 

@@ -67,13 +67,14 @@ impl RequestGuard {
         if !headers.contains_key(header::ORIGIN) {
             return is_same_origin || headers.contains_key(SESSION_HEADER);
         }
-        let own = request_authority(uri, headers);
+        let own_authority = request_authority(uri, headers);
         headers.get_all(header::ORIGIN).iter().all(|origin| {
             let origin = origin.to_str().unwrap_or_default();
-            let named = origin.strip_prefix("https://").zip(own);
+            let authorities = origin.strip_prefix("https://").zip(own_authority);
             // Behind a proxy that rewrites `Host`, only the browser knows that a listed origin is the node's own.
-            named.is_some_and(|(named, own)| named.eq_ignore_ascii_case(own))
-                || (is_same_origin && self.origins.iter().any(|listed| listed == origin))
+            authorities.is_some_and(|(origin_authority, own_authority)| {
+                origin_authority.eq_ignore_ascii_case(own_authority)
+            }) || (is_same_origin && self.origins.iter().any(|allowed_origin| allowed_origin == origin))
         })
     }
 
@@ -85,8 +86,8 @@ impl RequestGuard {
         local: IpAddr,
         certificate: &[String],
     ) -> Result<(), RequestGuardError> {
-        let verdict = self.inspect(uri, headers, local, certificate);
-        verdict.host.and(verdict.page)
+        let guard_results = self.inspect(uri, headers, local, certificate);
+        guard_results.host.and(guard_results.page)
     }
 
     fn check_host(
@@ -114,7 +115,11 @@ impl RequestGuard {
     fn check_origin(&self, headers: &HeaderMap) -> Result<(), RequestGuardError> {
         let mut origins = headers.get_all(header::ORIGIN).iter().peekable();
         let has_origin = origins.peek().is_some();
-        let is_listed = |origin: &[u8]| self.origins.iter().any(|listed| listed.as_bytes() == origin);
+        let is_listed = |origin: &[u8]| {
+            self.origins
+                .iter()
+                .any(|allowed_origin| allowed_origin.as_bytes() == origin)
+        };
         if !origins.all(|origin| is_listed(origin.as_bytes())) {
             return Err(RequestGuardError::Origin);
         }
@@ -129,20 +134,20 @@ impl RequestGuard {
         let Some(name) = std::str::from_utf8(host).ok().and_then(normalize_host) else {
             return false;
         };
-        let mut served = self.hosts.iter().chain(certificate);
+        let mut host_names = self.hosts.iter().chain(certificate);
         if let Ok(address) = name.parse::<IpAddr>() {
             return address.to_canonical() == local.to_canonical()
-                || served.any(|served| served.parse() == Ok(address));
+                || host_names.any(|host_name| host_name.parse() == Ok(address));
         }
         // DNS rebinding cannot make `localhost` resolve to this node.
         if name == "localhost" && local.is_loopback() {
             return true;
         }
-        served.any(|served| match served.strip_prefix("*.") {
+        host_names.any(|host_name| match host_name.strip_prefix("*.") {
             Some(parent) => name
                 .split_once('.')
                 .is_some_and(|(label, rest)| !label.is_empty() && rest == parent),
-            None => *served == name,
+            None => *host_name == name,
         })
     }
 }
@@ -184,7 +189,7 @@ fn is_foreign_site(site: &[u8]) -> bool {
 /// dot of a full domain name.
 fn normalize_host(host: &str) -> Option<String> {
     let (name, rest) = match host.strip_prefix('[') {
-        Some(bracketed) => bracketed.split_once(']')?,
+        Some(after_bracket) => after_bracket.split_once(']')?,
         None => host.split_at(host.find(':').unwrap_or(host.len())),
     };
     let port = if rest.is_empty() {
@@ -335,7 +340,7 @@ mod tests {
         };
         let (own, site) = (("origin", "https://node.example:8200"), "sec-fetch-site");
         let (session, listed) = ((SESSION_HEADER, "1"), ("origin", "https://proxy.example"));
-        for (given, expected) in [
+        for (header_pairs, expected) in [
             (&[own][..], true),
             (&[own, (site, "same-origin")], true),
             (&[(site, "same-origin")], true),
@@ -353,11 +358,11 @@ mod tests {
             (&[(site, "same-origin"), ("origin", "null")], false),
         ] {
             let mut headers = HeaderMap::new();
-            for (name, value) in given.iter().chain(&[("host", "node.example:8200")]) {
+            for (name, value) in header_pairs.iter().chain(&[("host", "node.example:8200")]) {
                 headers.append(HeaderName::from_static(name), HeaderValue::from_static(value));
             }
-            let found = guard.is_from_console(&Uri::from_static("/"), &headers);
-            assert_eq!(found, expected, "{given:?}");
+            let is_from_console = guard.is_from_console(&Uri::from_static("/"), &headers);
+            assert_eq!(is_from_console, expected, "{header_pairs:?}");
         }
     }
 

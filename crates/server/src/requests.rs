@@ -46,15 +46,10 @@ pub(super) struct Requests {
 }
 
 impl Requests {
-    pub(super) fn new(
-        router: Router,
-        entrance: RequestGuard,
-        serves_console: bool,
-        tls: Arc<Tls>,
-    ) -> Arc<Self> {
+    pub(super) fn new(router: Router, guard: RequestGuard, serves_console: bool, tls: Arc<Tls>) -> Arc<Self> {
         Arc::new(Self {
             router,
-            entrance,
+            entrance: guard,
             serves_console,
             tls,
         })
@@ -66,44 +61,44 @@ impl Requests {
         busy: InFlightGuard,
         request: Request<Incoming>,
     ) -> Response<TrackedBody> {
-        let began = Instant::now();
+        let started_at = Instant::now();
         let (mut parts, body) = request.into_parts();
-        let mut entrance = {
+        let mut guard_results = {
             let certificate = &self.tls.current().names;
             let local = connection.local.ip();
             self.entrance
                 .inspect(&parts.uri, &parts.headers, local, certificate)
         };
         if self.serves_console && self.entrance.is_from_console(&parts.uri, &parts.headers) {
-            (entrance.page, entrance.is_from_console) = (Ok(()), true);
+            (guard_results.page, guard_results.is_from_console) = (Ok(()), true);
             // A browser or its proxy adds these credentials without the page's help, so they must not count.
             connection = Arc::new(connection.to_anonymous());
             parts.headers.remove(header::AUTHORIZATION);
         }
-        let arrival = RequestContext::new(connection, entrance, &parts.headers, Body::new(body));
-        parts.extensions.insert(arrival.clone());
+        let request_context = RequestContext::new(connection, guard_results, &parts.headers, Body::new(body));
+        parts.extensions.insert(request_context.clone());
         // `OPTIONS *` addresses the server as a whole.
         if parts.uri.path() == "*" {
             parts.uri = Uri::from_static("/");
         }
         let is_head = parts.method == Method::HEAD;
-        let answering = self
+        let route_future = self
             .router
             .clone()
             .call(Request::from_parts(parts, Body::empty()));
-        let answered = ResponseFuture::new(answering, arrival.clone(), began).await;
-        let mut response = answered.unwrap_or_else(|| {
+        let response = ResponseFuture::new(route_future, request_context.clone(), started_at).await;
+        let mut response = response.unwrap_or_else(|| {
             let mut response = Response::new(Body::from("internal error\n"));
             *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
-            let plain = HeaderValue::from_static("text/plain; charset=utf-8");
-            response.headers_mut().insert(header::CONTENT_TYPE, plain);
+            let content_type = HeaderValue::from_static("text/plain; charset=utf-8");
+            response.headers_mut().insert(header::CONTENT_TYPE, content_type);
             response
         });
-        if !arrival.discard_body().await {
+        if !request_context.discard_body().await {
             busy.mark_unread_body();
         }
-        set_common_headers(&mut response, &arrival.request_id, is_head);
-        response.map(|body| TrackedBody::new(busy, arrival, body))
+        set_common_headers(&mut response, &request_context.request_id, is_head);
+        response.map(|body| TrackedBody::new(busy, request_context, body))
     }
 }
 
@@ -121,12 +116,16 @@ struct ResponseFuture {
 }
 
 impl ResponseFuture {
-    fn new(answering: RouteFuture<Infallible>, arrival: Arc<RequestContext>, began: Instant) -> Self {
+    fn new(
+        route_future: RouteFuture<Infallible>,
+        request_context: Arc<RequestContext>,
+        started_at: Instant,
+    ) -> Self {
         Self {
-            answering: Some(AssertUnwindSafe(answering).catch_unwind()),
+            answering: Some(AssertUnwindSafe(route_future).catch_unwind()),
             has_begun: false,
-            arrival,
-            began,
+            arrival: request_context,
+            began: started_at,
         }
     }
 }
@@ -136,15 +135,15 @@ impl Future for ResponseFuture {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Response>> {
         let this = self.get_mut();
-        let _entered = this.arrival.span.enter();
+        let _span_guard = this.arrival.span.enter();
         this.has_begun = true;
-        let answering = this
+        let route_future = this
             .answering
             .as_mut()
             .expect("the future is not polled after completion");
-        let answered = ready!(answering.poll_unpin(context));
+        let outcome = ready!(route_future.poll_unpin(context));
         this.answering = None;
-        let response = answered.ok().map(|Ok(response)| response);
+        let response = outcome.ok().map(|Ok(response)| response);
         record_response(response.as_ref(), &this.arrival, this.began);
         Poll::Ready(response)
     }
@@ -153,30 +152,30 @@ impl Future for ResponseFuture {
 impl Drop for ResponseFuture {
     fn drop(&mut self) {
         let is_accepted = self.has_begun && !self.arrival.is_reading();
-        let answering = self.answering.take().filter(|_| is_accepted);
+        let route_future = self.answering.take().filter(|_| is_accepted);
         // If there is no runtime, the process is exiting.
-        if let (Some(answering), Ok(runtime)) = (answering, Handle::try_current()) {
-            let (arrival, began) = (self.arrival.clone(), self.began);
-            let finishing = async move {
-                let response = answering.await.ok().map(|Ok(response)| response);
-                record_response(response.as_ref(), &arrival, began);
+        if let (Some(route_future), Ok(runtime)) = (route_future, Handle::try_current()) {
+            let (request_context, started_at) = (self.arrival.clone(), self.began);
+            let completion = async move {
+                let response = route_future.await.ok().map(|Ok(response)| response);
+                record_response(response.as_ref(), &request_context, started_at);
             };
-            runtime.spawn(finishing.instrument(self.arrival.span.clone()));
+            runtime.spawn(completion.instrument(self.arrival.span.clone()));
         }
     }
 }
 
 /// Records a response in the metrics and the log. `None` if the handler panicked.
-fn record_response(response: Option<&Response>, arrival: &RequestContext, began: Instant) {
-    let (elapsed, request_id) = (began.elapsed(), &arrival.request_id);
+fn record_response(response: Option<&Response>, request_context: &RequestContext, started_at: Instant) {
+    let (elapsed, request_id) = (started_at.elapsed(), &request_context.request_id);
     let Some(response) = response else {
         tracing::error!(target: LOG_TARGET, %request_id, "a request handler panicked");
         let outcome = metrics::outcome(StatusCode::INTERNAL_SERVER_ERROR);
         let unknown = RouteLabels::UNKNOWN;
         return metrics::count_request(unknown.api, unknown.label(), outcome, elapsed);
     };
-    let asked = arrival.route_labels();
-    let (api, action) = (asked.api, asked.label());
+    let labels = request_context.route_labels();
+    let (api, action) = (labels.api, labels.label());
     let outcome = if response.extensions().get::<Outage>().is_some() {
         metrics::UNAVAILABLE
     } else {

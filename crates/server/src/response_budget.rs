@@ -42,9 +42,9 @@ pub enum ResponseBudgetError {
 }
 
 impl ResponseBudget {
-    pub(super) fn new(from_bytes: usize, limit_bytes: usize) -> Arc<Self> {
+    pub(super) fn new(threshold_bytes: usize, limit_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
-            from_bytes,
+            from_bytes: threshold_bytes,
             limit_bytes,
             waiting: Mutex::default(),
         })
@@ -62,14 +62,17 @@ impl ResponseBudget {
         if bytes > self.limit_bytes {
             return Err(ResponseBudgetError::Ever);
         }
-        let mut waiting = self.lock_reserved();
-        let own = waiting.by_principal.get(principal).copied().unwrap_or(0);
-        let is_within_share = own == 0 || own.saturating_add(bytes) <= self.limit_bytes / 4;
-        if !is_within_share || waiting.bytes.saturating_add(bytes) > self.limit_bytes {
+        let mut reserved_bytes = self.lock_reserved();
+        let principal_bytes = reserved_bytes.by_principal.get(principal).copied().unwrap_or(0);
+        let is_within_share =
+            principal_bytes == 0 || principal_bytes.saturating_add(bytes) <= self.limit_bytes / 4;
+        if !is_within_share || reserved_bytes.bytes.saturating_add(bytes) > self.limit_bytes {
             return Err(ResponseBudgetError::Now);
         }
-        waiting.bytes += bytes;
-        waiting.by_principal.insert(principal.clone(), own + bytes);
+        reserved_bytes.bytes += bytes;
+        reserved_bytes
+            .by_principal
+            .insert(principal.clone(), principal_bytes + bytes);
         Ok(Some(Reservation {
             answers: self.clone(),
             principal: principal.clone(),
@@ -84,12 +87,12 @@ impl ResponseBudget {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut waiting = self.answers.lock_reserved();
-        waiting.bytes -= self.bytes;
-        if let Some(own) = waiting.by_principal.get_mut(&self.principal) {
-            *own -= self.bytes;
-            if *own == 0 {
-                waiting.by_principal.remove(&self.principal);
+        let mut reserved_bytes = self.answers.lock_reserved();
+        reserved_bytes.bytes -= self.bytes;
+        if let Some(principal_bytes) = reserved_bytes.by_principal.get_mut(&self.principal) {
+            *principal_bytes -= self.bytes;
+            if *principal_bytes == 0 {
+                reserved_bytes.by_principal.remove(&self.principal);
             }
         }
     }
@@ -105,9 +108,9 @@ mod tests {
 
     #[test]
     fn unsent_bytes_are_bounded_per_node_and_per_principal() {
-        let answers = ResponseBudget::new(10, 100);
+        let budget = ResponseBudget::new(10, 100);
         let (a, b) = (principal("a"), principal("b"));
-        let room = |who: &Principal, bytes| answers.reserve(who, bytes).map(Option::unwrap);
+        let room = |who: &Principal, bytes| budget.reserve(who, bytes).map(Option::unwrap);
         let _first = room(&a, 12).ok().unwrap();
         let second = room(&a, 13).ok().unwrap();
         assert_eq!(
@@ -128,18 +131,18 @@ mod tests {
 
     #[test]
     fn small_responses_need_no_reservation_and_sent_ones_leave_no_state() {
-        let answers = ResponseBudget::new(10, 0);
+        let budget = ResponseBudget::new(10, 0);
         assert!(
-            answers
+            budget
                 .reserve(&principal("a"), 10)
                 .is_ok_and(|room| room.is_none())
         );
-        assert!(answers.reserve(&principal("a"), 11).is_err());
-        let answers = ResponseBudget::new(0, 10);
+        assert!(budget.reserve(&principal("a"), 11).is_err());
+        let budget = ResponseBudget::new(0, 10);
         for name in ["a", "b"] {
-            drop(answers.reserve(&principal(name), 10));
+            drop(budget.reserve(&principal(name), 10));
         }
-        assert_eq!(answers.lock_reserved().bytes, 0);
-        assert!(answers.lock_reserved().by_principal.is_empty());
+        assert_eq!(budget.lock_reserved().bytes, 0);
+        assert!(budget.lock_reserved().by_principal.is_empty());
     }
 }

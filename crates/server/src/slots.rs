@@ -167,11 +167,11 @@ mod tests {
     fn callers_without_grants_take_no_slot_from_those_with() {
         let take = take(&limits(3));
         let (stranger, known) = (caller("cn:stranger", false), caller("cn:known", true));
-        let held = take(&stranger);
-        assert!(held.is_some() && take(&stranger).is_none());
+        let slot = take(&stranger);
+        assert!(slot.is_some() && take(&stranger).is_none());
         let slots: Vec<_> = (0..4).map(|_| take(&known)).collect();
         assert_eq!(slots.iter().flatten().count(), 3);
-        drop((held, slots));
+        drop((slot, slots));
         assert!(take(&stranger).is_some() && take(&known).is_some());
     }
 
@@ -179,8 +179,8 @@ mod tests {
     fn logins_have_their_own_slots_and_one_address_cannot_take_all() {
         let take = take(&LimitsSection::default());
         let storm = caller("address:192.0.2.1", true);
-        let held: Vec<_> = std::iter::from_fn(|| take(&storm)).collect();
-        assert!(!held.is_empty());
+        let taken_slots: Vec<_> = std::iter::from_fn(|| take(&storm)).collect();
+        assert!(!taken_slots.is_empty());
         assert!(take(&caller("address:192.0.2.2", true)).is_some());
         let many = (2..9).map(|number| caller(&format!("address:192.0.2.{number}"), true));
         let all: Vec<Vec<_>> = many
@@ -193,10 +193,10 @@ mod tests {
     #[test]
     fn a_few_principals_cannot_take_every_slot() {
         let take = take(&LimitsSection::default());
-        let mut held = Vec::new();
+        let mut taken_slots = Vec::new();
         for number in 0..7 {
             let greedy = caller(&format!("cn:greedy-{number}"), true);
-            held.extend(std::iter::from_fn(|| take(&greedy)));
+            taken_slots.extend(std::iter::from_fn(|| take(&greedy)));
         }
         assert!(take(&caller("cn:modest", true)).is_some());
     }
@@ -213,9 +213,9 @@ mod tests {
         assert_eq!(slot.reserve_response_bytes(8), Ok(()));
         let arrival = context_with_body(Body::empty());
         arrival.hold_slot(slot);
-        let mut answer = TrackedBody::new(Activity::new().begin(), arrival, Body::from("a value"));
-        let sent = answer.frame().await.unwrap().unwrap().into_data().unwrap();
-        drop(answer);
+        let mut body = TrackedBody::new(Activity::new().begin(), arrival, Body::from("a value"));
+        let sent = body.frame().await.unwrap().unwrap().into_data().unwrap();
+        drop(body);
         let rest = sent.slice(2..);
         drop(sent);
         assert!(take(&known).is_none());

@@ -91,15 +91,15 @@ impl Tls {
 
     /// Reloads the API's certificate and key.
     pub fn reload_server_certificate(&self) -> Result<(), String> {
-        let own = ServerIdentity::read(&self.files)?;
+        let identity = ServerIdentity::read(&self.files)?;
         // Startup accepts such a certificate, because the clock may be wrong. A reload keeps the working one.
-        if !(own.certificate.begins..own.certificate.ends).contains(&SystemTime::now()) {
+        if !(identity.certificate.begins..identity.certificate.ends).contains(&SystemTime::now()) {
             let path = self.files.api_certificate.display();
             return Err(format!(
                 "{path}: has expired or is not valid yet; no client would trust it"
             ));
         }
-        self.replace(own, self.current().clients.clone())
+        self.replace(identity, self.current().clients.clone())
     }
 
     /// Reloads the client CAs, if `may_change` is `Ok`, and the revocation lists. A failure of one does not
@@ -109,7 +109,7 @@ impl Tls {
         let mut clients = in_use.clients.clone();
         let mut errors = Vec::new();
         match may_change.and_then(|()| read_client_cas(&self.files)) {
-            Ok(authorities) => clients.authorities = authorities,
+            Ok(cas) => clients.authorities = cas,
             Err(error) => errors.push(format!("the client CAs were not reloaded: {error}")),
         }
         match read_revocation_lists(&self.files, &clients.authorities) {
@@ -117,17 +117,22 @@ impl Tls {
             Err(error) => errors.push(format!("the client revocation lists were not reloaded: {error}")),
         }
         clients.log_warnings();
-        let replaced = self.replace(in_use.own.clone(), clients);
+        let replace_result = self.replace(in_use.own.clone(), clients);
         errors.extend(
-            replaced
+            replace_result
                 .err()
                 .map(|error| format!("the client CAs were not reloaded: {error}")),
         );
         errors
     }
 
-    fn replace(&self, own: ServerIdentity, clients: ClientTrust) -> Result<(), String> {
-        let new = Arc::new(LoadedTls::new(&self.files, own, clients, &self.certificates)?);
+    fn replace(&self, identity: ServerIdentity, clients: ClientTrust) -> Result<(), String> {
+        let new = Arc::new(LoadedTls::new(
+            &self.files,
+            identity,
+            clients,
+            &self.certificates,
+        )?);
         let mut in_use = self.in_use.write().unwrap_or_else(PoisonError::into_inner);
         std::mem::replace(&mut *in_use, new).replaced.cancel();
         Ok(())
@@ -178,22 +183,22 @@ pub fn check(files: &TlsSection) -> [Result<(), String>; 2] {
 impl LoadedTls {
     fn new(
         files: &TlsSection,
-        own: ServerIdentity,
+        identity: ServerIdentity,
         clients: ClientTrust,
-        known: &Arc<Certificates>,
+        certificates: &Arc<Certificates>,
     ) -> Result<Self, String> {
         let versions = if files.api_requires_tls_1_3 {
             TLS_1_3_ONLY
         } else {
             rustls::DEFAULT_VERSIONS
         };
-        let verifier = clients.verifier(files, known)?;
+        let verifier = clients.verifier(files, certificates)?;
         Ok(Self {
             provider: provider(),
             versions,
-            names: own.certificate.names.clone(),
-            expires: own.certificate.ends,
-            own,
+            names: identity.certificate.names.clone(),
+            expires: identity.certificate.ends,
+            own: identity,
             clients,
             verifier,
             replaced: CancellationToken::new(),
@@ -231,15 +236,15 @@ struct ServerIdentity {
 
 impl ServerIdentity {
     fn read(files: &TlsSection) -> Result<Self, String> {
-        let chain = pem::certificates(&files.api_certificate).map_err(|fault| fault.to_string())?;
-        let key = pem::private_key(&files.api_private_key).map_err(|fault| fault.to_string())?;
+        let chain = pem::certificates(&files.api_certificate).map_err(|error| error.to_string())?;
+        let key = pem::private_key(&files.api_private_key).map_err(|error| error.to_string())?;
         let path = files.api_certificate.display();
         let certificate = OwnCertificate::read(chain.first().map(|leaf| leaf.as_ref()).unwrap_or_default())
             .map_err(|reason| format!("{path}: {reason}"))?;
-        let certified = CertifiedKey::from_der(chain, key, &provider())
+        let certified_key = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| format!("{path}: {}", describe_tls_error(&error)))?;
         Ok(Self {
-            shown: Arc::new(certified.into()),
+            shown: Arc::new(certified_key.into()),
             certificate,
         })
     }
@@ -254,28 +259,35 @@ struct ClientTrust {
 
 impl ClientTrust {
     fn read(files: &TlsSection) -> Result<Self, String> {
-        let authorities = read_client_cas(files)?;
-        let lists = read_revocation_lists(files, &authorities)?;
-        Ok(Self { authorities, lists })
+        let cas = read_client_cas(files)?;
+        let lists = read_revocation_lists(files, &cas)?;
+        Ok(Self {
+            authorities: cas,
+            lists,
+        })
     }
 
     fn log_warnings(&self) {
-        for remark in &self.lists.remarks {
-            tracing::warn!(target: LOG_TARGET, "{remark}");
+        for warning in &self.lists.remarks {
+            tracing::warn!(target: LOG_TARGET, "{warning}");
         }
         revocation_lists_expire("clients", self.lists.expires);
     }
 
-    fn verifier(&self, files: &TlsSection, known: &Arc<Certificates>) -> Result<Arc<ClientVerifier>, String> {
-        let unusable = |error: rustls::Error| match &files.client_authority {
+    fn verifier(
+        &self,
+        files: &TlsSection,
+        certificates: &Arc<Certificates>,
+    ) -> Result<Arc<ClientVerifier>, String> {
+        let describe_error = |error: rustls::Error| match &files.client_authority {
             Some(path) => format!("{}: {error}", path.display()),
             None => error.to_string(),
         };
-        let mut authorities = RootCertStore::empty();
+        let mut roots = RootCertStore::empty();
         for certificate in &self.authorities {
-            authorities.add(certificate.clone()).map_err(unusable)?;
+            roots.add(certificate.clone()).map_err(describe_error)?;
         }
-        ClientVerifier::new(authorities, &self.lists, known.clone(), provider()).map_err(unusable)
+        ClientVerifier::new(roots, &self.lists, certificates.clone(), provider()).map_err(describe_error)
     }
 }
 
@@ -283,21 +295,18 @@ fn read_client_cas(files: &TlsSection) -> Result<Vec<CertificateDer<'static>>, S
     let Some(path) = &files.client_authority else {
         return Ok(Vec::new());
     };
-    let authorities = ClientCaBundle::read(path)?.certificates;
-    for certificate in &authorities {
+    let cas = ClientCaBundle::read(path)?.certificates;
+    for certificate in &cas {
         RootCertStore::empty()
             .add(certificate.clone())
             .map_err(|error| format!("{}: {error}", path.display()))?;
     }
-    Ok(authorities)
+    Ok(cas)
 }
 
-fn read_revocation_lists(
-    files: &TlsSection,
-    authorities: &[CertificateDer<'_>],
-) -> Result<RevocationLists, String> {
+fn read_revocation_lists(files: &TlsSection, cas: &[CertificateDer<'_>]) -> Result<RevocationLists, String> {
     match (&files.client_revocations, &files.client_authority) {
-        (Some(path), Some(_)) => RevocationLists::read(path, authorities),
+        (Some(path), Some(_)) => RevocationLists::read(path, cas),
         _ => Ok(RevocationLists::default()),
     }
 }
@@ -313,18 +322,20 @@ struct OwnCertificate {
 impl OwnCertificate {
     /// Parses the certificate, and rejects one that no client would ever accept.
     fn read(certificate: &[u8]) -> Result<Self, String> {
-        if let Some(flaw) = CertificateFlaw::of_version(certificate) {
-            return Err(flaw.to_string());
+        if let Some(problem) = CertificateFlaw::of_version(certificate) {
+            return Err(problem.to_string());
         }
-        let malformed = || "not a certificate".to_owned();
-        let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| malformed())?;
-        let uses = certificate.extended_key_usage().map_err(|_| malformed())?;
+        let parse_error = || "not a certificate".to_owned();
+        let (_, certificate) = X509Certificate::from_der(certificate).map_err(|_| parse_error())?;
+        let uses = certificate.extended_key_usage().map_err(|_| parse_error())?;
         if uses.is_some_and(|uses| !uses.value.any && !uses.value.server_auth) {
             return Err(
                 "the certificate is not for servers; issue it with extendedKeyUsage serverAuth".to_owned(),
             );
         }
-        let alternative_names = certificate.subject_alternative_name().map_err(|_| malformed())?;
+        let alternative_names = certificate
+            .subject_alternative_name()
+            .map_err(|_| parse_error())?;
         let names = alternative_names
             .iter()
             .flat_map(|extension| &extension.value.general_names);

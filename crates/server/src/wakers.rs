@@ -50,12 +50,12 @@ struct OtherWaker(Arc<WakeFlags>);
 
 impl ConnectionWakers {
     pub(super) fn new() -> Arc<Self> {
-        let woken = Arc::new(WakeFlags::default());
+        let flags = Arc::new(WakeFlags::default());
         Arc::new(Self {
-            of_connection: Arc::new(ConnectionWaker(woken.clone())).into(),
-            of_request: Arc::new(RequestWaker(woken.clone())).into(),
-            of_others: Arc::new(OtherWaker(woken.clone())).into(),
-            woken,
+            of_connection: Arc::new(ConnectionWaker(flags.clone())).into(),
+            of_request: Arc::new(RequestWaker(flags.clone())).into(),
+            of_others: Arc::new(OtherWaker(flags.clone())).into(),
+            woken: flags,
         })
     }
 
@@ -70,11 +70,11 @@ impl ConnectionWakers {
             // This poll handles all earlier wake-ups. It must be a swap, not a store, to see what the wakers
             // wrote before.
             self.woken.who.swap(POLLING, Ordering::SeqCst);
-            let polled = connection
+            let poll = connection
                 .as_mut()
                 .poll(&mut Context::from_waker(&self.of_connection));
-            if polled.is_ready() {
-                return polled;
+            if poll.is_ready() {
+                return poll;
             }
             let rests = self
                 .woken
@@ -114,8 +114,8 @@ impl ConnectionWakers {
 }
 
 impl WakeFlags {
-    fn wake(&self, who: u8) {
-        if self.who.fetch_or(who, Ordering::SeqCst) & POLLING == 0 {
+    fn wake(&self, bit: u8) {
+        if self.who.fetch_or(bit, Ordering::SeqCst) & POLLING == 0 {
             self.task.wake();
         }
     }

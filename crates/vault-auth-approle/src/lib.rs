@@ -54,7 +54,7 @@ pub static BACKEND: Backend = Backend {
 };
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let own = [
+    let routes = [
         (
             "/approle/login",
             RouteSpec::new("Logs in with a role ID and a secret ID.")
@@ -71,8 +71,11 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .write(Action::Info, tidy),
         ),
     ];
-    let own = own.into_iter();
-    own.chain(roles::routes()).chain(secret_ids::routes()).collect()
+    let routes = routes.into_iter();
+    routes
+        .chain(roles::routes())
+        .chain(secret_ids::routes())
+        .collect()
 }
 
 async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
@@ -83,13 +86,13 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         ..
     } = call;
     let fields = Fields::read(&body)?;
-    let supplied = |name| {
-        let supplied = fields.string(name)?.unwrap_or_default();
-        Ok::<_, VaultError>(credential::trim(&supplied).to_owned())
+    let trimmed_field = |name| {
+        let text = fields.string(name)?.unwrap_or_default();
+        Ok::<_, VaultError>(credential::trim(&text).to_owned())
     };
     let (role_id, secret_id) = (
-        supplied("role_id")?,
-        zeroize::Zeroizing::new(supplied("secret_id")?),
+        trimmed_field("role_id")?,
+        zeroize::Zeroizing::new(trimmed_field("secret_id")?),
     );
     if role_id.is_empty() {
         return Err(invalid("missing role_id"));
@@ -100,7 +103,7 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         // The submitted role ID is not audited: it may be a secret ID that was sent by mistake.
         return Err(reject_login(&app, &caller, &address, "an unknown role", unknown()).await);
     };
-    let mut presented = None;
+    let mut secret_id_lease = None;
     if role.record.binds_secret_id {
         if secret_id.is_empty() {
             return Err(invalid("missing secret_id"));
@@ -108,44 +111,46 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         let storage_path = role.record.storage_path(home);
         let storage_path = storage_path.map_err(|error| OperationError::Invalid(error.to_string()))?;
         let bearer = role.record.lease_credential(&secret_id);
-        let found = app
+        let lookup = app
             .leases
             .presented::<SecretId>(&storage_path, bearer.as_bytes(), from, deadline);
-        presented = found.await?;
-        if presented.is_none() {
+        secret_id_lease = lookup.await?;
+        if secret_id_lease.is_none() {
             return Err(reject_login(&app, &caller, &address, &role_name, unknown()).await);
         }
     }
-    if check_client_address(&role.record, presented.as_ref(), from).is_err() {
+    if check_client_address(&role.record, secret_id_lease.as_ref(), from).is_err() {
         // This node's copy of the role may be stale, so check again after a read barrier.
         let name = names::record_name(&address, &role_name);
-        let present = login_preconditions::find_after_barrier::<Role>(&app, home, name, deadline).await?;
-        let is_the_same = |present: &login_preconditions::LoginRecord<Role>| {
-            let present = &present.record;
-            present.key == role.record.key && (presented.is_some() || !present.binds_secret_id)
+        let current_role =
+            login_preconditions::find_after_barrier::<Role>(&app, home, name, deadline).await?;
+        let is_the_same = |current_role: &login_preconditions::LoginRecord<Role>| {
+            let current_role = &current_role.record;
+            current_role.key == role.record.key
+                && (secret_id_lease.is_some() || !current_role.binds_secret_id)
         };
-        let Some(present) = present.filter(is_the_same) else {
+        let Some(current_role) = current_role.filter(is_the_same) else {
             return Err(reject_login(&app, &caller, &address, &role_name, unknown()).await);
         };
-        role = present;
-        if let Err(refusal) = check_client_address(&role.record, presented.as_ref(), from) {
-            return Err(reject_login(&app, &caller, &address, &role_name, refusal).await);
+        role = current_role;
+        if let Err(error) = check_client_address(&role.record, secret_id_lease.as_ref(), from) {
+            return Err(reject_login(&app, &caller, &address, &role_name, error).await);
         }
     }
-    let who = auth_result(role_name.clone(), &role.record, presented.as_ref());
-    if let Some(presented) = &presented {
-        secret_id::record_accessor(&app, &mut caller, &presented.handle);
+    let auth = auth_result(role_name.clone(), &role.record, secret_id_lease.as_ref());
+    if let Some(secret_id_lease) = &secret_id_lease {
+        secret_id::record_accessor(&app, &mut caller, &secret_id_lease.handle);
     }
     // A limited-use secret ID spends its use in the same command that creates the token.
-    let presented = presented.map(|secret_id| PresentedLease {
+    let presented_lease = secret_id_lease.map(|secret_id| PresentedLease {
         lease: secret_id.id,
         is_counted: secret_id.uses_left.is_some(),
     });
-    caller.basis = role.into_preconditions(&app, home, presented);
-    match issue(&app, &caller, &address, who).await {
+    caller.basis = role.into_preconditions(&app, home, presented_lease);
+    match issue(&app, &caller, &address, auth).await {
         // Other logins used up the secret ID, or the role was deleted. The denial is already audited.
         Err(VaultError::Operation(OperationError::Denied)) => Err(unknown()),
-        issued => issued,
+        response => response,
     }
 }
 
@@ -157,10 +162,10 @@ async fn find_role_by_id(
     deadline: Instant,
 ) -> Result<Option<(String, login_preconditions::LoginRecord<Role>)>, OperationError> {
     let (home, id) = (address.namespace_path(), names::record_name(address, role_id));
-    let Some(of_id) = login_preconditions::find::<RoleIdIndex>(app, home, id, deadline).await? else {
+    let Some(index_entry) = login_preconditions::find::<RoleIdIndex>(app, home, id, deadline).await? else {
         return Ok(None);
     };
-    let name = of_id.record.role.clone();
+    let name = index_entry.record.role.clone();
     let role =
         login_preconditions::find::<Role>(app, home, names::record_name(address, &name), deadline).await?;
     let role = role.filter(|role| role.record.id == role_id);
@@ -178,28 +183,28 @@ fn login_role<'a>(
             return Ok(None);
         };
         let (id, registry) = (names::record_name(address, &role_id), app.operations.registry());
-        let seen = registry
+        let lookup = registry
             .lookup::<RoleIdIndex>(address.namespace_path(), &id, app.deadline())
             .await?;
-        Ok(seen.record.map(|of_id| of_id.role.clone()))
+        Ok(lookup.record.map(|index_entry| index_entry.role.clone()))
     })
 }
 
 /// Checks the client's address against the CIDRs of the secret ID and the role.
 fn check_client_address(
     role: &Role,
-    presented: Option<&Lease<SecretId>>,
+    secret_id_lease: Option<&Lease<SecretId>>,
     from: IpAddr,
 ) -> Result<(), VaultError> {
-    let refuse = |what: &str| {
+    let refuse = |resource: &str| {
         let message =
-            format!("source address \"{from}\" unauthorized through CIDR restrictions on the {what}");
+            format!("source address \"{from}\" unauthorized through CIDR restrictions on the {resource}");
         Err(invalid(message))
     };
-    if let Some(secret_id) = presented {
-        let bound_to = &secret_id.content.bound_to;
+    if let Some(secret_id) = secret_id_lease {
+        let bound_cidrs = &secret_id.content.bound_to;
         // The role's CIDRs may have changed since the secret ID was generated.
-        if !networks::are_within(bound_to, &role.bound_to) || !networks::allows(bound_to, from) {
+        if !networks::are_within(bound_cidrs, &role.bound_to) || !networks::allows(bound_cidrs, from) {
             return refuse("secret ID");
         }
     }
@@ -210,12 +215,12 @@ fn check_client_address(
     }
 }
 
-fn auth_result(name: String, role: &Role, presented: Option<&Lease<SecretId>>) -> AuthResult {
+fn auth_result(name: String, role: &Role, secret_id_lease: Option<&Lease<SecretId>>) -> AuthResult {
     let mut parameters = role.parameters.clone();
-    let mut metadata =
-        presented.map_or_else(Default::default, |presented| presented.content.metadata.clone());
+    let mut metadata = secret_id_lease.map_or_else(Default::default, |lease| lease.content.metadata.clone());
     metadata.insert("role_name".to_owned(), name.clone());
-    if let Some(secret_id) = presented.filter(|secret_id| !secret_id.content.tokens_bound_to.is_empty()) {
+    if let Some(secret_id) = secret_id_lease.filter(|secret_id| !secret_id.content.tokens_bound_to.is_empty())
+    {
         parameters
             .bound_cidrs
             .clone_from(&secret_id.content.tokens_bound_to);

@@ -195,9 +195,9 @@ impl Role {
 
     /// The role as a read returns it.
     pub(super) fn render(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.render();
-        shown.extend(SETTINGS.render(self));
-        shown
+        let mut view = self.parameters.render();
+        view.extend(SETTINGS.render(self));
+        view
     }
 
     /// The storage path of the role's secret IDs. Each role has its own, so that they can be listed by role.
@@ -240,8 +240,8 @@ impl Codec for RoleId {
         }
     }
 
-    fn render(stored: &String) -> Value {
-        json!(stored)
+    fn render(text: &String) -> Value {
+        json!(text)
     }
 }
 
@@ -257,11 +257,11 @@ impl Codec for CidrList {
         networks::parse(fields, name)
     }
 
-    fn render(stored: &Vec<IpNet>) -> Value {
-        if stored.is_empty() {
+    fn render(cidrs: &Vec<IpNet>) -> Value {
+        if cidrs.is_empty() {
             return Value::Null;
         }
-        stored.iter().map(ToString::to_string).collect()
+        cidrs.iter().map(ToString::to_string).collect()
     }
 }
 
@@ -279,13 +279,13 @@ const fn role_setting(
     route: &'static str,
     names: &'static [&'static str],
     default_body: &'static str,
-    about: &'static str,
+    description: &'static str,
 ) -> RoleSetting {
     RoleSetting {
         route,
         names,
         default_body,
-        about,
+        about: description,
     }
 }
 
@@ -369,10 +369,10 @@ impl RoleSetting {
 
     /// The setting as a read returns it.
     pub(super) fn render(&self, role: &Role) -> BTreeMap<&'static str, Value> {
-        let mut shown = role.render();
-        shown.insert(BOUND_CIDR_LIST, CidrList::render(&role.bound_to));
-        shown.retain(|name, _| self.names.contains(name));
-        shown
+        let mut view = role.render();
+        view.insert(BOUND_CIDR_LIST, CidrList::render(&role.bound_to));
+        view.retain(|name, _| self.names.contains(name));
+        view
     }
 
     /// The request fields.
@@ -397,7 +397,7 @@ mod tests {
 
     #[test]
     fn each_setting_is_written_read_and_reset() {
-        for (path, body, shown) in [
+        for (path, body, expected) in [
             (
                 "policies",
                 r#"{"policies":"a,b"}"#,
@@ -448,11 +448,10 @@ mod tests {
         ] {
             let part = RoleSetting::from_path(&format!("role/web/{path}")).unwrap();
             let (before, mut role) = (role(), role());
-            apply_update(&mut role, body).unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
-            assert_eq!(serde_json::to_value(part.render(&role)).unwrap(), shown);
+            apply_update(&mut role, body).unwrap_or_else(|error| panic!("{path}: {error:?}"));
+            assert_eq!(serde_json::to_value(part.render(&role)).unwrap(), expected);
             assert!(!part.fields().is_empty(), "{path}");
-            apply_update(&mut role, part.default_body)
-                .unwrap_or_else(|refusal| panic!("{path}: {refusal:?}"));
+            apply_update(&mut role, part.default_body).unwrap_or_else(|error| panic!("{path}: {error:?}"));
             assert!(role == before, "{path}");
         }
         assert!(RoleSetting::from_path("role/web/other").is_err());

@@ -32,10 +32,10 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
+    let list_route = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
     let mut routes = vec![
-        ("/approle/role", all()),
-        ("/approle/role/", all()),
+        ("/approle/role", list_route()),
+        ("/approle/role/", list_route()),
         (
             "/approle/role/{name}",
             RouteSpec::new("An AppRole role, with which applications log in.")
@@ -60,14 +60,14 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .read(Info, read_local_secret_ids),
         ),
     ];
-    let of_part = |part: &RoleSetting| {
+    let setting_route = |part: &RoleSetting| {
         RouteSpec::new(part.about)
             .read(Info, read_setting)
             .write(Put, write_setting)
             .delete(Delete, reset_setting)
             .fields(&part.fields())
     };
-    routes.extend(ROLE_SETTINGS.iter().map(|part| (part.route, of_part(part))));
+    routes.extend(ROLE_SETTINGS.iter().map(|part| (part.route, setting_route(part))));
     routes
 }
 
@@ -77,14 +77,14 @@ async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError
 }
 
 async fn read_role_id(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
-    let shown = BTreeMap::from([(ROLE_ID, audited_read(&call, &name).await?.id.clone())]);
-    Ok(envelope::ok(&call.caller, &shown))
+    let view = BTreeMap::from([(ROLE_ID, audited_read(&call, &name).await?.id.clone())]);
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn read_local_secret_ids(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let are_local = audited_read(&call, &name).await?.are_secret_ids_local;
-    let shown = BTreeMap::from([("local_secret_ids", are_local)]);
-    Ok(envelope::ok(&call.caller, &shown))
+    let view = BTreeMap::from([("local_secret_ids", are_local)]);
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn read_setting(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -137,8 +137,8 @@ async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultErr
         call.namespace_path(),
         names::record_name(&call.address, &name_from_path(&name)?),
     );
-    let what = format!("{} {name}", Role::KIND);
-    let deleting = call.change(&what, |draft| {
+    let audit_detail = format!("{} {name}", Role::KIND);
+    let deletion = call.change(&audit_detail, |draft| {
         let role = draft.get::<Role>(home, &name)?;
         draft.delete::<Role>(home, &name)?;
         let Some(role) = role else { return Ok(()) };
@@ -147,14 +147,14 @@ async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultErr
             let release = false;
             draft.add_step(DraftStep {
                 action: Action::Revoke,
-                what: format!("all secret-ids of {what}"),
+                what: format!("all secret-ids of {audit_detail}"),
                 operation: Operation::Revoke { lease, release },
                 preconditions: Vec::new(),
             });
         }
         Ok(())
     });
-    deleting.await?;
+    deletion.await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
@@ -176,11 +176,11 @@ pub(super) async fn change(
     let (app, address) = (&call.app, &call.address);
     let (home, role_name) = (address.namespace_path(), name_from_path(name)?);
     let name = names::record_name(address, &role_name);
-    let what = format!("{} {name}", Role::KIND);
-    let changing = call.change(&what, |draft| {
-        let present = draft.get::<Role>(home, &name)?;
-        let mut role = match (&present, if_missing) {
-            (Some(present), _) => Role::clone(present),
+    let audit_detail = format!("{} {name}", Role::KIND);
+    let update = call.change(&audit_detail, |draft| {
+        let stored_role = draft.get::<Role>(home, &name)?;
+        let mut role = match (&stored_role, if_missing) {
+            (Some(stored_role), _) => Role::clone(stored_role),
             (None, IfMissing::Make) => Role::new(random_uuid(), random_uuid()),
             (None, IfMissing::Refuse) => return Err(OperationError::NotFound),
             (None, IfMissing::Leave) => return Ok(()),
@@ -189,32 +189,32 @@ pub(super) async fn change(
             let (anchor, operation) = new_parent_lease(app, address)?;
             draft.add_step(DraftStep {
                 action: Action::Grant,
-                what: format!("{} {what} hang on", audit_details::SECRET_ID_PARENT),
+                what: format!("{} {audit_detail} hang on", audit_details::SECRET_ID_PARENT),
                 operation,
                 preconditions: Vec::new(),
             });
             role.anchor = Some(anchor);
         }
-        role.update(fields, present.is_none())
+        role.update(fields, stored_role.is_none())
             .map_err(into_operation_error)?;
-        let former = present.as_ref().map(|present| &present.id);
-        if former != Some(&role.id) {
+        let old_id = stored_role.as_ref().map(|stored_role| &stored_role.id);
+        if old_id != Some(&role.id) {
             let id = names::record_name(address, &role.id);
             if draft.get::<RoleIdIndex>(home, &id)?.is_some() {
                 return Err(OperationError::Invalid("role_id already in use".to_owned()));
             }
-            if let Some(former) = former {
-                draft.delete::<RoleIdIndex>(home, &names::record_name(address, former))?;
+            if let Some(old_id) = old_id {
+                draft.delete::<RoleIdIndex>(home, &names::record_name(address, old_id))?;
             }
             let role = role_name.clone();
             draft.put(home, &id, &RoleIdIndex { role })?;
         }
         Ok(draft.put(home, &name, &role)?)
     });
-    match changing.await {
+    match update.await {
         Err(OperationError::NotFound) => Err(VaultError::UnsupportedPath),
-        changed => {
-            changed?;
+        update_result => {
+            update_result?;
             Ok(envelope::no_content(&call.caller, &[]))
         }
     }
@@ -223,8 +223,11 @@ pub(super) async fn change(
 /// Whether a lease is valid in this node's applied state. An unreadable one counts as invalid.
 pub(super) fn is_valid_lease(app: &AppState, lease: LeaseId) -> bool {
     let view = app.cluster.view();
-    let found = view.lease(lease, view.time_ms());
-    found.ok().flatten().is_some_and(|found| found.is_living)
+    let lease_state = view.lease(lease, view.time_ms());
+    lease_state
+        .ok()
+        .flatten()
+        .is_some_and(|lease_state| lease_state.is_living)
 }
 
 fn new_parent_lease(app: &AppState, address: &MountAddress) -> Result<(LeaseId, Operation), OperationError> {
@@ -246,6 +249,6 @@ fn new_parent_lease(app: &AppState, address: &MountAddress) -> Result<(LeaseId, 
 
 /// Selects the named fields of a body, which must have at least one of them.
 fn select_fields(body: &Body, names: &[&str]) -> Result<Fields, VaultError> {
-    let selected = Fields::read(body)?.select(names);
-    selected.ok_or_else(|| invalid(format!("missing {}", names[0])))
+    let fields = Fields::read(body)?.select(names);
+    fields.ok_or_else(|| invalid(format!("missing {}", names[0])))
 }

@@ -122,7 +122,7 @@ impl SecretIdRequest {
                 "ttl cannot be longer than the role's secret_id_ttl",
             ));
         }
-        for (name, networks, whole) in [
+        for (name, networks, role_networks) in [
             (CIDR_LIST, &self.bound_to, &role.bound_to),
             (
                 TOKEN_BOUND_CIDRS,
@@ -130,7 +130,7 @@ impl SecretIdRequest {
                 &role.parameters.bound_cidrs,
             ),
         ] {
-            if !networks::are_within(networks, whole) {
+            if !networks::are_within(networks, role_networks) {
                 let reason = "it must be within the networks that the role is bound to";
                 return Err(VaultError::field(name, reason));
             }
@@ -146,19 +146,19 @@ impl SecretIdRequest {
 }
 
 /// Whether a requested value exceeds a limit, where 0 means unlimited.
-fn exceeds(supplied: u64, allowed: u64) -> bool {
-    allowed > 0 && (supplied == 0 || supplied > allowed)
+fn exceeds(requested_value: u64, limit: u64) -> bool {
+    limit > 0 && (requested_value == 0 || requested_value > limit)
 }
 
 /// Parses metadata: a JSON object in a string, or pairs such as `a=b,c=d`. Either may be in base64.
 fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>, VaultError> {
-    let wrong = |reason: &str| Err(VaultError::field(METADATA, reason));
+    let invalid_metadata = |reason: &str| Err(VaultError::field(METADATA, reason));
     if text.len() > METADATA_BYTES_MAX {
-        return wrong("it has more than 16384 bytes");
+        return invalid_metadata("it has more than 16384 bytes");
     }
-    let decoded = BASE64_STANDARD.decode(text.trim()).ok();
-    let decoded = decoded.and_then(|decoded| String::from_utf8(decoded).ok());
-    let text = decoded.as_deref().unwrap_or(text).trim();
+    let decoded_bytes = BASE64_STANDARD.decode(text.trim()).ok();
+    let decoded_text = decoded_bytes.and_then(|bytes| String::from_utf8(bytes).ok());
+    let text = decoded_text.as_deref().unwrap_or(text).trim();
     if text.is_empty() {
         return Ok(BTreeMap::new());
     }
@@ -173,13 +173,15 @@ fn parse_metadata(text: &str) -> Result<BTreeMap<String, String>, VaultError> {
         }
     };
     match pairs {
-        None => wrong("it must be a string that contains a JSON object of strings, or key=value pairs"),
+        None => {
+            invalid_metadata("it must be a string that contains a JSON object of strings, or key=value pairs")
+        }
         Some(pairs)
             if pairs
                 .iter()
                 .any(|(key, value)| key.is_empty() || value.is_empty()) =>
         {
-            wrong("a key or a value is empty")
+            invalid_metadata("a key or a value is empty")
         }
         Some(pairs) => Ok(pairs),
     }
@@ -201,33 +203,33 @@ pub(super) struct SecretIdView<'a> {
 
 impl<'a> SecretIdView<'a> {
     pub(super) fn new(secret_id: &'a Lease<SecretId>) -> Self {
-        let shown = |networks: &[IpNet]| networks.iter().map(ToString::to_string).collect();
-        let (content, made) = (&secret_id.content, times::format_time(secret_id.made_ms));
+        let to_strings = |networks: &[IpNet]| networks.iter().map(ToString::to_string).collect();
+        let (content, creation_time) = (&secret_id.content, times::format_time(secret_id.made_ms));
         let ends_ms = secret_id.ends_ms.filter(|_| content.ttl_ms > 0);
         Self {
-            cidr_list: shown(&content.bound_to),
-            creation_time: made.clone(),
+            cidr_list: to_strings(&content.bound_to),
+            creation_time: creation_time.clone(),
             // Go's zero time.
             expiration_time: ends_ms.map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), times::format_time),
-            last_updated_time: made,
+            last_updated_time: creation_time,
             metadata: &content.metadata,
             secret_id_accessor: &secret_id.handle,
             secret_id_num_uses: secret_id.uses_left.unwrap_or(0),
             secret_id_ttl: content.ttl_ms / 1_000,
-            token_bound_cidrs: shown(&content.tokens_bound_to),
+            token_bound_cidrs: to_strings(&content.tokens_bound_to),
         }
     }
 }
 
 /// Reads the `secret_id` field of a request.
 pub(super) fn parse_secret_id(fields: &Fields) -> Result<zeroize::Zeroizing<String>, VaultError> {
-    let chosen = fields.string("secret_id")?;
-    let chosen = chosen.filter(|chosen| !credential::trim(chosen).is_empty());
-    let chosen = chosen.ok_or_else(|| invalid("missing secret_id"))?;
-    if chosen.len() > SECRET_ID_BYTES_MAX {
+    let secret_id = fields.string("secret_id")?;
+    let secret_id = secret_id.filter(|secret_id| !credential::trim(secret_id).is_empty());
+    let secret_id = secret_id.ok_or_else(|| invalid("missing secret_id"))?;
+    if secret_id.len() > SECRET_ID_BYTES_MAX {
         return Err(VaultError::field("secret_id", "it has more than 4096 bytes"));
     }
-    Ok(credential::trim(&chosen).to_owned().into())
+    Ok(credential::trim(&secret_id).to_owned().into())
 }
 
 const SECRET_ID_BYTES_MAX: usize = 4096;
@@ -244,7 +246,7 @@ mod tests {
         let mut role = Role::new("id".to_owned(), "key".to_owned());
         let fields = Fields::read(body.as_bytes());
         let updated = fields.and_then(|fields| role.update(&fields, true));
-        updated.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        updated.unwrap_or_else(|error| panic!("{error:?}"));
         role
     }
 
@@ -253,12 +255,11 @@ mod tests {
         let body = r#"{"secret_id_num_uses":5,"secret_id_ttl":60,"secret_id_bound_cidrs":["10.0.0.0/8"],
             "token_bound_cidrs":["10.1.0.0/16"]}"#;
         let role = role(body);
-        let (secret_id, uses) = build_secret_id(&role, "{}").unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let (secret_id, uses) = build_secret_id(&role, "{}").unwrap_or_else(|error| panic!("{error:?}"));
         assert_eq!((secret_id.ttl_ms, uses), (60_000, 5));
         let narrower = r#"{"num_uses":1,"ttl":"30s","cidr_list":["10.2.0.0/16"],"token_bound_cidrs":"10.1.2.3",
             "metadata":"{\"team\":\"a\"}"}"#;
-        let (secret_id, uses) =
-            build_secret_id(&role, narrower).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let (secret_id, uses) = build_secret_id(&role, narrower).unwrap_or_else(|error| panic!("{error:?}"));
         assert_eq!(
             (secret_id.ttl_ms, uses, &*secret_id.metadata["team"]),
             (30_000, 1, "a")

@@ -33,15 +33,15 @@ use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Grant, Info, List, Revoke};
-    let all = || {
+    let collection_route = || {
         RouteSpec::new("Generates a secret ID. A list returns the accessors of all secret IDs.")
             .list(List, list)
             .write(Grant, generate)
             .fields(&secret_id::FIELDS)
     };
     vec![
-        ("/approle/role/{name}/secret-id", all()),
-        ("/approle/role/{name}/secret-id/", all()),
+        ("/approle/role/{name}/secret-id", collection_route()),
+        ("/approle/role/{name}/secret-id/", collection_route()),
         (
             "/approle/role/{name}/custom-secret-id",
             RouteSpec::new("Registers a secret ID that the caller chose.")
@@ -99,7 +99,7 @@ async fn issue_secret_id(
     call: &Call,
     name: &PathParameter,
     fields: &Fields,
-    known: &[Field],
+    known_fields: &[Field],
     secret_id: Zeroizing<String>,
 ) -> Result<ApiResponse, VaultError> {
     #[derive(Serialize)]
@@ -109,7 +109,7 @@ async fn issue_secret_id(
         secret_id_num_uses: u32,
         secret_id_ttl: u64,
     }
-    let supplied = SecretIdRequest::parse(fields)?;
+    let request = SecretIdRequest::parse(fields)?;
     let (mut role, mut storage_path) = read_role(call, name).await?;
     if role
         .anchor
@@ -117,14 +117,14 @@ async fn issue_secret_id(
     {
         // The mount was disabled and restored, which revoked the role's anchor. Rewriting the role creates a
         // new one.
-        let nothing = Fields::read(b"")?;
-        change(call, name, &nothing, IfMissing::Refuse).await?;
+        let no_fields = Fields::read(b"")?;
+        change(call, name, &no_fields, IfMissing::Refuse).await?;
         (role, storage_path) = self::read_role(call, name).await?;
     }
     if !role.binds_secret_id {
         return Err(invalid("bind_secret_id is not set on the role"));
     }
-    let (mut content, uses) = supplied.apply_role_limits(&role)?;
+    let (mut content, uses) = request.apply_role_limits(&role)?;
     // As in Vault, the mount's limit shortens a TTL but does not give one to a secret ID that has none.
     let mount_max_ms = call
         .address
@@ -151,25 +151,25 @@ async fn issue_secret_id(
     let leases = &call.app.leases;
     let mut issuer = call.caller.clone();
     secret_id::record_accessor(&call.app, &mut issuer, &names.handle);
-    let granting = leases.grant_as(&issuer, Action::Grant, &storage_path, names, new, call.deadline());
-    let granted = match granting.await {
+    let grant = leases.grant_as(&issuer, Action::Grant, &storage_path, names, new, call.deadline());
+    let new_lease = match grant.await {
         Err(OperationError::AlreadyExists) => {
             return Err(invalid(
                 "the secret ID is already registered, or was valid until less than a minute ago",
             ));
         }
-        granted => granted?,
+        grant_result => grant_result?,
     };
-    let made = GeneratedSecretId {
+    let response = GeneratedSecretId {
         secret_id: &secret_id,
-        secret_id_accessor: &granted.lease.handle,
+        secret_id_accessor: &new_lease.lease.handle,
         secret_id_num_uses: uses,
         secret_id_ttl: ttl_ms / 1_000,
     };
     Ok(envelope::ok_with_warnings(
         &call.caller,
-        &made,
-        &fields.warnings(known),
+        &response,
+        &fields.warnings(known_fields),
     ))
 }
 
@@ -188,7 +188,7 @@ async fn lookup(call: Call, name: PathParameter, body: Body) -> Result<ApiRespon
     )
     .await?
     {
-        Some(found) => lookup_response(&call, &found).await,
+        Some(lease) => lookup_response(&call, &lease).await,
         None => {
             audit_absent(&call, &name).await?;
             Ok(envelope::no_content(&call.caller, &[]))
@@ -200,7 +200,7 @@ async fn lookup_by_accessor(call: Call, name: PathParameter, body: Body) -> Resu
     let accessor = accessor(&body)?;
     let (_, storage_path) = read_role(&call, &name).await?;
     match find(&call, &storage_path, LeaseSelector::Handle(&accessor)).await? {
-        Some(found) => lookup_response(&call, &found).await,
+        Some(lease) => lookup_response(&call, &lease).await,
         None => {
             audit_absent(&call, &name).await?;
             Err(VaultError::Nothing)
@@ -211,14 +211,14 @@ async fn lookup_by_accessor(call: Call, name: PathParameter, body: Body) -> Resu
 async fn destroy(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let secret_id = secret_id::parse_secret_id(&Fields::read(&body)?)?;
     let (role, storage_path) = read_role(&call, &name).await?;
-    let found = find(
+    let lease = find(
         &call,
         &storage_path,
         LeaseSelector::Bearer(role.lease_credential(&secret_id).as_bytes()),
     )
     .await?;
-    match found {
-        Some(found) => revoke(&call, &found).await,
+    match lease {
+        Some(lease) => revoke(&call, &lease).await,
         None => Ok(envelope::no_content(&call.caller, &[])),
     }
 }
@@ -226,9 +226,9 @@ async fn destroy(call: Call, name: PathParameter, body: Body) -> Result<ApiRespo
 async fn destroy_by_accessor(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let accessor = accessor(&body)?;
     let (_, storage_path) = read_role(&call, &name).await?;
-    let found = find(&call, &storage_path, LeaseSelector::Handle(&accessor)).await?;
-    let found = found.ok_or_else(|| invalid("invalid secret id accessor"))?;
-    revoke(&call, &found).await
+    let lease = find(&call, &storage_path, LeaseSelector::Handle(&accessor)).await?;
+    let lease = lease.ok_or_else(|| invalid("invalid secret id accessor"))?;
+    revoke(&call, &lease).await
 }
 
 fn accessor(body: &Body) -> Result<Zeroizing<String>, VaultError> {
@@ -257,30 +257,30 @@ async fn read_role(call: &Call, name: &PathParameter) -> Result<(Arc<Role>, Name
 async fn find(
     call: &Call,
     storage_path: &NamespacePath,
-    by: LeaseSelector<'_>,
+    selector: LeaseSelector<'_>,
 ) -> Result<Option<Lease<SecretId>>, VaultError> {
     Ok(call
         .app
         .leases
-        .find_now(storage_path, by, call.deadline())
+        .find_now(storage_path, selector, call.deadline())
         .await?)
 }
 
 /// Audits a lookup of a secret ID that does not exist, because that result is information too.
 async fn audit_absent(call: &Call, name: &PathParameter) -> Result<(), VaultError> {
-    let what = format!("a secret-id that {} does not have", name.as_str());
-    Ok(call.audit_lookup(&what).await?)
+    let audit_detail = format!("a secret-id that {} does not have", name.as_str());
+    Ok(call.audit_lookup(&audit_detail).await?)
 }
 
-async fn lookup_response(call: &Call, found: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
+async fn lookup_response(call: &Call, lease: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
     let (leases, deadline) = (&call.app.leases, call.deadline());
-    leases.record_look(&call.caller, found, deadline).await?;
-    Ok(envelope::ok(&call.caller, &SecretIdView::new(found)))
+    leases.record_look(&call.caller, lease, deadline).await?;
+    Ok(envelope::ok(&call.caller, &SecretIdView::new(lease)))
 }
 
-async fn revoke(call: &Call, found: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
+async fn revoke(call: &Call, lease: &Lease<SecretId>) -> Result<ApiResponse, VaultError> {
     let (leases, deadline) = (&call.app.leases, call.deadline());
-    match leases.revoke(&call.caller, found, false, deadline).await {
+    match leases.revoke(&call.caller, lease, false, deadline).await {
         // It was revoked or used up concurrently.
         Ok(()) | Err(OperationError::NotFound) => Ok(envelope::no_content(&call.caller, &[])),
         Err(error) => Err(error.into()),

@@ -112,7 +112,7 @@ impl Certificate {
 
     /// The token metadata for a login with this role, including the extensions with these OIDs.
     pub(super) fn metadata(&self, role: &str, extensions: &[String]) -> BTreeMap<String, String> {
-        let supplied = [
+        let pairs = [
             ("cert_name", role),
             ("common_name", &self.common_name),
             ("serial_number", &self.serial_number),
@@ -121,12 +121,12 @@ impl Certificate {
             (FINGERPRINT, &self.fingerprint),
         ];
         let extensions = extensions.iter().filter_map(|number| {
-            let supplied = self.extensions.get(number)?;
+            let text = self.extensions.get(number)?;
             // Policy templates use dots as separators.
-            Some((number.replace('.', "-"), supplied.clone()))
+            Some((number.replace('.', "-"), text.clone()))
         });
-        let supplied = supplied.map(|(name, supplied)| (name.to_owned(), supplied.to_owned()));
-        supplied.into_iter().chain(extensions).collect()
+        let pairs = pairs.map(|(name, text)| (name.to_owned(), text.to_owned()));
+        pairs.into_iter().chain(extensions).collect()
     }
 
     /// Whether a token with this metadata was issued for this certificate.
@@ -144,8 +144,8 @@ fn attribute_strings<'a, 'b: 'a>(
 
 fn oid_and_text(extension: &X509Extension<'_>) -> (String, String) {
     let value = Any::from_der(extension.value).ok();
-    let supplied = value.and_then(|(_, value)| decode_asn1_string(&value));
-    (extension.oid.to_id_string(), supplied.unwrap_or_default())
+    let text = value.and_then(|(_, value)| decode_asn1_string(&value));
+    (extension.oid.to_id_string(), text.unwrap_or_default())
 }
 
 /// Decodes an ASN.1 string.

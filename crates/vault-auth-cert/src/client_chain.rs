@@ -49,10 +49,10 @@ impl ClientChain {
         if !app.revocations.are_known(deadline).await {
             return Err(OperationError::NoMajority);
         }
-        let revoked = app.revocations.certificates();
+        let revocations = app.revocations.certificates();
         Ok(self
             .chain()
             .first()
-            .is_some_and(|own| revoked.is_revoked(&Fingerprint::of(own))))
+            .is_some_and(|leaf| revocations.is_revoked(&Fingerprint::of(leaf))))
     }
 }

@@ -25,11 +25,11 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("The settings for all certificate logins at this mount.")
+    let spec = RouteSpec::new("The settings for all certificate logins at this mount.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
-    ("/cert/config", at)
+    ("/cert/config", spec)
 }
 
 const SETTINGS: Table<Config> = Table::new(&[
@@ -113,8 +113,8 @@ impl Config {
             let size = u32::try_from(size)
                 .ok()
                 .filter(|size| (2..=100_000).contains(size));
-            let wrong = || VaultError::field(name, "invalid cache size, must be >= 2 and <= 100000");
-            self.ocsp_cache_size = size.ok_or_else(wrong)?;
+            let size_error = || VaultError::field(name, "invalid cache size, must be >= 2 and <= 100000");
+            self.ocsp_cache_size = size.ok_or_else(size_error)?;
         }
         Ok(())
     }
@@ -136,8 +136,8 @@ async fn read(call: Call) -> Result<ApiResponse, VaultError> {
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     SETTINGS.update(&mut Config::default(), &fields)?;
-    let change = |present: Option<&Config>| {
-        let mut config = present.cloned().unwrap_or_default();
+    let change = |stored_config: Option<&Config>| {
+        let mut config = stored_config.cloned().unwrap_or_default();
         SETTINGS.update(&mut config, &fields)?;
         Ok(config)
     };

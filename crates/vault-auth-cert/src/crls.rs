@@ -40,16 +40,17 @@ use x509_parser::{
 use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    let of_all = || RouteSpec::new("Lists the certificate revocation lists.").list(Action::List, list);
-    let of_one = RouteSpec::new("A certificate revocation list (CRL). The certificates in it cannot log in.")
-        .read(Action::Info, read)
-        .write(Action::Put, write)
-        .delete(Action::Delete, delete)
-        .fields(&FIELDS);
+    let list_route = || RouteSpec::new("Lists the certificate revocation lists.").list(Action::List, list);
+    let crl_route =
+        RouteSpec::new("A certificate revocation list (CRL). The certificates in it cannot log in.")
+            .read(Action::Info, read)
+            .write(Action::Put, write)
+            .delete(Action::Delete, delete)
+            .fields(&FIELDS);
     vec![
-        ("/cert/crls", of_all()),
-        ("/cert/crls/", of_all()),
-        ("/cert/crls/{name}", of_one),
+        ("/cert/crls", list_route()),
+        ("/cert/crls/", list_route()),
+        ("/cert/crls/{name}", crl_route),
     ]
 }
 
@@ -136,13 +137,13 @@ impl RevocationList {
     fn parse(pem: &str) -> Result<Self, String> {
         let read: Result<Vec<_>, _> = parse_blocks(pem, &["X509 CRL"]).into_iter().collect();
         let read = read.map_err(|error| format!("failed to parse CRL: {error}"))?;
-        let [(_, encoded)] = &*read else {
+        let [(_, der)] = &*read else {
             return Err(format!(
                 "failed to parse CRL: expected one CRL in PEM, found {}",
                 read.len()
             ));
         };
-        let (_, list) = CertificateRevocationList::from_der(encoded)
+        let (_, list) = CertificateRevocationList::from_der(der)
             .map_err(|_| "failed to parse CRL: it is malformed".to_owned())?;
         let is_partial = list.extensions().iter().any(|extension| {
             let is_indirect = matches!(
@@ -155,10 +156,10 @@ impl RevocationList {
             let reason = "delta CRLs and indirect CRLs are not supported; upload the CA's own complete CRL";
             return Err(reason.to_owned());
         }
-        let revoked = list.iter_revoked_certificates();
+        let entries = list.iter_revoked_certificates();
         Ok(Self {
             issuer: list.issuer().as_raw().to_vec(),
-            serials: revoked.map(|revoked| revoked.raw_serial().to_vec()).collect(),
+            serials: entries.map(|entry| entry.raw_serial().to_vec()).collect(),
         })
     }
 
@@ -213,8 +214,8 @@ async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError
 
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (name_from_path(&name)?, Fields::read(&body)?);
-    let supplied = |name| Ok::<_, VaultError>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
-    let new = match (supplied(CRL)?, supplied(URL)?) {
+    let non_empty_field = |name| Ok::<_, VaultError>(fields.string(name)?.filter(|text| !text.is_empty()));
+    let new = match (non_empty_field(CRL)?, non_empty_field(URL)?) {
         (Some(_), _) if fields.has(SERIALS) => {
             return Err(VaultError::field(SERIALS, "it cannot be used with `crl`"));
         }
@@ -253,17 +254,17 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
 async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let name = name_from_path(&name)?;
     change(&call, |lists| {
-        let gone = lists.0.remove(&name);
-        gone.map(drop).ok_or_else(|| not_found_error(&name))
+        let removed_crl = lists.0.remove(&name);
+        removed_crl.map(drop).ok_or_else(|| not_found_error(&name))
     })
     .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Audits the lookup and reads the CRLs.
-async fn audited_read(call: &Call, which: &str) -> Result<Arc<Crls>, VaultError> {
+async fn audited_read(call: &Call, audit_detail: &str) -> Result<Arc<Crls>, VaultError> {
     let accessor = &call.address.mounted.mount.accessor;
-    call.audit_lookup(&format!("{} {accessor}: {which}", Crls::KIND))
+    call.audit_lookup(&format!("{} {accessor}: {audit_detail}", Crls::KIND))
         .await?;
     let lists = Crls::load(&call.app, call.namespace_path(), accessor, call.deadline()).await?;
     Ok(lists.record_or_default())
@@ -274,17 +275,17 @@ async fn change(
     change: impl Fn(&mut Crls) -> Result<(), VaultError> + Send + Sync,
 ) -> Result<(), VaultError> {
     let name = record_name(&call.address, RECORD_NAME);
-    let change = |present: Result<Option<Arc<Crls>>, _>| {
+    let change = |stored_crls: Result<Option<Arc<Crls>>, _>| {
         // A corrupt record can be overwritten.
-        let present = present.ok().flatten();
-        let mut lists = present.map(|lists| Crls::clone(&lists)).unwrap_or_default();
+        let stored_crls = stored_crls.ok().flatten();
+        let mut lists = stored_crls.map(|lists| Crls::clone(&lists)).unwrap_or_default();
         change(&mut lists).map_err(into_operation_error)?;
         Ok(Some(lists).filter(|lists| !lists.0.is_empty()))
     };
     let (operations, deadline) = (&call.app.operations, call.deadline());
-    let changing =
+    let update =
         operations.change_record::<Crls>(&call.caller, call.namespace_path(), &name, &change, deadline);
-    Ok(changing.await?)
+    Ok(update.await?)
 }
 
 fn not_found_error(name: &str) -> VaultError {

@@ -27,7 +27,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("Logs in with a TLS client certificate that a role trusts.")
+    let spec = RouteSpec::new("Logs in with a TLS client certificate that a role trusts.")
         .write(Action::Login, login)
         .fields(&[field(
             "name",
@@ -35,13 +35,13 @@ pub(super) fn route() -> (&'static str, RouteSpec) {
             "The role to log in with. Default: the first role that accepts the certificate.",
         )])
         .with_options(RouteOptions::LOGIN);
-    ("/cert/login", at)
+    ("/cert/login", spec)
 }
 
 /// The maximum number of roles that are tried if the login names none.
 const ROLES_TRIED_MAX: usize = 1_000;
 
-async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiResponse, VaultError> {
+async fn login(call: PublicCall, client_chain: ClientChain, body: Body) -> Result<ApiResponse, VaultError> {
     let Call {
         app,
         mut caller,
@@ -58,23 +58,25 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiRe
         .read_barrier(deadline)
         .await
         .map_err(OperationError::from)?;
-    let certificate = Certificate::parse(shown.leaf()?).map_err(invalid)?;
+    let certificate = Certificate::parse(client_chain.leaf()?).map_err(invalid)?;
     let alias = certificate.alias().map_err(invalid)?;
     let accessor = &address.mounted.mount.accessor;
-    let revoked = Crls::load(&app, address.namespace_path(), accessor, deadline).await?;
+    let crls = Crls::load(&app, address.namespace_path(), accessor, deadline).await?;
     let config = Config::load(&app, address.namespace_path(), accessor, deadline).await?;
     let attempt = LoginAttempt {
         app: &app,
         address: &address,
-        shown: &shown,
+        shown: &client_chain,
         certificate: Arc::new(certificate),
-        revoked: revoked.record_or_default(),
+        revoked: crls.record_or_default(),
         deadline,
     };
-    let who = name.clone().unwrap_or_else(|| alias.clone());
+    let login_name = name.clone().unwrap_or_else(|| alias.clone());
     let (name, role) = match attempt.select_role(name).await? {
-        Ok(found) => found,
-        Err(why) => return Err(reject_login(&app, &caller, &address, &who, why.into()).await),
+        Ok(named_role) => named_role,
+        Err(rejection) => {
+            return Err(reject_login(&app, &caller, &address, &login_name, rejection.into()).await);
+        }
     };
     let parameters = role.record.parameters.clone();
     if !networks::allows(&parameters.bound_cidrs, caller.remote.ip()) {
@@ -82,7 +84,7 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiRe
     }
     let extensions = &role.record.wanted.allowed_metadata_extensions;
     let metadata = attempt.certificate.metadata(&name, extensions);
-    let who = AuthResult {
+    let auth = AuthResult {
         alias,
         alias_metadata: match config.record_or_default().has_alias_metadata {
             true => metadata.clone(),
@@ -95,9 +97,9 @@ async fn login(call: PublicCall, shown: ClientChain, body: Body) -> Result<ApiRe
         groups: Vec::new(),
     };
     let basis = role.into_preconditions(&app, address.namespace_path(), None);
-    let basis = revoked.add_precondition(basis, &app, address.namespace_path());
+    let basis = crls.add_precondition(basis, &app, address.namespace_path());
     caller.basis = config.add_precondition(basis, &app, address.namespace_path());
-    issue(&app, &caller, &address, who).await
+    issue(&app, &caller, &address, auth).await
 }
 
 /// A login attempt.
@@ -123,7 +125,7 @@ impl LoginAttempt<'_> {
             Some(name) => name,
             None => match self.first_matching_role().await? {
                 Ok(name) => name,
-                Err(why) => return Ok(Err(why)),
+                Err(rejection) => return Ok(Err(rejection)),
             },
         };
         let (home, record) = (
@@ -134,43 +136,43 @@ impl LoginAttempt<'_> {
         else {
             return Ok(Err(CertificateRejection::untrusted()));
         };
-        let judged = role
+        let chain_check = role
             .record
             .check_chain(&self.certificate, self.shown.chain(), &self.revoked);
-        Ok(judged.map(|()| (name, role)))
+        Ok(chain_check.map(|()| (name, role)))
     }
 
     /// The name of the first role that accepts the certificate. Roles for a single client come before roles
     /// for a CA.
     async fn first_matching_role(&self) -> Result<Result<String, CertificateRejection>, VaultError> {
         let (certificate, chain) = (self.certificate.clone(), self.shown.chain().clone());
-        let revoked = self.revoked.clone();
-        let judge = move |record: &str, role: Arc<Role>| {
+        let crls = self.revoked.clone();
+        let check_role = move |record: &str, role: Arc<Role>| {
             let (_, name) = record.split_once('/')?;
-            let judged = role.check_chain(&certificate, &chain, &revoked);
-            Some(judged.map(|()| (role.trusts_ca(), name.to_owned())))
+            let chain_check = role.check_chain(&certificate, &chain, &crls);
+            Some(chain_check.map(|()| (role.trusts_ca(), name.to_owned())))
         };
         let (home, accessor) = (
             self.address.namespace_path(),
             &self.address.mounted.mount.accessor,
         );
         let registry = self.app.operations.registry();
-        let tried = registry.page(home, accessor, None, ROLES_TRIED_MAX, judge, self.deadline);
-        let tried = tried.await.map_err(OperationError::from)?;
-        if tried.has_more {
+        let page = registry.page(home, accessor, None, ROLES_TRIED_MAX, check_role, self.deadline);
+        let page = page.await.map_err(OperationError::from)?;
+        if page.has_more {
             let reason =
                 format!("the mount has more than {ROLES_TRIED_MAX} roles; specify the role in `name`");
             return Err(invalid(reason));
         }
-        let (mut first, mut why) = (None, CertificateRejection::untrusted());
-        for judged in tried.picked {
-            match judged {
-                Ok(found) => first = first.into_iter().chain([found]).min(),
+        let (mut first, mut rejection) = (None, CertificateRejection::untrusted());
+        for chain_check in page.picked {
+            match chain_check {
+                Ok(candidate) => first = first.into_iter().chain([candidate]).min(),
                 // A name mismatch is the most useful reason, so it is not overwritten.
-                Err(other) if !matches!(why, CertificateRejection::Names) => why = other,
+                Err(other) if !matches!(rejection, CertificateRejection::Names) => rejection = other,
                 Err(_) => {}
             }
         }
-        Ok(first.map(|(_, name)| name).ok_or(why))
+        Ok(first.map(|(_, name)| name).ok_or(rejection))
     }
 }

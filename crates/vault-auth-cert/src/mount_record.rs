@@ -28,8 +28,8 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
         name: String,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let looking = app.operations.registry().lookup(home, &name, deadline);
-        let RecordLookup { record, unchanged } = looking.await?;
+        let lookup = app.operations.registry().lookup(home, &name, deadline);
+        let RecordLookup { record, unchanged } = lookup.await?;
         Ok(Self {
             name,
             record,
@@ -49,13 +49,13 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
         app: &Arc<AppState>,
         home: &NamespacePath,
     ) -> AuthzPreconditions {
-        let unchanged = self.unchanged;
-        let judge = MountRecordAuthorizer {
+        let precondition = self.unchanged;
+        let authorizer = MountRecordAuthorizer {
             app: app.clone(),
             home: home.clone(),
             found: self,
         };
-        basis.and(Arc::new(judge), vec![unchanged])
+        basis.and(Arc::new(authorizer), vec![precondition])
     }
 }
 

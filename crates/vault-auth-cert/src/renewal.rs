@@ -25,13 +25,13 @@ pub(super) async fn current_parameters(
         app,
         home,
         token,
-        role: made_by,
+        role: issuing_role,
         connection,
         deadline,
     } = renewal;
-    let shown = ClientChain(connection.clone());
-    let accessor = &made_by.accessor;
-    let record = format!("{accessor}/{}", made_by.name);
+    let client_chain = ClientChain(connection.clone());
+    let accessor = &issuing_role.accessor;
+    let record = format!("{accessor}/{}", issuing_role.name);
     let Some(role) = login_preconditions::find_after_barrier::<Role>(app, home, record, deadline).await?
     else {
         return Ok(None);
@@ -39,25 +39,25 @@ pub(super) async fn current_parameters(
     let config = Config::load(app, home, accessor, deadline).await?;
     if !config.record_or_default().is_binding_disabled {
         let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-        let own = shown.leaf().map_err(into_operation_error)?;
-        let certificate = Certificate::parse(own).map_err(invalid)?;
+        let leaf = client_chain.leaf().map_err(into_operation_error)?;
+        let certificate = Certificate::parse(leaf).map_err(invalid)?;
         if !token
             .meta
             .as_ref()
-            .is_some_and(|supplied| certificate.matches_token_metadata(supplied))
+            .is_some_and(|metadata| certificate.matches_token_metadata(metadata))
         {
             return Err(invalid(
                 "client identity during renewal not matching client identity used during login",
             ));
         }
-        let revoked = Crls::load(app, home, accessor, deadline).await?;
-        let checked = match shown.is_revoked(app, deadline).await? {
+        let crls = Crls::load(app, home, accessor, deadline).await?;
+        let chain_check = match client_chain.is_revoked(app, deadline).await? {
             true => Err(CertificateRejection::revoked()),
             false => role
                 .record
-                .check_chain(&certificate, shown.chain(), &revoked.record_or_default()),
+                .check_chain(&certificate, client_chain.chain(), &crls.record_or_default()),
         };
-        checked.map_err(|why| into_operation_error(VaultError::from(why)))?;
+        chain_check.map_err(|rejection| into_operation_error(VaultError::from(rejection)))?;
     }
     Ok(Some(role.record.parameters.clone()))
 }

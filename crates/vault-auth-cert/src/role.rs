@@ -236,23 +236,23 @@ impl Role {
 
     /// The role as a read returns it.
     pub(super) fn render(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.render();
-        shown.extend(SETTINGS.render(self));
-        shown
+        let mut view = self.parameters.render();
+        view.extend(SETTINGS.render(self));
+        view
     }
 
     fn parse_certificate(&mut self, fields: &Fields, name: &'static str) -> Result<(), VaultError> {
         let Some(text) = fields.string(name)? else {
             return Ok(());
         };
-        let wrong = |reason: String| VaultError::field(name, reason);
-        self.certificate = to_plain_pem(&text).map_err(wrong)?;
-        let certificates = self.certificates().map_err(wrong)?;
+        let field_error = |reason: String| VaultError::field(name, reason);
+        self.certificate = to_plain_pem(&text).map_err(field_error)?;
+        let certificates = self.certificates().map_err(field_error)?;
         if let Some(index) = certificates
             .iter()
             .position(|der| PublicKey::from_certificate(der).is_err())
         {
-            return Err(wrong(format!(
+            return Err(field_error(format!(
                 "certificate {} has an unsupported key; use RSA with 2048 to 8192 bits, ECDSA on P-256 or P-384, or \
                  Ed25519",
                 index + 1
@@ -267,8 +267,8 @@ impl Role {
             let ttl_ms = u64::try_from(seconds)
                 .ok()
                 .and_then(|seconds| seconds.checked_mul(1_000));
-            let wrong = || VaultError::field(name, "it must be a positive number of seconds");
-            self.parameters.ttl_ms = ttl_ms.ok_or_else(wrong)?;
+            let field_error = || VaultError::field(name, "it must be a positive number of seconds");
+            self.parameters.ttl_ms = ttl_ms.ok_or_else(field_error)?;
         }
         Ok(())
     }
@@ -281,15 +281,15 @@ impl Role {
             name.clone_into(&mut self.display_name);
         }
         self.wanted.check()?;
-        let wrong = |reason: String| VaultError::field(CERTIFICATE, reason);
+        let field_error = |reason: String| VaultError::field(CERTIFICATE, reason);
         let now = UnixTime::now();
         let mut warnings = Vec::new();
-        for certificate in &self.certificates().map_err(wrong)? {
+        for certificate in &self.certificates().map_err(field_error)? {
             match check_validity_and_usage(certificate, now) {
                 Err(CertificateError::InvalidPurpose) if !is_ca(certificate) => {
                     let reason = "nonCA certificates should have TLS client authentication set as an extended key \
                                   usage";
-                    return Err(wrong(reason.to_owned()));
+                    return Err(field_error(reason.to_owned()));
                 }
                 Err(CertificateError::Expired | CertificateError::NotValidYet) => {
                     let warning =
@@ -328,8 +328,8 @@ impl Role {
             if X509Certificate::from_der(certificate).is_err() {
                 return Err("failed to parse certificate".to_owned());
             }
-            if let Some(flaw) = CertificateFlaw::of_version(certificate) {
-                return Err(flaw.to_string());
+            if let Some(problem) = CertificateFlaw::of_version(certificate) {
+                return Err(problem.to_string());
             }
         }
         Ok(certificates)
@@ -337,8 +337,8 @@ impl Role {
 
     /// Whether the role trusts a CA rather than one client's certificate.
     pub(super) fn trusts_ca(&self) -> bool {
-        let named = self.certificates().unwrap_or_default();
-        named.first().is_some_and(|first| is_ca(first))
+        let role_certificates = self.certificates().unwrap_or_default();
+        role_certificates.first().is_some_and(|first| is_ca(first))
     }
 
     /// Checks a presented chain, whose first element is `certificate`. Revoked and expired certificates are
@@ -347,39 +347,39 @@ impl Role {
         &self,
         certificate: &Certificate,
         chain: &[CertificateDer<'static>],
-        revoked: &Crls,
+        crls: &Crls,
     ) -> Result<(), CertificateRejection> {
         if !self.wanted.matches(certificate) {
             return Err(CertificateRejection::Names);
         }
-        let (now, because) = (UnixTime::now(), CertificateRejection::Certificate);
-        let mut named = self.certificates().map_err(because)?;
-        named.retain(|certificate| {
+        let (now, to_rejection) = (UnixTime::now(), CertificateRejection::Certificate);
+        let mut role_certificates = self.certificates().map_err(to_rejection)?;
+        role_certificates.retain(|certificate| {
             let is_dated = matches!(
                 check_validity_and_usage(certificate, now),
                 Err(CertificateError::Expired | CertificateError::NotValidYet)
             );
-            !is_dated && !revoked.is_revoked(certificate)
+            !is_dated && !crls.is_revoked(certificate)
         });
         // Drop revoked intermediates instead of failing: another path to the CA may avoid them.
-        let (own, between) = chain.split_at(chain.len().min(1));
-        if own.iter().any(|own| revoked.is_revoked(own)) {
+        let (leaf, intermediates) = chain.split_at(chain.len().min(1));
+        if leaf.iter().any(|leaf| crls.is_revoked(leaf)) {
             return Err(CertificateRejection::revoked());
         }
-        let between = between
+        let intermediates = intermediates
             .iter()
-            .filter(|certificate| !revoked.is_revoked(certificate));
-        let chain: Vec<_> = own.iter().chain(between).cloned().collect();
-        let speaking = RoleTrustStore::new(&named).verify_chain(&chain, now);
-        speaking.map_err(|error| because(describe_tls_error(&error)))
+            .filter(|certificate| !crls.is_revoked(certificate));
+        let chain: Vec<_> = leaf.iter().chain(intermediates).cloned().collect();
+        let verification = RoleTrustStore::new(&role_certificates).verify_chain(&chain, now);
+        verification.map_err(|error| to_rejection(describe_tls_error(&error)))
     }
 }
 
 impl Constraints {
     fn check(&self) -> Result<(), VaultError> {
         let is_number = |text: &str| text.split('.').all(|part| part.parse::<u64>().is_ok());
-        let mut required = self.required_extensions.iter().map(|text| text.split_once(':'));
-        if !required.all(|required| required.is_some_and(|(number, _)| is_number(number))) {
+        let mut extensions = self.required_extensions.iter().map(|text| text.split_once(':'));
+        if !extensions.all(|extension| extension.is_some_and(|(number, _)| is_number(number))) {
             let reason = "each entry must be an OID, a colon and a pattern, like 1.2.3.4:text";
             return Err(VaultError::field(REQUIRED, reason));
         }
@@ -411,16 +411,16 @@ impl Constraints {
                 &certificate.organizational_units,
             ),
         ];
-        let one_fits = |(allowed, names): (&Vec<String>, &[String])| {
+        let one_fits = |(globs, names): (&Vec<String>, &[String])| {
             let fits = |glob: &String| names.iter().any(|name| matches_glob(glob, name));
-            allowed.is_empty() || allowed.iter().any(fits)
+            globs.is_empty() || globs.iter().any(fits)
         };
-        let says = |required: &String| {
-            let (number, glob) = required.split_once(':').unwrap_or((required, ""));
-            let supplied = certificate.extensions.get(number);
-            supplied.is_some_and(|supplied| matches_glob(glob, supplied))
+        let has_extension = |requirement: &String| {
+            let (number, glob) = requirement.split_once(':').unwrap_or((requirement, ""));
+            let extension = certificate.extensions.get(number);
+            extension.is_some_and(|extension| matches_glob(glob, extension))
         };
-        lists.into_iter().all(one_fits) && self.required_extensions.iter().all(says)
+        lists.into_iter().all(one_fits) && self.required_extensions.iter().all(has_extension)
     }
 }
 
@@ -433,9 +433,9 @@ fn to_plain_pem(text: &str) -> Result<String, String> {
         return Err(format!("it has more than {CERTIFICATES_BYTES_MAX} bytes"));
     }
     let certificates = pem::parse_certificates(text);
-    let certificates = certificates.map_err(|fault| format!("failed to parse certificate: {fault}"))?;
-    let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
-    if plain.is_ok_and(|plain| plain == certificates) {
+    let certificates = certificates.map_err(|error| format!("failed to parse certificate: {error}"))?;
+    let plain_certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    if plain_certificates.is_ok_and(|plain_certificates| plain_certificates == certificates) {
         return Ok(text.to_owned());
     }
     Ok(certificates.iter().map(|der| certificate_pem(der)).collect())
@@ -447,8 +447,8 @@ fn is_signed_with_ecdsa_sha512(certificate: &[u8]) -> bool {
 }
 
 impl From<CertificateRejection> for VaultError {
-    fn from(why: CertificateRejection) -> Self {
-        match why {
+    fn from(rejection: CertificateRejection) -> Self {
+        match rejection {
             CertificateRejection::Names => {
                 invalid("no chain matching all constraints could be found for this login certificate")
             }
@@ -483,7 +483,7 @@ mod tests {
 
     #[test]
     fn a_certificate_must_match_the_role_constraints() {
-        for (wanted, fits) in [
+        for (constraints, fits) in [
             (json!({}), true),
             (json!({"allowed_names": "nobody,*.example"}), true),
             (json!({"allowed_names": "spiffe://*"}), false),
@@ -507,8 +507,8 @@ mod tests {
             (json!({REQUIRED: ["1.2.3.4:li*", "1.2.3.9:*"]}), false),
             (json!({REQUIRED: "1.2.3.4:test"}), false),
         ] {
-            let role = role_from_json(wanted.clone()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-            assert_eq!(role.wanted.matches(&certificate()), fits, "{wanted}");
+            let role = role_from_json(constraints.clone()).unwrap_or_else(|error| panic!("{error:?}"));
+            assert_eq!(role.wanted.matches(&certificate()), fits, "{constraints}");
             assert_eq!(role.display_name, "web");
         }
     }
@@ -554,7 +554,7 @@ mod tests {
             .unwrap();
         let named = |pem: String| {
             let role = role_from_json(json!({CERTIFICATE: pem, "lease": 60}));
-            let role = role.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+            let role = role.unwrap_or_else(|error| panic!("{error:?}"));
             assert_eq!(role.parameters.ttl_ms, 60_000);
             role.certificates().unwrap()
         };

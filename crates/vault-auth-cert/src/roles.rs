@@ -24,17 +24,17 @@ use rustls_pki_types::CertificateDer;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let of_all = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
+    let list_route = || RouteSpec::new("Lists the roles.").list(List, records::list::<Role>);
     // Vault has no existence check here, so a new role needs `update`, not `create`.
-    let of_one = RouteSpec::new("A role for logins with a client certificate.")
+    let role_route = RouteSpec::new("A role for logins with a client certificate.")
         .read(Info, read)
         .write(Put, write)
         .delete(Delete, delete)
         .fields(&Role::fields());
     vec![
-        ("/cert/certs", of_all()),
-        ("/cert/certs/", of_all()),
-        ("/cert/certs/{name}", of_one),
+        ("/cert/certs", list_route()),
+        ("/cert/certs/", list_route()),
+        ("/cert/certs/{name}", role_route),
     ]
 }
 
@@ -90,7 +90,7 @@ fn existing_role(
 ) -> Result<(Role, Vec<CertificateDer<'static>>), OperationError> {
     let role = match draft.get::<Role>(call.namespace_path(), record) {
         Err(RegistryError::Damaged(_)) => None,
-        present => present?,
+        stored_role => stored_role?,
     };
     let role = role.map(|role| Role::clone(&role)).unwrap_or_default();
     let certificates = role.certificates().unwrap_or_default();

@@ -28,12 +28,12 @@ pub(super) fn map_claims(
             role.user_claim
         ))
     })?;
-    let mut supplied = BTreeMap::from([("role".to_owned(), name.to_owned())]);
+    let mut alias_metadata = BTreeMap::from([("role".to_owned(), name.to_owned())]);
     for (claim, key) in &role.claim_mappings {
         match claims.get(claim) {
             None => {}
             Some(Value::String(text)) => {
-                supplied.insert(key.clone(), text.clone());
+                alias_metadata.insert(key.clone(), text.clone());
             }
             Some(_) => return Err(invalid(format!("error converting claim '{claim}' to string"))),
         }
@@ -42,7 +42,7 @@ pub(super) fn map_claims(
     check_bound_claims(role, claims)?;
     let mut parameters = role.parameters.clone();
     if role.are_policies_templates {
-        let filled = parameters.policies.iter().map(|policy| {
+        let policies = parameters.policies.iter().map(|policy| {
             let template = Template::parse(policy).map_err(|error| invalid(error.to_string()))?;
             let missing = || {
                 invalid(format!(
@@ -51,13 +51,13 @@ pub(super) fn map_claims(
             };
             template.render(claims).ok_or_else(missing)
         });
-        parameters.policies = filled.collect::<Result<_, VaultError>>()?;
+        parameters.policies = policies.collect::<Result<_, VaultError>>()?;
         parameters.policies.retain(|policy| !policy.is_empty());
     }
-    let metadata = supplied.clone().into_iter().chain(more).collect();
+    let metadata = alias_metadata.clone().into_iter().chain(more).collect();
     Ok(AuthResult {
         alias: user.to_owned(),
-        alias_metadata: supplied,
+        alias_metadata,
         role: name.to_owned(),
         display_name: user.to_owned(),
         metadata,
@@ -88,13 +88,13 @@ fn groups(role: &Role, claims: &Claims) -> Result<Vec<String>, VaultError> {
 }
 
 fn check_bound_claims(role: &Role, claims: &Claims) -> Result<(), VaultError> {
-    for (claim, wanted) in &role.bound_claims {
-        let Some(supplied) = claims.get(claim) else {
+    for (claim, expected) in &role.bound_claims {
+        let Some(actual) = claims.get(claim) else {
             return Err(invalid(format!(
                 "error validating claims: claim {claim:?} is missing"
             )));
         };
-        if !role.comparison().finds(wanted, supplied) {
+        if !role.comparison().finds(expected, actual) {
             return Err(invalid(format!(
                 "error validating claims: claim {claim:?} does not match any associated bound claim values"
             )));

@@ -33,11 +33,11 @@ use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("The keys or the provider that JWTs are verified with.")
+    let spec = RouteSpec::new("The keys or the provider that JWTs are verified with.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
-    ("/jwt/config", at)
+    ("/jwt/config", spec)
 }
 
 const SETTINGS: Table<Config> = Table::new(&[
@@ -173,8 +173,8 @@ impl Codec for JwksPair {
         )
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 
@@ -198,8 +198,8 @@ impl Codec for Algorithms {
             .transpose()
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        stored.iter().map(|algorithm| algorithm.name()).collect()
+    fn render(algorithms: &Self::Stored) -> Value {
+        algorithms.iter().map(|algorithm| algorithm.name()).collect()
     }
 }
 
@@ -287,8 +287,8 @@ impl Config {
     /// The providers that keys are fetched from.
     fn providers(&self) -> Vec<KeySource> {
         match self.keys() {
-            Ok(VerificationKeys::Published(at)) => vec![at],
-            Ok(VerificationKeys::AnyPublished(all)) => all,
+            Ok(VerificationKeys::Published(key_source)) => vec![key_source],
+            Ok(VerificationKeys::AnyPublished(key_sources)) => key_sources,
             Ok(VerificationKeys::Given(_)) | Err(_) => Vec::new(),
         }
     }
@@ -303,13 +303,13 @@ impl Config {
     }
 
     /// The OIDC client. `None` if OIDC is not configured.
-    pub(super) fn client<'a>(&'a self, at: &'a KeySource) -> Option<Client<'a>> {
+    pub(super) fn client<'a>(&'a self, key_source: &'a KeySource) -> Option<Client<'a>> {
         let algorithms = match &*self.algorithms {
             [] => &[Algorithm::Rs256],
             algorithms => algorithms,
         };
         let client = Client {
-            at,
+            at: key_source,
             id: &self.client_id,
             secret: &self.client_secret.0,
             algorithms,
@@ -319,8 +319,8 @@ impl Config {
 
     /// The provider's JWKS or discovery URL.
     pub(super) fn key_source(&self) -> Result<KeySource, VaultError> {
-        let site = |field, address, authority| {
-            ProviderUrl::new(address, authority)
+        let site = |field, address, ca_pem| {
+            ProviderUrl::new(address, ca_pem)
                 .map(|site| site.with_revision(self.revision))
                 .map_err(|error| match error {
                     ProviderUrlError::Address => VaultError::field(field, error),
@@ -401,11 +401,11 @@ impl Config {
         ];
         for (field, _, bundle) in in_use.into_iter().filter(|(_, url, _)| !url.is_empty()) {
             ProviderUrl::check_ca_bundle(bundle)
-                .map_err(|fault| VaultError::field(ca_field_for(field), fault))?;
+                .map_err(|error| VaultError::field(ca_field_for(field), error))?;
         }
         for pair in &self.jwks_pairs {
             ProviderUrl::check_ca_bundle(&pair.jwks_ca_pem)
-                .map_err(|fault| VaultError::field(JWKS_PAIRS, fault))?;
+                .map_err(|error| VaultError::field(JWKS_PAIRS, error))?;
         }
         self.keys().map(drop)
     }
@@ -413,20 +413,20 @@ impl Config {
     /// Checks that every configured provider responds.
     async fn probe_providers(&self, app: &AppState, deadline: Instant) -> Result<(), ProviderError> {
         let (providers, mut checks) = (self.providers(), Vec::new());
-        for at in &providers {
-            checks.push(app.identifier.providers().check(at, deadline));
+        for key_source in &providers {
+            checks.push(app.identifier.providers().check(key_source, deadline));
         }
         try_join_all(checks).await.map(drop)
     }
 
     /// Describes a failed check for the operator.
     fn describe_probe_failure(&self, error: &ProviderError) -> String {
-        let what = if !self.discovery_url.is_empty() {
+        let url_kind = if !self.discovery_url.is_empty() {
             "oidc discovery"
         } else {
             "jwks"
         };
-        format!("error checking {what} URL: {error}")
+        format!("error checking {url_kind} URL: {error}")
     }
 
     /// Warnings about an insecure configuration.
@@ -458,25 +458,28 @@ fn record_name(address: &MountAddress) -> String {
 }
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
-    let what = format!("{} {}", Config::KIND, record_name(&call.address));
+    let audit_detail = format!("{} {}", Config::KIND, record_name(&call.address));
     call.app
         .operations
-        .look_at_records(&call.caller, &what, call.deadline())
+        .look_at_records(&call.caller, &audit_detail, call.deadline())
         .await?;
     let config = Config::load(&call.app, &call.address, call.deadline()).await?;
     let config = config.ok_or(VaultError::Nothing)?.record;
-    let asked = config.probe_providers(&call.app, call.deadline()).await;
-    let mut shown = SETTINGS.render(&config);
-    shown.insert("status", json!(if asked.is_ok() { "valid" } else { "invalid" }));
+    let probe_result = config.probe_providers(&call.app, call.deadline()).await;
+    let mut view = SETTINGS.render(&config);
+    view.insert(
+        "status",
+        json!(if probe_result.is_ok() { "valid" } else { "invalid" }),
+    );
     if config.client_secret.0 == PLACEHOLDER_CLIENT_SECRET {
-        shown.insert("oidc_client_secret_set", json!(false));
+        view.insert("oidc_client_secret_set", json!(false));
     }
-    let warnings: Vec<String> = asked
+    let warnings: Vec<String> = probe_result
         .err()
         .map(|error| config.describe_probe_failure(&error))
         .into_iter()
         .collect();
-    Ok(envelope::ok_with_warnings(&call.caller, &shown, &warnings))
+    Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings))
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -499,11 +502,11 @@ async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
         }
         warnings.push(check_failure);
     }
-    let says_where = fields.flag("namespace_in_state")?.is_some();
-    let change = |present: Result<Option<Arc<Config>>, _>| {
+    let has_namespace_flag = fields.flag("namespace_in_state")?.is_some();
+    let change = |stored_config: Result<Option<Arc<Config>>, _>| {
         let mut config = config.clone();
-        if let (Ok(Some(present)), false) = (present, says_where) {
-            config.namespace_in_state = present.namespace_in_state;
+        if let (Ok(Some(stored_config)), false) = (stored_config, has_namespace_flag) {
+            config.namespace_in_state = stored_config.namespace_in_state;
         }
         Ok(Some(config))
     };
@@ -533,10 +536,8 @@ mod tests {
     fn exactly_one_key_source_is_required() {
         let issuer = "https://idp.example/realm";
         let client = json!({"oidc_discovery_url": issuer, "oidc_client_id": "a", "oidc_client_secret": "b"});
-        let config = parse_config(client).unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        let at = config
-            .key_source()
-            .unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let config = parse_config(client).unwrap_or_else(|error| panic!("{error:?}"));
+        let at = config.key_source().unwrap_or_else(|error| panic!("{error:?}"));
         assert!(config.client(&at).is_some());
         for rejected in [
             json!({}),

@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("Logs in with a JWT.")
+    let spec = RouteSpec::new("Logs in with a JWT.")
         .write(Action::Login, login)
         .fields(&[
             field("jwt", Kind::Text, "The JWT."),
@@ -41,7 +41,7 @@ pub(super) fn route() -> (&'static str, RouteSpec) {
             .informational(),
         ])
         .with_options(RouteOptions::LOGIN);
-    ("/jwt/login", at)
+    ("/jwt/login", spec)
 }
 
 async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> {
@@ -68,23 +68,23 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
     }
     let jwt = jwt.filter(|jwt| !credential::trim(jwt).is_empty());
     let jwt = jwt.ok_or_else(|| invalid("missing token"))?;
-    let proved = async {
+    let verification = async {
         if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
         let claims = verify_jwt(&app, &config.record, &role.record, &jwt, deadline).await?;
         map_claims(&name, &role.record, &claims, BTreeMap::new())
     };
-    match proved.await {
-        Ok(who) => {
+    match verification.await {
+        Ok(auth) => {
             let basis = role.into_preconditions(&app, address.namespace_path(), None);
             caller.basis = config
                 .add_precondition(basis, &app, address.namespace_path())
                 .await?;
-            issue(&app, &caller, &address, who).await
+            issue(&app, &caller, &address, auth).await
         }
-        Err(refusal @ VaultError::Provider(_)) => Err(refusal),
-        Err(refusal) => Err(reject_login(&app, &caller, &address, &name, refusal).await),
+        Err(error @ VaultError::Provider(_)) => Err(error),
+        Err(error) => Err(reject_login(&app, &caller, &address, &name, error).await),
     }
 }
 
@@ -103,8 +103,8 @@ pub(super) async fn read_config(
 }
 
 /// The requested role, or otherwise the default one, in lowercase.
-pub(super) fn role_name(supplied: Option<&str>, config: &Config) -> Result<String, VaultError> {
-    let name = supplied
+pub(super) fn role_name(requested_role: Option<&str>, config: &Config) -> Result<String, VaultError> {
+    let name = requested_role
         .filter(|name| !name.is_empty())
         .unwrap_or(&config.default_role);
     if name.is_empty() {
@@ -120,12 +120,13 @@ async fn verify_jwt(
     jwt: &str,
     deadline: Instant,
 ) -> Result<Claims, VaultError> {
-    let wrong = |error: &dyn std::fmt::Display| invalid(format!("error validating token: {error}"));
-    let jwt = Jwt::read(jwt).map_err(|error| wrong(&error))?;
+    let validation_error =
+        |error: &dyn std::fmt::Display| invalid(format!("error validating token: {error}"));
+    let jwt = Jwt::read(jwt).map_err(|error| validation_error(&error))?;
     let (providers, keys) = (app.identifier.providers(), config.keys()?);
     let claims = providers.verify(&jwt, &keys, config.algorithms(), deadline).await;
     let claims = claims.map_err(|error| match error {
-        VerifyError::Jwt(error) => wrong(&error),
+        VerifyError::Jwt(error) => validation_error(&error),
         VerifyError::Provider(_) => provider_error(),
     })?;
     let expected = ExpectedClaims {
@@ -136,7 +137,9 @@ async fn verify_jwt(
         may_be_timeless: false,
     };
     let now_s = Timestamp::now().as_second();
-    expected.check(&claims, now_s).map_err(|error| wrong(&error))?;
+    expected
+        .check(&claims, now_s)
+        .map_err(|error| validation_error(&error))?;
     // The JWT may have been issued for another service.
     if role.bound_audiences.is_empty() && claims.audiences().is_none_or(|audiences| !audiences.is_empty()) {
         return Err(invalid(

@@ -287,12 +287,12 @@ impl MethodRole for Role {
     }
 
     fn render(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.render();
-        shown.extend(SETTINGS.render(self));
+        let mut view = self.parameters.render();
+        view.extend(SETTINGS.render(self));
         if self.poll_interval_s > 0 {
-            shown.insert("poll_interval", self.poll_interval_s.into());
+            view.insert("poll_interval", self.poll_interval_s.into());
         }
-        shown
+        view
     }
 }
 
@@ -314,11 +314,11 @@ mod tests {
             "token_policies": ["app"], "max_age": "1h",
         });
         apply_update(&mut role, body).unwrap();
-        let shown = role.render();
-        assert_eq!(shown["expiration_leeway"], -1);
-        assert_eq!(shown["bound_claims"], json!({"groups": ["x*"]}));
-        assert_eq!(shown["max_age"], 3_600);
-        assert_eq!(shown["token_policies"], json!(["app"]));
+        let view = role.render();
+        assert_eq!(view["expiration_leeway"], -1);
+        assert_eq!(view["bound_claims"], json!({"groups": ["x*"]}));
+        assert_eq!(view["max_age"], 3_600);
+        assert_eq!(view["token_policies"], json!(["app"]));
         apply_update(&mut role, json!({"role_type": "jwt", "bound_subject": "ann"})).unwrap();
         assert_eq!(
             (role.user_claim.as_str(), role.bound_subject.as_str()),

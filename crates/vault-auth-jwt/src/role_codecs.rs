@@ -22,8 +22,8 @@ impl Codec for LoginKind {
         }
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 
@@ -45,8 +45,8 @@ impl Codec for CallbackMode {
         }
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 
@@ -67,8 +67,8 @@ impl Codec for ClaimsType {
         }
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(if *stored { "glob" } else { "string" })
+    fn render(is_glob: &Self::Stored) -> Value {
+        json!(if *is_glob { "glob" } else { "string" })
     }
 }
 
@@ -87,8 +87,8 @@ impl Codec for BoundClaims {
         serde_json::from_str(claims.as_str()).map_err(|_| VaultError::field(name, "it must be an object"))
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 
@@ -122,8 +122,8 @@ impl Codec for ClaimMappings {
         Ok(Some(mappings))
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 
@@ -142,8 +142,8 @@ impl Codec for Leeway {
         }))
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 
@@ -165,8 +165,8 @@ impl Codec for Seconds {
             .map_err(|_| VaultError::field(name, "it is longer than 136 years"))
     }
 
-    fn render(stored: &Self::Stored) -> Value {
-        json!(stored)
+    fn render(setting: &Self::Stored) -> Value {
+        json!(setting)
     }
 }
 

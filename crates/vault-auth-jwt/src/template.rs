@@ -26,8 +26,8 @@ impl<'a> Template<'a> {
     pub(super) fn parse(mut text: &'a str) -> Result<Self, TemplateError> {
         let mut parts = Vec::new();
         while let Some((before, rest)) = text.split_once("{{") {
-            let (place, after) = rest.split_once("}}").ok_or(TemplateError)?;
-            let claim = place.trim().strip_prefix('.').ok_or(TemplateError)?;
+            let (placeholder, after) = rest.split_once("}}").ok_or(TemplateError)?;
+            let claim = placeholder.trim().strip_prefix('.').ok_or(TemplateError)?;
             let names: Vec<&str> = claim.split('.').collect();
             let is_name = |name: &&str| {
                 let is_word = |character: char| character.is_alphanumeric() || character == '_';
@@ -45,11 +45,11 @@ impl<'a> Template<'a> {
 
     /// Substitutes the claims. Returns `None` if one is missing, or is not a string, number or boolean.
     pub(super) fn render(&self, claims: &Claims) -> Option<String> {
-        let filled = self.0.iter().map(|part| match part {
+        let texts = self.0.iter().map(|part| match part {
             Part::Text(text) => Some((*text).to_owned()),
             Part::Claim(names) => {
-                let (first, within) = names.split_first()?;
-                let claim = within
+                let (first, nested_names) = names.split_first()?;
+                let claim = nested_names
                     .iter()
                     .try_fold(claims.named(first)?, |claim, name| claim.get(name))?;
                 match claim {
@@ -59,7 +59,7 @@ impl<'a> Template<'a> {
                 }
             }
         });
-        filled.collect()
+        texts.collect()
     }
 }
 

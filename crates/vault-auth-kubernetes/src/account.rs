@@ -27,22 +27,23 @@ impl ServiceAccount {
                 .unwrap_or_default()
         };
         let account = match claims.named("kubernetes.io") {
-            Some(present) => {
-                let account = present.get("serviceaccount")?;
+            Some(kubernetes_claim) => {
+                let account = kubernetes_claim.get("serviceaccount")?;
                 Self {
-                    namespace: text(present.get("namespace")),
+                    namespace: text(kubernetes_claim.get("namespace")),
                     name: text(account.get("name")),
                     uid: text(account.get("uid")),
                     ..Self::default()
                 }
             }
             None => {
-                let former = |what: &str| text(claims.named(&format!("kubernetes.io/serviceaccount/{what}")));
+                let legacy_claim =
+                    |name: &str| text(claims.named(&format!("kubernetes.io/serviceaccount/{name}")));
                 Self {
-                    namespace: former("namespace"),
-                    name: former("service-account.name"),
-                    uid: former("service-account.uid"),
-                    secret: former("secret.name"),
+                    namespace: legacy_claim("namespace"),
+                    name: legacy_claim("service-account.name"),
+                    uid: legacy_claim("service-account.uid"),
+                    secret: legacy_claim("secret.name"),
                     ..Self::default()
                 }
             }

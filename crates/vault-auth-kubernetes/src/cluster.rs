@@ -35,21 +35,21 @@ pub(super) async fn review_token(
         .reviewer
         .as_ref()
         .map_or(jwt, |reviewer| reviewer.as_str());
-    let with = |request: RequestBuilder| {
+    let build_request = |request: RequestBuilder| {
         let request = request
             .header(CONTENT_TYPE, "application/json")
             .bearer_auth(bearer);
         request.body(Bytes::from_owner(review))
     };
-    let answer = calls.ask(&site, Method::POST, with, deadline).await?;
-    if is_rejected(&answer) {
+    let response = calls.ask(&site, Method::POST, build_request, deadline).await?;
+    if is_rejected(&response) {
         // This also happens if the JWT reviews itself and its account was deleted.
         return Ok(false);
     }
-    let review: Review = answer.read(&site)?;
+    let review: Review = response.read(&site)?;
     let status = review.status;
-    let is_for = |audience: &String| status.audiences.contains(audience);
-    let is_meant = audiences.is_empty() || audiences.iter().any(is_for);
+    let has_audience = |audience: &String| status.audiences.contains(audience);
+    let is_meant = audiences.is_empty() || audiences.iter().any(has_audience);
     let username = format!("system:serviceaccount:{}:{}", account.namespace, account.name);
     let is_same = status.user.username == username && status.user.uid == account.uid;
     Ok(status.authenticated && status.error.is_empty() && is_meant && is_same)
@@ -70,12 +70,12 @@ pub(super) async fn labels(
         return Ok(None);
     };
     let site = api_server.site.below(&format!("api/v1/namespaces/{namespace}"));
-    let with = |request: RequestBuilder| request.bearer_auth(reviewer.as_str());
-    let answer = calls.ask(&site, Method::GET, with, deadline).await?;
-    if is_rejected(&answer) || answer.status == StatusCode::NOT_FOUND {
+    let build_request = |request: RequestBuilder| request.bearer_auth(reviewer.as_str());
+    let response = calls.ask(&site, Method::GET, build_request, deadline).await?;
+    if is_rejected(&response) || response.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    let namespace: ApiObject = answer.read(&site)?;
+    let namespace: ApiObject = response.read(&site)?;
     Ok(Some(namespace.metadata.labels))
 }
 
@@ -95,21 +95,21 @@ pub(super) async fn annotations(
         .reviewer
         .as_ref()
         .map_or(jwt, |reviewer| reviewer.as_str());
-    let with = |request: RequestBuilder| request.bearer_auth(bearer);
-    let answer = calls.ask(&site, Method::GET, with, deadline).await?;
-    if is_rejected(&answer) || answer.status == StatusCode::NOT_FOUND {
+    let build_request = |request: RequestBuilder| request.bearer_auth(bearer);
+    let response = calls.ask(&site, Method::GET, build_request, deadline).await?;
+    if is_rejected(&response) || response.status == StatusCode::NOT_FOUND {
         return Ok(None);
     }
-    let object: ApiObject = answer.read(&site)?;
+    let object: ApiObject = response.read(&site)?;
     Ok(Some(object.metadata.annotations))
 }
 
-fn is_rejected(answer: &ProviderResponse) -> bool {
-    let is_refused = matches!(answer.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
+fn is_rejected(response: &ProviderResponse) -> bool {
+    let is_refused = matches!(response.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
     if is_refused {
         tracing::warn!(
             target: LOG_TARGET,
-            status = %answer.status,
+            status = %response.status,
             "the Kubernetes API server denied a request; check the permissions of the reviewer token"
         );
     }

@@ -34,11 +34,11 @@ use tokio::time::Instant;
 use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("The Kubernetes cluster whose service accounts can log in.")
+    let spec = RouteSpec::new("The Kubernetes cluster whose service accounts can log in.")
         .read(Action::Info, read)
         .write(Action::Configure, write)
         .fields(&SETTINGS.fields());
-    ("/kubernetes/config", at)
+    ("/kubernetes/config", spec)
 }
 
 const SETTINGS: Table<Config> = Table::new(&[
@@ -162,7 +162,7 @@ impl Config {
     }
 
     /// The API server to query. `None` if only the signing keys verify JWTs.
-    pub(super) fn api_server(&self, own: &PodFiles<'_>) -> Result<Option<ApiServer>, VaultError> {
+    pub(super) fn api_server(&self, pod_files: &PodFiles<'_>) -> Result<Option<ApiServer>, VaultError> {
         if self.host.is_empty() {
             return Ok(None);
         }
@@ -170,34 +170,32 @@ impl Config {
             true => self.host.clone(),
             false => format!("https://{}", self.host),
         };
-        let own_authority = match self.ignores_own_files {
+        let pod_ca = match self.ignores_own_files {
             true => None,
-            false => own.ca_certificate(),
+            false => pod_files.ca_certificate(),
         };
-        let authority = match (self.authority.trim(), &own_authority) {
-            ("", Some(own)) => own,
-            (given, _) => given,
+        let ca = match (self.authority.trim(), &pod_ca) {
+            ("", Some(pod_ca)) => pod_ca,
+            (configured_ca, _) => configured_ca,
         };
-        if authority.is_empty() && host.starts_with("https://") && !self.ignores_own_files {
+        if ca.is_empty() && host.starts_with("https://") && !self.ignores_own_files {
             let reason = "it is required because this node does not run in a pod; to use the system's CA certificates, \
                           set disable_local_ca_jwt=true";
             return Err(VaultError::field("kubernetes_ca_cert", reason));
         }
-        let site = ProviderUrl::new(&host, authority).map_err(|error| {
+        let site = ProviderUrl::new(&host, ca).map_err(|error| {
             let field = match error {
                 ProviderUrlError::Address => "kubernetes_host",
                 ProviderUrlError::Authority => "kubernetes_ca_cert",
             };
             VaultError::field(field, error)
         })?;
-        let is_own_cluster = site.is_encrypted()
-            && own_authority
-                .as_deref()
-                .is_some_and(|own| is_same_bundle(own, authority));
+        let is_own_cluster =
+            site.is_encrypted() && pod_ca.as_deref().is_some_and(|pod_ca| is_same_bundle(pod_ca, ca));
         let reviewer = match credential::trim(&self.reviewer.0) {
-            "" if is_own_cluster => own.jwt(),
+            "" if is_own_cluster => pod_files.jwt(),
             "" => None,
-            given => Some(Zeroizing::new(given.to_owned())),
+            configured_jwt => Some(Zeroizing::new(configured_jwt.to_owned())),
         };
         Ok(Some(ApiServer { site, reviewer }))
     }
@@ -218,7 +216,7 @@ impl Config {
             ));
         }
         ProviderUrl::check_ca_bundle(&config.authority)
-            .map_err(|fault| VaultError::field("kubernetes_ca_cert", fault))?;
+            .map_err(|error| VaultError::field("kubernetes_ca_cert", error))?;
         config
             .keys()
             .map_err(|error| VaultError::field("pem_keys", error))?;
@@ -226,9 +224,10 @@ impl Config {
     }
 }
 
-fn is_same_bundle(one: &str, other: &str) -> bool {
-    one.trim() == other.trim()
-        || pem::parse_certificates(one).is_ok_and(|one| pem::parse_certificates(other) == Ok(one))
+fn is_same_bundle(bundle: &str, other: &str) -> bool {
+    bundle.trim() == other.trim()
+        || pem::parse_certificates(bundle)
+            .is_ok_and(|certificates| pem::parse_certificates(other) == Ok(certificates))
 }
 
 /// The paths of a pod's service account files.
@@ -266,19 +265,19 @@ fn record_name(address: &MountAddress) -> String {
 }
 
 async fn read(call: Call) -> Result<ApiResponse, VaultError> {
-    let what = format!("{} {}", Config::KIND, record_name(&call.address));
+    let audit_detail = format!("{} {}", Config::KIND, record_name(&call.address));
     call.app
         .operations
-        .look_at_records(&call.caller, &what, call.deadline())
+        .look_at_records(&call.caller, &audit_detail, call.deadline())
         .await?;
     let config = Config::load(&call.app, &call.address, call.deadline()).await?;
     let config = config.ok_or(VaultError::Nothing)?.record;
-    let mut shown = SETTINGS.render(&config);
-    shown.insert(
+    let mut view = SETTINGS.render(&config);
+    view.insert(
         "token_reviewer_jwt_set",
         Value::Bool(!config.reviewer.0.is_empty()),
     );
-    Ok(envelope::ok(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
@@ -362,7 +361,7 @@ mod tests {
         let (ours, other) = (ca_pem(), ca_pem());
         fs::write(&paths[0], &ours).unwrap();
         fs::write(&paths[1], "own\n").unwrap();
-        for (given, scheme, ignores_own_files, asks_with) in [
+        for (configured_ca, scheme, ignores_own_files, asks_with) in [
             ("", "https", false, Some("own")),
             (ours.as_str(), "https", false, Some("own")),
             (other.as_str(), "https", false, None),
@@ -372,13 +371,13 @@ mod tests {
         ] {
             let config = Config {
                 host: format!("{scheme}://10.0.0.1"),
-                authority: given.to_owned(),
+                authority: configured_ca.to_owned(),
                 ignores_own_files,
                 ..Config::default()
             };
             let api_server = config
                 .api_server(&own)
-                .unwrap_or_else(|refusal| panic!("{refusal:?}"));
+                .unwrap_or_else(|error| panic!("{error:?}"));
             let reviewer = api_server.unwrap().reviewer;
             assert_eq!(
                 reviewer.as_deref().map(String::as_str),

@@ -27,14 +27,14 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::api::vault::logins::kubernetes::login";
 
 pub(super) fn route() -> (&'static str, RouteSpec) {
-    let at = RouteSpec::new("Logs in with the JWT of a Kubernetes service account.")
+    let spec = RouteSpec::new("Logs in with the JWT of a Kubernetes service account.")
         .write(Action::Login, login)
         .fields(&[
             field("jwt", Kind::Text, "The JWT."),
             field("role", Kind::Text, "The role to log in with."),
         ])
         .with_options(RouteOptions::LOGIN);
-    ("/kubernetes/login", at)
+    ("/kubernetes/login", spec)
 }
 
 const ANNOTATION_PREFIX: &str = "vault.hashicorp.com/alias-metadata-";
@@ -63,11 +63,11 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         ..
     } = call;
     let (fields, deadline) = (Fields::read(&body)?, app.deadline());
-    let supplied = |name: &'static str| {
-        let supplied = fields.string(name)?.filter(|supplied| !supplied.is_empty());
-        supplied.ok_or_else(|| invalid(format!("missing {name}")))
+    let required_field = |name: &'static str| {
+        let text = fields.string(name)?.filter(|text| !text.is_empty());
+        text.ok_or_else(|| invalid(format!("missing {name}")))
     };
-    let (name, jwt) = (supplied("role")?, supplied("jwt")?);
+    let (name, jwt) = (required_field("role")?, required_field("jwt")?);
     // A login must see every change that was acknowledged before it started.
     app.cluster
         .read_barrier(deadline)
@@ -78,7 +78,7 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
     let role = role.ok_or_else(|| invalid(format!("invalid role name {:?}", *name)))?;
     let config = Config::load(&app, &address, deadline).await?;
     let config = config.ok_or_else(|| invalid("could not load backend configuration"))?;
-    let proved = async {
+    let verification = async {
         if !networks::allows(&role.record.parameters.bound_cidrs, caller.remote.ip()) {
             return Err(OperationError::Denied.into());
         }
@@ -91,17 +91,17 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         )
         .await
     };
-    match proved.await {
+    match verification.await {
         Ok(account) => {
-            let who = auth_result(&name, &role.record, account);
+            let auth = auth_result(&name, &role.record, account);
             let basis = role.into_preconditions(&app, address.namespace_path(), None);
             caller.basis = config
                 .add_precondition(basis, &app, address.namespace_path())
                 .await?;
-            issue(&app, &caller, &address, who).await
+            issue(&app, &caller, &address, auth).await
         }
-        Err(refusal @ VaultError::Provider(_)) => Err(refusal),
-        Err(refusal) => Err(reject_login(&app, &caller, &address, &name, refusal).await),
+        Err(error @ VaultError::Provider(_)) => Err(error),
+        Err(error) => Err(reject_login(&app, &caller, &address, &name, error).await),
     }
 }
 
@@ -111,17 +111,21 @@ fn auth_result(name: &str, role: &Role, account: ServiceAccount) -> AuthResult {
         AliasSource::Uid => account.uid.clone(),
         AliasSource::Name => format!("{}/{}", account.namespace, account.name),
     };
-    let supplied = BTreeMap::from([
+    let account_metadata = BTreeMap::from([
         ("service_account_uid".to_owned(), account.uid),
         ("service_account_name".to_owned(), account.name),
         ("service_account_namespace".to_owned(), account.namespace),
         ("service_account_secret_name".to_owned(), account.secret),
     ]);
-    let mut metadata = supplied.clone();
+    let mut metadata = account_metadata.clone();
     metadata.insert("role".to_owned(), name.to_owned());
     AuthResult {
         alias,
-        alias_metadata: account.annotated_metadata.into_iter().chain(supplied).collect(),
+        alias_metadata: account
+            .annotated_metadata
+            .into_iter()
+            .chain(account_metadata)
+            .collect(),
         role: name.to_lowercase(),
         display_name,
         metadata,
@@ -146,12 +150,12 @@ async fn verify_service_account(
         return Err(forbidden("service account name not authorized"));
     }
     let not_authorized = || forbidden("namespace not authorized");
-    let allowed = role.allows_namespace(&account);
-    if matches!(allowed, NamespaceMatch::No) {
+    let namespace_match = role.allows_namespace(&account);
+    if matches!(namespace_match, NamespaceMatch::No) {
         return Err(not_authorized());
     }
     let Some(api_server) = api_server else {
-        return match allowed {
+        return match namespace_match {
             NamespaceMatch::Yes => Ok(account),
             _ => Err(not_authorized()),
         };
@@ -166,14 +170,14 @@ async fn verify_service_account(
             .collect(),
         audience => vec![audience.to_owned()],
     };
-    let about = (&account, &*audiences);
-    if !cluster::review_token(calls, &api_server, jwt, about, deadline)
+    let expected = (&account, &*audiences);
+    if !cluster::review_token(calls, &api_server, jwt, expected, deadline)
         .await
         .map_err(api_server_error)?
     {
         return Err(OperationError::Denied.into());
     }
-    if let NamespaceMatch::WithLabels(selector) = allowed {
+    if let NamespaceMatch::WithLabels(selector) = namespace_match {
         let labels = cluster::labels(calls, &api_server, &account.namespace, deadline)
             .await
             .map_err(api_server_error)?;
@@ -235,13 +239,13 @@ fn verify_claims(
         may_be_timeless: has_api_server,
         ..ExpectedClaims::default()
     };
-    let checked = expected.check(&claims, Timestamp::now().as_second());
-    checked.map_err(|error| forbidden(&error.to_string()))?;
+    let validation = expected.check(&claims, Timestamp::now().as_second());
+    validation.map_err(|error| forbidden(&error.to_string()))?;
     Ok(claims)
 }
 
-fn forbidden(why: &str) -> VaultError {
-    VaultError::Forbidden(why.to_owned())
+fn forbidden(reason: &str) -> VaultError {
+    VaultError::Forbidden(reason.to_owned())
 }
 
 fn api_server_error(error: ProviderError) -> VaultError {

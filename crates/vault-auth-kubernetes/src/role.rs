@@ -101,8 +101,8 @@ impl Codec for AliasSource {
         }
     }
 
-    fn render(stored: &Self) -> Value {
-        match stored {
+    fn render(source: &Self) -> Value {
+        match source {
             Self::Uid => json!("serviceaccount_uid"),
             Self::Name => json!("serviceaccount_name"),
         }
@@ -193,9 +193,9 @@ impl MethodRole for Role {
     }
 
     fn render(&self) -> BTreeMap<&'static str, Value> {
-        let mut shown = self.parameters.render();
-        shown.extend(SETTINGS.render(self));
-        shown
+        let mut view = self.parameters.render();
+        view.extend(SETTINGS.render(self));
+        view
     }
 }
 
@@ -208,11 +208,11 @@ mod tests {
         let updated = |body: Value| {
             let mut role = Role::default();
             let fields =
-                Fields::read(body.to_string().as_bytes()).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+                Fields::read(body.to_string().as_bytes()).unwrap_or_else(|error| panic!("{error:?}"));
             role.update(&fields).map(|_| role)
         };
         let role = updated(json!({NAMES: "web,api-*", NAMESPACES: ["team-*"]}));
-        let role = role.unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let role = role.unwrap_or_else(|error| panic!("{error:?}"));
         let account = |namespace: &str, name: &str| ServiceAccount {
             namespace: namespace.to_owned(),
             name: name.to_owned(),

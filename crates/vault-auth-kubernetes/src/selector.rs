@@ -60,15 +60,15 @@ impl Selector {
         }
         let labels = lines.map(|line| {
             let (name, value) = line.strip_prefix([' ', '\t'])?.split_once(':')?;
-            let plain = |text: &str| {
+            let unquote = |text: &str| {
                 let text = text.trim();
-                let quoted = ['"', '\'']
+                let inside_quotes = ['"', '\'']
                     .into_iter()
                     .find_map(|quote| text.strip_prefix(quote)?.strip_suffix(quote));
-                let text = quoted.unwrap_or(text);
+                let text = inside_quotes.unwrap_or(text);
                 (!text.contains(['"', '\'', '{', '[', '#', '&', '*', '|', '>'])).then(|| text.to_owned())
             };
-            Some((plain(name).filter(|name| !name.is_empty())?, plain(value)?))
+            Some((unquote(name).filter(|name| !name.is_empty())?, unquote(value)?))
         });
         let labels = labels.collect::<Option<_>>()?;
         Some(Self { labels })

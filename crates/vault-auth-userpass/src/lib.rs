@@ -56,43 +56,43 @@ async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiR
         address,
         ..
     } = call;
-    let (came, deadline) = (Instant::now(), app.deadline());
+    let (started_at, deadline) = (Instant::now(), app.deadline());
     let password = Fields::read(&body)?.string("password")?;
     let password = password.filter(|password| !password.is_empty());
     let password = password.ok_or_else(|| invalid("missing password"))?;
     let (name, home) = (name.as_str().to_lowercase(), address.namespace_path());
-    let tried = lockout::LoginName::new(&address, &name);
-    let queue = tried.queue();
-    let is_locked_out = tried.is_locked_out(&app, deadline).await?;
+    let login_name = lockout::LoginName::new(&address, &name);
+    let queue = login_name.queue();
+    let is_locked_out = login_name.is_locked_out(&app, deadline).await?;
     queue.set_locked_out(is_locked_out);
-    let denied = || OperationError::Denied.into();
+    let denied_error = || OperationError::Denied.into();
     if is_locked_out {
-        return Err(reject_login(&app, &caller, &address, &name, denied()).await);
+        return Err(reject_login(&app, &caller, &address, &name, denied_error()).await);
     }
     let user =
         login_preconditions::find::<User>(&app, home, names::record_name(&address, &name), deadline).await?;
-    let kept = user.as_ref().map(|user| user.record.password.clone());
-    let comparing = passwords::verify_password(&caller, queue.clone(), password, kept, deadline);
-    let (place, is_right) = join(queue.acquire(), comparing).await;
+    let stored_hash = user.as_ref().map(|user| user.record.password.clone());
+    let verification = passwords::verify_password(&caller, queue.clone(), password, stored_hash, deadline);
+    let (permit, is_right) = join(queue.acquire(), verification).await;
     let user = user.filter(|_| matches!(is_right, Ok(true)));
     is_right?;
-    let counted = match user {
-        Some(_) => tried.record_success(&app, &caller, deadline).await?,
-        None => tried.record_failure(&app, &caller, deadline).await?,
+    let lockout_result = match user {
+        Some(_) => login_name.record_success(&app, &caller, deadline).await?,
+        None => login_name.record_failure(&app, &caller, deadline).await?,
     };
-    queue.set_locked_out(counted.is_err());
-    drop(place);
-    let user = match (user, counted) {
+    queue.set_locked_out(lockout_result.is_err());
+    drop(permit);
+    let user = match (user, lockout_result) {
         (Some(user), Ok(())) => user,
-        (_, counted) => {
-            let refusal = match counted {
+        (_, lockout_result) => {
+            let error = match lockout_result {
                 Ok(()) => invalid("invalid username or password"),
-                Err(lockout::LockedOutError) => denied(),
+                Err(lockout::LockedOutError) => denied_error(),
             };
-            let refusal = reject_login(&app, &caller, &address, &name, refusal).await;
-            let multiples = came.elapsed().as_millis() / FAILURE_DELAY.as_millis() + 1;
-            sleep_until(came + FAILURE_DELAY * u32::try_from(multiples).unwrap_or(1)).await;
-            return Err(refusal);
+            let error = reject_login(&app, &caller, &address, &name, error).await;
+            let multiples = started_at.elapsed().as_millis() / FAILURE_DELAY.as_millis() + 1;
+            sleep_until(started_at + FAILURE_DELAY * u32::try_from(multiples).unwrap_or(1)).await;
+            return Err(error);
         }
     };
     let parameters = user.record.parameters.clone();
@@ -100,7 +100,7 @@ async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiR
         return Err(reject_login(&app, &caller, &address, &name, OperationError::Denied.into()).await);
     }
     caller.basis = user.into_preconditions(&app, home, None);
-    let who = AuthResult {
+    let auth = AuthResult {
         alias: name.clone(),
         alias_metadata: BTreeMap::new(),
         role: name.clone(),
@@ -109,5 +109,5 @@ async fn login(call: PublicCall, name: PathParameter, body: Body) -> Result<ApiR
         parameters,
         groups: Vec::new(),
     };
-    issue(&app, &caller, &address, who).await
+    issue(&app, &caller, &address, auth).await
 }

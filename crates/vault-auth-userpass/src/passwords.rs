@@ -33,9 +33,9 @@ impl PasswordHash {
         fields: &Fields,
         deadline: Instant,
     ) -> Result<Option<Self>, VaultError> {
-        let supplied =
-            |name| Ok::<_, VaultError>(fields.string(name)?.filter(|supplied| !supplied.is_empty()));
-        match (supplied(PASSWORD)?, supplied(PASSWORD_HASH)?) {
+        let non_empty_field =
+            |name| Ok::<_, VaultError>(fields.string(name)?.filter(|text| !text.is_empty()));
+        match (non_empty_field(PASSWORD)?, non_empty_field(PASSWORD_HASH)?) {
             (None, None) => Ok(None),
             (Some(_), Some(_)) => {
                 let reason = "only one of password or password_hash may be provided";
@@ -47,8 +47,9 @@ impl PasswordHash {
                     let reason = format!("it has more than {PASSWORD_BYTES_MAX} bytes");
                     return Err(VaultError::field(PASSWORD, reason));
                 }
-                let hashed = run_blocking(caller, deadline, move || bcrypt::hash(password.as_bytes(), COST));
-                let hash = hashed.await?;
+                let hash_task =
+                    run_blocking(caller, deadline, move || bcrypt::hash(password.as_bytes(), COST));
+                let hash = hash_task.await?;
                 let hash = hash.map_err(|error| OperationError::Damaged(error.to_string()))?;
                 Ok(Some(Self(hash)))
             }
@@ -61,32 +62,32 @@ impl PasswordHash {
     }
 
     fn parse(hash: &str) -> Result<Self, VaultError> {
-        let wrong = |reason: String| VaultError::field(PASSWORD_HASH, reason);
+        let field_error = |reason: String| VaultError::field(PASSWORD_HASH, reason);
         let parts: bcrypt::HashParts = hash
             .parse()
-            .map_err(|_| wrong("it is not a valid bcrypt hash".to_owned()))?;
+            .map_err(|_| field_error("it is not a valid bcrypt hash".to_owned()))?;
         if ACCEPTED_COSTS.contains(&parts.get_cost()) {
             return Ok(Self(hash.to_owned()));
         }
-        let (least, most) = ACCEPTED_COSTS.into_inner();
+        let (least, max_cost) = ACCEPTED_COSTS.into_inner();
         let reason = format!(
-            "the bcrypt cost is {}, but must be from {least} to {most}",
+            "the bcrypt cost is {}, but must be from {least} to {max_cost}",
             parts.get_cost()
         );
-        Err(wrong(reason))
+        Err(field_error(reason))
     }
 }
 
-/// Verifies a password. If the user does not exist (`kept` is `None`), it takes the same time and returns
+/// Verifies a password. If the user does not exist (`stored_hash` is `None`), it takes the same time and returns
 /// false. It also returns false if the name was locked while the attempt waited.
 pub(super) async fn verify_password(
     caller: &Caller,
     queue: Queue,
     password: Zeroizing<String>,
-    kept: Option<PasswordHash>,
+    stored_hash: Option<PasswordHash>,
     deadline: Instant,
 ) -> Result<bool, OperationError> {
-    let compare = move || match kept {
+    let compare = move || match stored_hash {
         _ if queue.is_locked_out() => false,
         Some(PasswordHash(hash)) => {
             let is_right = bcrypt::verify(password.as_bytes(), &hash).unwrap_or(false);
@@ -110,13 +111,13 @@ async fn run_blocking<T: Send + 'static>(
         let cores = available_parallelism().map_or(1, NonZero::get);
         FairSemaphore::new((cores / 2).max(1))
     });
-    let turn = PERMITS.acquire(caller.account(), deadline).await?;
-    let working = tokio::task::spawn_blocking(in_current_span(move || {
+    let permit = PERMITS.acquire(caller.account(), deadline).await?;
+    let task = tokio::task::spawn_blocking(in_current_span(move || {
         // Keep the permit until the work is done, even if the request was cancelled.
-        let _turn = turn;
+        let _permit = permit;
         work()
     }));
-    working.await.map_err(|_| OperationError::Stopping)
+    task.await.map_err(|_| OperationError::Stopping)
 }
 
 #[cfg(test)]
@@ -168,11 +169,11 @@ mod tests {
             identity: None,
         };
         let deadline = Instant::now() + Duration::from_secs(60);
-        let fields = Fields::read(br#"{"password":"right"}"#).unwrap_or_else(|refusal| panic!("{refusal:?}"));
+        let fields = Fields::read(br#"{"password":"right"}"#).unwrap_or_else(|error| panic!("{error:?}"));
         let mut hashing = pin!(PasswordHash::from_request(&caller, &fields, deadline));
         assert!(poll!(&mut hashing).is_pending());
-        let hash = hashing.await.unwrap_or_else(|refusal| panic!("{refusal:?}"));
-        for (password, kept, expected) in [
+        let hash = hashing.await.unwrap_or_else(|error| panic!("{error:?}"));
+        for (password, stored_hash, expected) in [
             ("right", &hash, true),
             ("wrong", &hash, false),
             ("right", &None, false),
@@ -182,7 +183,7 @@ mod tests {
                 &caller,
                 Queue::for_name("p/a"),
                 password,
-                kept.clone(),
+                stored_hash.clone(),
                 deadline
             ));
             assert!(poll!(&mut comparing).is_pending());

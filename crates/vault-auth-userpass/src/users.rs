@@ -20,10 +20,10 @@ use zeroize::Zeroizing;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
-    let all = || RouteSpec::new("Lists the users.").list(List, records::list::<User>);
+    let list_route = || RouteSpec::new("Lists the users.").list(List, records::list::<User>);
     vec![
-        ("/userpass/users", all()),
-        ("/userpass/users/", all()),
+        ("/userpass/users", list_route()),
+        ("/userpass/users/", list_route()),
         (
             "/userpass/users/{name}",
             RouteSpec::new("A user who logs in with a password.")
@@ -95,11 +95,11 @@ impl Record for User {
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
     let user = records::audited_read::<User>(&call, &name_from_path(&name)?).await?;
-    let mut shown = user.parameters.render();
+    let mut view = user.parameters.render();
     if user.password.is_placeholder() {
-        shown.insert("password_set", false.into());
+        view.insert("password_set", false.into());
     }
-    Ok(envelope::ok(&call.caller, &shown))
+    Ok(envelope::ok(&call.caller, &view))
 }
 
 async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
@@ -107,12 +107,12 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
     TokenParameters::default().update(&fields, &DEPRECATED_FIELDS)?;
     TokenParameters::require_upgraded_nodes(&call, &fields).await?;
     let password = PasswordHash::from_request(&call.caller, &fields, call.deadline()).await?;
-    let made = |present: Option<&User>| {
-        let mut user = match (present, &password) {
-            (Some(present), None) => present.clone(),
-            (Some(present), Some(password)) => User {
+    let update = |stored_user: Option<&User>| {
+        let mut user = match (stored_user, &password) {
+            (Some(stored_user), None) => stored_user.clone(),
+            (Some(stored_user), Some(password)) => User {
                 password: password.clone(),
-                ..present.clone()
+                ..stored_user.clone()
             },
             (None, Some(password)) => User {
                 password: password.clone(),
@@ -123,7 +123,7 @@ async fn write(call: Call, name: PathParameter, body: Body) -> Result<ApiRespons
         user.parameters.update(&fields, &DEPRECATED_FIELDS)?;
         Ok(user)
     };
-    records::change(&call, &name_from_path(&name)?, made).await?;
+    records::change(&call, &name_from_path(&name)?, update).await?;
     Ok(envelope::no_content(
         &call.caller,
         &fields.warnings(&user_fields()),
@@ -134,25 +134,25 @@ async fn write_password(call: Call, name: PathParameter, body: Body) -> Result<A
     let fields = Fields::read(&body)?;
     let password = PasswordHash::from_request(&call.caller, &fields, call.deadline()).await?;
     let password = password.ok_or_else(|| invalid("must provide either password or password_hash"))?;
-    let made = |present: Option<&User>| {
+    let update = |stored_user: Option<&User>| {
         Ok(User {
             password: password.clone(),
-            ..require_existing(present)?.clone()
+            ..require_existing(stored_user)?.clone()
         })
     };
-    records::change(&call, &name_from_path(&name)?, made).await?;
+    records::change(&call, &name_from_path(&name)?, update).await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 async fn write_policies(call: Call, name: PathParameter, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     TokenParameters::default().update_policies(&fields)?;
-    let made = |present: Option<&User>| {
-        let mut user = require_existing(present)?.clone();
+    let update = |stored_user: Option<&User>| {
+        let mut user = require_existing(stored_user)?.clone();
         user.parameters.update_policies(&fields)?;
         Ok(user)
     };
-    records::change(&call, &name_from_path(&name)?, made).await?;
+    records::change(&call, &name_from_path(&name)?, update).await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
@@ -160,6 +160,6 @@ async fn delete(call: Call, name: PathParameter) -> Result<ApiResponse, VaultErr
     records::delete::<User>(&call, &name_from_path(&name)?).await
 }
 
-fn require_existing(present: Option<&User>) -> Result<&User, VaultError> {
-    present.ok_or_else(|| invalid("username does not exist"))
+fn require_existing(stored_user: Option<&User>) -> Result<&User, VaultError> {
+    stored_user.ok_or_else(|| invalid("username does not exist"))
 }

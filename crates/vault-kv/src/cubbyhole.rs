@@ -33,14 +33,14 @@ pub static BACKEND: Backend = Backend {
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Grant, List, Redeem, Revoke};
-    let all = || {
+    let list_route = || {
         RouteSpec::new("Lists the cubbyhole of the caller's token.")
             .list(List, list)
             .scan(List, scan)
     };
     vec![
-        ("/cubbyhole", all()),
-        ("/cubbyhole/", all()),
+        ("/cubbyhole", list_route()),
+        ("/cubbyhole/", list_route()),
         (
             "/cubbyhole/{*path}",
             RouteSpec::new("A secret that only the caller's token can read. It is deleted with the token.")
@@ -70,15 +70,15 @@ impl LeaseContent for Entry {
 }
 
 async fn read(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let (within, name) = (
+    let (owner, name) = (
         cubbyhole_scope(&call.app, &call.bearer, &headers)?,
         name(&call.address)?,
     );
-    let found = call
+    let lookup = call
         .app
         .leases
-        .get_within::<Entry>(&call.caller, within, name, call.deadline());
-    let entry = found.await?.ok_or(VaultError::Nothing)?;
+        .get_within::<Entry>(&call.caller, owner, name, call.deadline());
+    let entry = lookup.await?.ok_or(VaultError::Nothing)?;
     Ok(envelope::ok(
         &call.caller,
         &envelope::RawObject::new(&entry.object),
@@ -86,7 +86,7 @@ async fn read(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError>
 }
 
 async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse, VaultError> {
-    let (within, name) = (
+    let (owner, name) = (
         cubbyhole_scope(&call.app, &call.bearer, &headers)?,
         name(&call.address)?,
     );
@@ -109,27 +109,27 @@ async fn write(call: Call, headers: HeaderMap, body: Body) -> Result<ApiResponse
     };
     call.app
         .leases
-        .put_within(&call.caller, within, name, entry, call.deadline())
+        .put_within(&call.caller, owner, name, entry, call.deadline())
         .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 async fn delete(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let (within, name) = (
+    let (owner, name) = (
         cubbyhole_scope(&call.app, &call.bearer, &headers)?,
         name(&call.address)?,
     );
     call.app
         .leases
-        .delete_within::<Entry>(&call.caller, within, name, call.deadline())
+        .delete_within::<Entry>(&call.caller, owner, name, call.deadline())
         .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Lists the direct children of a directory.
 async fn list(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let within = cubbyhole_scope(&call.app, &call.bearer, &headers)?;
-    let names = names(&call.app, &call.caller, within).await?;
+    let owner = cubbyhole_scope(&call.app, &call.bearer, &headers)?;
+    let names = names(&call.app, &call.caller, owner).await?;
     let keys = directory_keys(&names, call.address.rest(), true);
     let keys = visible_page(keys, &call.bearer, call.query())?;
     if keys.is_empty() {
@@ -140,8 +140,8 @@ async fn list(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError>
 
 /// Lists everything below a directory.
 async fn scan(call: Call, headers: HeaderMap) -> Result<ApiResponse, VaultError> {
-    let within = cubbyhole_scope(&call.app, &call.bearer, &headers)?;
-    let names = names(&call.app, &call.caller, within).await?;
+    let owner = cubbyhole_scope(&call.app, &call.bearer, &headers)?;
+    let names = names(&call.app, &call.caller, owner).await?;
     let keys = directory_keys(&names, call.address.rest(), false);
     let keys = visible_page(keys, &call.bearer, call.query())?;
     Ok(envelope::ok(&call.caller, &Keys { keys }))
@@ -154,20 +154,20 @@ struct Keys {
     keys: Vec<String>,
 }
 
-async fn names(app: &AppState, caller: &Caller, within: EntryOwner) -> Result<Vec<String>, VaultError> {
-    let names = app.leases.names_within::<Entry>(caller, within, app.deadline());
+async fn names(app: &AppState, caller: &Caller, owner: EntryOwner) -> Result<Vec<String>, VaultError> {
+    let names = app.leases.names_within::<Entry>(caller, owner, app.deadline());
     Ok(names.await?)
 }
 
 /// The sorted keys of a directory. With `with_folders`, deeper names are collapsed into their subdirectories.
 fn directory_keys(names: &[String], path: &str, with_folders: bool) -> BTreeSet<String> {
-    let folder = match path.trim_end_matches('/') {
+    let prefix = match path.trim_end_matches('/') {
         "" => String::new(),
-        folder => format!("{folder}/"),
+        directory => format!("{directory}/"),
     };
-    let keys = names.iter().filter_map(|name| name.strip_prefix(&folder));
+    let keys = names.iter().filter_map(|name| name.strip_prefix(&prefix));
     let key = |name: &str| match name.split_once('/') {
-        Some((folder, _)) if with_folders => format!("{folder}/"),
+        Some((directory, _)) if with_folders => format!("{directory}/"),
         _ => name.to_owned(),
     };
     keys.map(key).collect()
@@ -197,9 +197,9 @@ fn cubbyhole_scope(app: &AppState, bearer: &Bearer, headers: &HeaderMap) -> Resu
         },
         None => {
             let keyring = app.sealer.keyring().map_err(OperationError::from)?;
-            let presented = authenticate::token_from_headers(headers).unwrap_or_default();
+            let token = authenticate::token_from_headers(headers).unwrap_or_default();
             EntryOwner {
-                lease: LeaseId(keyring.lease_id(presented)),
+                lease: LeaseId(keyring.lease_id(token)),
                 is_lease: false,
             }
         }
@@ -247,8 +247,8 @@ mod tests {
             ("", false, &["a", "a/b", "a/b/c", "a/d", "ab"]),
             ("a/", false, &["b", "b/c", "d"]),
         ] {
-            let found = directory_keys(&names, path, with_folders);
-            assert!(found.iter().eq(keys), "{path}: {found:?}");
+            let actual = directory_keys(&names, path, with_folders);
+            assert!(actual.iter().eq(keys), "{path}: {actual:?}");
         }
     }
 

@@ -25,10 +25,10 @@ struct ReadResponse<'a> {
     metadata: VersionMetadata,
 }
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let found = fetch(&call.app, &call.caller, &named.secret()?, call.query()).await?;
-    let metadata = VersionMetadata::new(&found.secret, &found.version);
-    Ok(match &found.value {
+pub(super) async fn read(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    let fetched_version = fetch(&call.app, &call.caller, &path.secret()?, call.query()).await?;
+    let metadata = VersionMetadata::new(&fetched_version.secret, &fetched_version.version);
+    Ok(match &fetched_version.value {
         Some(value) => {
             let object = Object::of_value(value);
             let data = Some(RawObject::new(&object));
@@ -45,78 +45,85 @@ pub(super) async fn fetch(
     name: &FullName,
     query: Option<&str>,
 ) -> Result<FetchedVersion, VaultError> {
-    let which = match query::version_parameter(query)? {
+    let version_ref = match query::version_parameter(query)? {
         VersionSelector::Current => VersionRef::Active,
         VersionSelector::Version(version) => VersionRef::Number(version),
         VersionSelector::Never => return Err(VaultError::Nothing),
     };
-    Ok(app.operations.fetch(caller, name, which, app.deadline()).await?)
+    Ok(app
+        .operations
+        .fetch(caller, name, version_ref, app.deadline())
+        .await?)
 }
 
-pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
-    let name = named.secret_to_write()?;
+pub(super) async fn write(call: Call, path: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
+    let name = path.secret_to_write()?;
     let request = WriteRequest::parse(&body)?;
     let value = NewValue::Value(request.data.into_value());
-    let written = call
+    let write_result = call
         .app
         .operations
         .write(&call.caller, &name, value, &request.rules, call.deadline())
         .await?;
-    Ok(write_response(&call.caller, &written, &request.warnings))
+    Ok(write_response(&call.caller, &write_result, &request.warnings))
 }
 
-pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
-    let name = named.secret_to_write()?;
+pub(super) async fn patch(call: Call, path: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
+    let name = path.secret_to_write()?;
     let request = WriteRequest::parse(&body)?;
-    let patched = |present: Plaintext| Ok(Object::of_value(&present).patched(&request.data).into_value());
-    let written = call
+    let apply_patch = |current_value: Plaintext| {
+        Ok(Object::of_value(&current_value)
+            .patched(&request.data)
+            .into_value())
+    };
+    let write_result = call
         .app
         .operations
         .write(
             &call.caller,
             &name,
-            NewValue::Of(&patched),
+            NewValue::Of(&apply_patch),
             &request.rules,
             call.deadline(),
         )
         .await;
-    match written {
-        Ok(written) => Ok(write_response(&call.caller, &written, &request.warnings)),
+    match write_result {
+        Ok(write_result) => Ok(write_response(&call.caller, &write_result, &request.warnings)),
         // A patch of a deleted version returns its metadata, with the deletion time.
         Err(OperationError::NotAvailable) => {
-            let found = call
+            let fetched_version = call
                 .app
                 .operations
                 .fetch(&call.caller, &name, VersionRef::Active, call.deadline())
                 .await?;
-            let metadata = VersionMetadata::new(&found.secret, &found.version);
+            let metadata = VersionMetadata::new(&fetched_version.secret, &fetched_version.version);
             Ok(envelope::not_found_with_data(&call.caller, &metadata))
         }
         Err(error) => Err(error.into()),
     }
 }
 
-pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let (name, change) = (named.secret()?, Change::Delete(VersionSelection::Active));
-    let deleted = call
+pub(super) async fn delete(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    let (name, change) = (path.secret()?, Change::Delete(VersionSelection::Active));
+    let delete_result = call
         .app
         .operations
         .change(&call.caller, &name, change, call.deadline())
         .await;
-    ignore_not_found(deleted)?;
+    ignore_not_found(delete_result)?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// Treats a missing secret or version as success.
-pub(super) fn ignore_not_found(changed: Result<(), OperationError>) -> Result<(), VaultError> {
-    match changed {
+pub(super) fn ignore_not_found(change_result: Result<(), OperationError>) -> Result<(), VaultError> {
+    match change_result {
         Ok(()) | Err(OperationError::NotFound | OperationError::VersionNotFound) => Ok(()),
         Err(error) => Err(error.into()),
     }
 }
 
-fn write_response(caller: &Caller, written: &WriteResult, warnings: &[String]) -> ApiResponse {
-    let metadata = VersionMetadata::new(&written.secret, &written.version);
+fn write_response(caller: &Caller, write_result: &WriteResult, warnings: &[String]) -> ApiResponse {
+    let metadata = VersionMetadata::new(&write_result.secret, &write_result.version);
     envelope::ok_with_warnings(caller, &metadata, warnings)
 }
 
@@ -137,7 +144,7 @@ impl WriteRequest {
             let reason = "error parsing check-and-set parameter: it must be a whole number";
             VaultError::field("options.cas", reason)
         })?;
-        let follows = match expected.flatten() {
+        let cas = match expected.flatten() {
             None => CasCondition::Anything,
             Some(0) => CasCondition::Nothing,
             Some(number) => match u32::try_from(number).ok().and_then(Version::new) {
@@ -148,7 +155,7 @@ impl WriteRequest {
         };
         Ok(Self {
             data,
-            rules: WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(follows),
+            rules: WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(cas),
             warnings: fields.unknown_field_warnings(&DATA.map(|field| field.name)),
         })
     }

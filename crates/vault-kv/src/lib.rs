@@ -82,15 +82,15 @@ const SECRET_ROUTES: [&str; 7] = [
 
 fn v1_routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Get, List, Put};
-    let all = || {
+    let list_route = || {
         RouteSpec::new("Lists the secrets.")
             .read(Get, v1::mount_root_error)
             .list(List, listing::list)
             .scan(List, listing::scan)
     };
     vec![
-        ("/kv1", all()),
-        ("/kv1/", all()),
+        ("/kv1", list_route()),
+        ("/kv1/", list_route()),
         (
             "/kv1/{*path}",
             RouteSpec::new("A secret: any JSON object. A write destroys the previous value.")
@@ -108,12 +108,12 @@ fn v1_routes() -> Vec<(&'static str, RouteSpec)> {
 
 fn v2_routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Configure, Delete, DeleteVersion, Get, Info, List, Put, Restore};
-    let all = |at: RouteSpec| {
-        at.list(List, listing::list)
+    let with_listing = |spec: RouteSpec| {
+        spec.list(List, listing::list)
             .scan(List, listing::scan)
             .fields(&[EXCLUDE_DELETED])
     };
-    let which = "Lists the secrets.";
+    let description = "Lists the secrets.";
     let all_in_detail = || {
         RouteSpec::new("Lists the secrets with their metadata.")
             .list(Info, listing::list_detailed)
@@ -158,15 +158,15 @@ fn v2_routes() -> Vec<(&'static str, RouteSpec)> {
         ),
         (
             "/kv2/metadata",
-            all(RouteSpec::for_all_operations(
-                which,
+            with_listing(RouteSpec::for_all_operations(
+                description,
                 Info,
                 v1_path_hint::hint_at_root,
             )),
         ),
         (
             "/kv2/metadata/",
-            all(RouteSpec::new(which).read(Info, v1::mount_root_error)),
+            with_listing(RouteSpec::new(description).read(Info, v1::mount_root_error)),
         ),
         (
             "/kv2/metadata/{*path}",

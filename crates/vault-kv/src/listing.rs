@@ -33,30 +33,30 @@ enum KeyInfo {
 }
 
 /// Lists the direct children of a directory.
-pub(super) async fn list(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let keys = keys(&call, &named, Depth::Folder).await?;
+pub(super) async fn list(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    let keys = keys(&call, &path, Depth::Folder).await?;
     Ok(list_response(&call, &keys, None))
 }
 
 /// Lists all secrets below a directory.
-pub(super) async fn scan(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let keys = keys(&call, &named, Depth::All).await?;
+pub(super) async fn scan(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    let keys = keys(&call, &path, Depth::All).await?;
     Ok(list_response(&call, &keys, None))
 }
 
 /// Like [`list`], with each secret's metadata.
-pub(super) async fn list_detailed(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    detailed_response(&call, &named, Depth::Folder).await
+pub(super) async fn list_detailed(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    detailed_response(&call, &path, Depth::Folder).await
 }
 
 /// Like [`scan`], with each secret's metadata.
-pub(super) async fn scan_detailed(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    detailed_response(&call, &named, Depth::All).await
+pub(super) async fn scan_detailed(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    detailed_response(&call, &path, Depth::All).await
 }
 
-async fn detailed_response(call: &Call, named: &SecretPath, depth: Depth) -> Result<ApiResponse, VaultError> {
-    let keys = keys(call, named, depth).await?;
-    let infos = key_infos(call, named, &keys).await?;
+async fn detailed_response(call: &Call, path: &SecretPath, depth: Depth) -> Result<ApiResponse, VaultError> {
+    let keys = keys(call, path, depth).await?;
+    let infos = key_infos(call, path, &keys).await?;
     Ok(list_response(call, &keys, Some(infos)))
 }
 
@@ -67,28 +67,29 @@ fn list_response(call: &Call, keys: &[String], infos: Option<Vec<KeyInfo>>) -> A
     envelope::ok(&call.caller, &Keys { keys, key_info })
 }
 
-async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<String>, VaultError> {
+async fn keys(call: &Call, path: &SecretPath, depth: Depth) -> Result<Vec<String>, VaultError> {
     let limit = listing::limit(call)?.unwrap_or(usize::MAX);
     let mut after = query::parameter(call.query(), "after").unwrap_or_default();
     let excludes_deleted = query::flag_parameter(call.query(), EXCLUDE_DELETED.name)?;
     let mut keys = Vec::new();
     loop {
         let section = FolderQuery {
-            folder: named.folder(),
+            folder: path.folder(),
             depth,
             after,
             limit: limit - keys.len(),
         };
         let operations = &call.app.operations;
-        let (caller, store, deadline) = (&call.caller, &named.store, call.deadline());
+        let (caller, store, deadline) = (&call.caller, &path.store, call.deadline());
         let page_query = match excludes_deleted {
             true => PageQuery::SectionWithoutDeleted(section),
             false => PageQuery::Section(section),
         };
         let page = operations.list_page(caller, store, page_query, deadline).await?;
         after = page.entries.last().cloned().unwrap_or_default();
-        let is_shown = |entry: &&String| is_addressable(entry) && !is_in_denied_directory(call, named, entry);
-        keys.extend(page.entries.iter().filter(is_shown).cloned());
+        let is_visible =
+            |entry: &&String| is_addressable(entry) && !is_in_denied_directory(call, path, entry);
+        keys.extend(page.entries.iter().filter(is_visible).cloned());
         if keys.len() >= limit || !page.has_more {
             break;
         }
@@ -101,10 +102,10 @@ async fn keys(call: &Call, named: &SecretPath, depth: Depth) -> Result<Vec<Strin
 }
 
 /// Whether a scan reached this entry through a subdirectory whose list has a `deny`.
-fn is_in_denied_directory(call: &Call, named: &SecretPath, entry: &str) -> bool {
+fn is_in_denied_directory(call: &Call, path: &SecretPath, entry: &str) -> bool {
     let name = entry.strip_suffix('/').unwrap_or(entry);
     let mut directories = name.match_indices('/').map(|(slash, _)| &name[..=slash]);
-    directories.any(|directory| call.bearer.has_metadata_deny(&(named.folder() + directory)))
+    directories.any(|directory| call.bearer.has_metadata_deny(&(path.folder() + directory)))
 }
 
 /// Whether a Vault path can address this name. Other APIs can create names such as `a//b`, which none can.
@@ -117,7 +118,7 @@ fn is_addressable(entry: &str) -> bool {
 const DETAILED_KEYS_MAX: usize = 1_000;
 const CONCURRENT_LOOKUPS: usize = 32;
 
-async fn key_infos(call: &Call, named: &SecretPath, keys: &[String]) -> Result<Vec<KeyInfo>, VaultError> {
+async fn key_infos(call: &Call, path: &SecretPath, keys: &[String]) -> Result<Vec<KeyInfo>, VaultError> {
     if keys.len() > DETAILED_KEYS_MAX {
         return Err(invalid(format!(
             "the list has {} keys, but a detailed list returns at most {DETAILED_KEYS_MAX}: paginate with \
@@ -126,21 +127,21 @@ async fn key_infos(call: &Call, named: &SecretPath, keys: &[String]) -> Result<V
         )));
     }
     let mut infos = Vec::with_capacity(keys.len());
-    for some in keys.chunks(CONCURRENT_LOOKUPS) {
-        infos.extend(try_join_all(some.iter().map(|key| read_key_info(call, named, key))).await?);
+    for chunk in keys.chunks(CONCURRENT_LOOKUPS) {
+        infos.extend(try_join_all(chunk.iter().map(|key| read_key_info(call, path, key))).await?);
     }
     Ok(infos)
 }
 
-async fn read_key_info(call: &Call, named: &SecretPath, key: &str) -> Result<KeyInfo, VaultError> {
-    let name = named.folder() + key;
+async fn read_key_info(call: &Call, path: &SecretPath, key: &str) -> Result<KeyInfo, VaultError> {
+    let name = path.folder() + key;
     if key.ends_with('/') || call.bearer.has_metadata_deny(&name) {
         return Ok(KeyInfo::Nothing {});
     }
     let name = SecretName::new(name).map_err(|error| VaultError::field("path", error))?;
-    let (app, name) = (&call.app, named.store.secret(name));
+    let (app, name) = (&call.app, path.store.secret(name));
     match app.operations.describe(&call.caller, &name, app.deadline()).await {
-        Ok(seen) => Ok(KeyInfo::OfSecret(MetadataResponse::from(&seen))),
+        Ok(details) => Ok(KeyInfo::OfSecret(MetadataResponse::from(&details))),
         Err(OperationError::NotFound) => Ok(KeyInfo::Nothing {}),
         Err(error) => Err(error.into()),
     }

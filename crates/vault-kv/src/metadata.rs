@@ -60,22 +60,22 @@ struct AuthorView {
     identity: Option<String>,
 }
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let seen = call
+pub(super) async fn read(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    let details = call
         .app
         .operations
-        .describe(&call.caller, &named.secret()?, call.deadline())
+        .describe(&call.caller, &path.secret()?, call.deadline())
         .await?;
-    Ok(envelope::ok(&call.caller, &MetadataResponse::from(&seen)))
+    Ok(envelope::ok(&call.caller, &MetadataResponse::from(&details)))
 }
 
 /// Replaces the fields that the request sets, and creates the secret if it does not exist.
-pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
+pub(super) async fn write(call: Call, path: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     configure(
         &call.app,
         &call.caller,
-        &named,
+        &path,
         &fields,
         CustomMetadataMode::Replaced,
     )
@@ -83,12 +83,12 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
 }
 
 /// Like [`write()`], but merges custom metadata by key, and requires an existing secret.
-pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
+pub(super) async fn patch(call: Call, path: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
     configure(
         &call.app,
         &call.caller,
-        &named,
+        &path,
         &fields,
         CustomMetadataMode::Merged,
     )
@@ -96,10 +96,10 @@ pub(super) async fn patch(call: Call, named: SecretPath, body: Body) -> Result<A
 }
 
 /// Destroys the secret with all its versions.
-pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
+pub(super) async fn delete(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
     call.app
         .operations
-        .delete(&call.caller, &named.secret()?, call.deadline())
+        .delete(&call.caller, &path.secret()?, call.deadline())
         .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
@@ -107,19 +107,19 @@ pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse,
 async fn configure(
     app: &AppState,
     caller: &Caller,
-    named: &SecretPath,
+    path: &SecretPath,
     fields: &Fields,
     custom: CustomMetadataMode,
 ) -> Result<ApiResponse, VaultError> {
-    let name = named.secret_to_write()?;
-    let wanted = MetadataRequest::parse(fields, custom)?;
-    if wanted.changes_something() {
-        let configure = |present: Option<&SecretFacts>| {
-            let mut made = wanted.to_configuration(present, custom)?;
-            let before = present.map(|present| &present.metadata.custom);
-            let decides = |key: &str| app.crud.decides_by(key);
-            preserve_policy_keys(before, &mut made.metadata.custom, decides)?;
-            Ok(made)
+    let name = path.secret_to_write()?;
+    let request = MetadataRequest::parse(fields, custom)?;
+    if request.changes_something() {
+        let configure = |current: Option<&SecretFacts>| {
+            let mut configuration = request.to_configuration(current, custom)?;
+            let before = current.map(|current| &current.metadata.custom);
+            let is_policy_key = |key: &str| app.crud.decides_by(key);
+            preserve_policy_keys(before, &mut configuration.metadata.custom, is_policy_key)?;
+            Ok(configuration)
         };
         let change = Change::Configure(&configure);
         app.operations
@@ -127,10 +127,8 @@ async fn configure(
             .await?;
     }
     let mut warnings = fields.warnings(&FIELDS);
-    if wanted.rules.check_and_set_required == Some(false) {
-        let store = app
-            .operations
-            .store_settings(caller, &named.store, app.deadline());
+    if request.rules.check_and_set_required == Some(false) {
+        let store = app.operations.store_settings(caller, &path.store, app.deadline());
         // The change is already committed, so a failure here only loses a warning.
         if store.await.is_ok_and(|store| store.check_and_set_required) {
             warnings.push(
@@ -148,19 +146,19 @@ async fn configure(
 fn preserve_policy_keys(
     before: Option<&BTreeMap<String, String>>,
     after: &mut BTreeMap<String, String>,
-    decides: impl Fn(&str) -> bool,
+    is_policy_key: impl Fn(&str) -> bool,
 ) -> Result<(), OperationError> {
-    let was = |key: &str| before.and_then(|before| before.get(key));
+    let old_value = |key: &str| before.and_then(|before| before.get(key));
     if let Some((key, _)) = after
         .iter()
-        .find(|(key, value)| decides(key) && was(key) != Some(*value))
+        .find(|(key, value)| is_policy_key(key) && old_value(key) != Some(*value))
     {
         let reason = format!(
             "{CUSTOM_METADATA}: {key:?} is used for authorization, so only the CRUD secrets API can set it"
         );
         return Err(OperationError::Invalid(reason));
     }
-    for (key, value) in before.into_iter().flatten().filter(|(key, _)| decides(key)) {
+    for (key, value) in before.into_iter().flatten().filter(|(key, _)| is_policy_key(key)) {
         after.insert(key.clone(), value.clone());
     }
     Ok(())
@@ -232,71 +230,71 @@ impl MetadataRequest {
 
     /// As in OpenBao, a request with only `metadata_cas` changes nothing and succeeds without the check.
     fn changes_something(&self) -> bool {
-        let nothing = Self {
+        let empty_request = Self {
             follows: self.follows,
             ..Self::default()
         };
-        *self != nothing
+        *self != empty_request
     }
 
     fn to_configuration(
         &self,
-        present: Option<&SecretFacts>,
+        current: Option<&SecretFacts>,
         custom: CustomMetadataMode,
     ) -> Result<SecretConfiguration, OperationError> {
-        let mut made = match present {
-            Some(present) => SecretConfiguration::of(present),
+        let mut configuration = match current {
+            Some(current) => SecretConfiguration::of(current),
             None if custom == CustomMetadataMode::Merged => return Err(OperationError::NotFound),
             None => SecretConfiguration::default(),
         };
-        self.check_cas(&made.metadata)?;
-        made.metadata.changes += 1;
-        if let Some(required) = self.check_and_set_required {
-            made.metadata.check_and_set_required = required;
+        self.check_cas(&configuration.metadata)?;
+        configuration.metadata.changes += 1;
+        if let Some(is_required) = self.check_and_set_required {
+            configuration.metadata.check_and_set_required = is_required;
         }
         if let Some(keep_versions) = self.rules.keep_versions {
-            made.metadata.keep_versions = keep_versions;
+            configuration.metadata.keep_versions = keep_versions;
         }
-        if let Some(required) = self.rules.check_and_set_required {
-            made.settings.check_and_set_required = required;
+        if let Some(is_required) = self.rules.check_and_set_required {
+            configuration.settings.check_and_set_required = is_required;
         }
         if let Some(lifetime_ms) = self.rules.lifetime_ms {
-            made.settings.default_lifetime_ms = lifetime_ms;
+            configuration.settings.default_lifetime_ms = lifetime_ms;
             // Clients send `0s` by default, which must not change a rule that they did not set.
             if lifetime_ms.is_some() {
-                made.settings.default_on_end = EndAction::Delete;
+                configuration.settings.default_on_end = EndAction::Delete;
             }
         }
         if let Some(pairs) = &self.custom {
-            let supplied = &mut made.metadata.custom;
+            let custom_metadata = &mut configuration.metadata.custom;
             // In a patch, `{}` changes nothing and `null` removes all keys.
             if custom == CustomMetadataMode::Replaced || pairs.is_none() {
-                supplied.clear();
+                custom_metadata.clear();
             }
             for (key, value) in pairs.iter().flatten() {
                 match value {
-                    Some(value) => drop(supplied.insert(key.clone(), value.clone())),
-                    None => drop(supplied.remove(key)),
+                    Some(value) => drop(custom_metadata.insert(key.clone(), value.clone())),
+                    None => drop(custom_metadata.remove(key)),
                 }
             }
-            if supplied.len() > PAIRS_MAX {
-                return Err(OperationError::Invalid(too_many_pairs(supplied.len())));
+            if custom_metadata.len() > PAIRS_MAX {
+                return Err(OperationError::Invalid(too_many_pairs(custom_metadata.len())));
             }
         }
-        Ok(made)
+        Ok(configuration)
     }
 
     /// Checks `metadata_cas` against the current metadata version.
-    fn check_cas(&self, present: &SecretMetadata) -> Result<(), OperationError> {
-        let refused = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
+    fn check_cas(&self, current: &SecretMetadata) -> Result<(), OperationError> {
+        let reject = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
         match self.follows {
-            None if present.check_and_set_required => {
-                refused("metadata check-and-set parameter required for this call")
+            None if current.check_and_set_required => {
+                reject("metadata check-and-set parameter required for this call")
             }
             None => Ok(()),
-            Some(changes) if u64::try_from(changes) == Ok(present.changes) => Ok(()),
-            Some(_) if present.changes == 0 => refused("metadata_cas must be 0 when creating new metadata"),
-            Some(_) => refused("metadata check-and-set parameter does not match the current version"),
+            Some(changes) if u64::try_from(changes) == Ok(current.changes) => Ok(()),
+            Some(_) if current.changes == 0 => reject("metadata_cas must be 0 when creating new metadata"),
+            Some(_) => reject("metadata check-and-set parameter does not match the current version"),
         }
     }
 }
@@ -310,16 +308,16 @@ fn too_many_pairs(pairs: usize) -> String {
 }
 
 fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), VaultError> {
-    let refused = |reason: String| Err(VaultError::field(CUSTOM_METADATA, reason));
+    let reject = |reason: String| Err(VaultError::field(CUSTOM_METADATA, reason));
     if pairs.len() > PAIRS_MAX {
-        return refused(format!(
+        return reject(format!(
             "it has {} keys; at most {PAIRS_MAX} are allowed",
             pairs.len()
         ));
     }
     for (key, value) in pairs {
         if !(1..=KEY_BYTES_MAX).contains(&key.len()) || key.contains(char::is_control) {
-            return refused(format!(
+            return reject(format!(
                 "each key must have 1 to {KEY_BYTES_MAX} bytes, without control characters"
             ));
         }
@@ -327,7 +325,7 @@ fn check_pairs(pairs: &BTreeMap<String, Option<String>>) -> Result<(), VaultErro
             (1..=VALUE_BYTES_MAX).contains(&value.len()) && !value.contains(char::is_control)
         };
         if !value.as_ref().is_none_or(fits) {
-            return refused(format!(
+            return reject(format!(
                 "the value of {key:?} must have 1 to {VALUE_BYTES_MAX} bytes, without control characters"
             ));
         }
@@ -454,15 +452,15 @@ mod tests {
             (None, "owner=eve", None),
             (None, "a=1", Some("a=1")),
         ] {
-            let (before, mut made) = (before.map(pairs), pairs(after));
-            let kept = preserve_policy_keys(before.as_ref(), &mut made, |key| key == "owner");
-            assert_eq!(kept.ok().map(|()| made), expected.map(pairs), "{after}");
+            let (before, mut new_pairs) = (before.map(pairs), pairs(after));
+            let outcome = preserve_policy_keys(before.as_ref(), &mut new_pairs, |key| key == "owner");
+            assert_eq!(outcome.ok().map(|()| new_pairs), expected.map(pairs), "{after}");
         }
     }
 
     #[test]
     fn pairs_are_replaced_or_merged() {
-        let made = |first: &str, then: &str, custom: CustomMetadataMode| {
+        let pairs_after = |first: &str, then: &str, custom: CustomMetadataMode| {
             let mut configuration = parse_request(first, CustomMetadataMode::Replaced)
                 .unwrap()
                 .to_configuration(None, CustomMetadataMode::Replaced)
@@ -493,10 +491,10 @@ mod tests {
         };
         let first = r#"{"custom_metadata":{"a":"1","b":"2"}}"#;
         let then = r#"{"custom_metadata":{"b":"3"}}"#;
-        assert_eq!(made(first, then, CustomMetadataMode::Replaced), "b=3");
-        assert_eq!(made(first, then, CustomMetadataMode::Merged), "a=1 b=3");
+        assert_eq!(pairs_after(first, then, CustomMetadataMode::Replaced), "b=3");
+        assert_eq!(pairs_after(first, then, CustomMetadataMode::Merged), "a=1 b=3");
         assert_eq!(
-            made(
+            pairs_after(
                 first,
                 r#"{"custom_metadata":{"a":null}}"#,
                 CustomMetadataMode::Merged
@@ -504,15 +502,15 @@ mod tests {
             "b=2"
         );
         assert_eq!(
-            made(first, r#"{"custom_metadata":null}"#, CustomMetadataMode::Merged),
+            pairs_after(first, r#"{"custom_metadata":null}"#, CustomMetadataMode::Merged),
             ""
         );
         // `vault kv metadata patch` always sends it.
         let nothing = r#"{"max_versions":5,"custom_metadata":{}}"#;
-        assert_eq!(made(first, nothing, CustomMetadataMode::Merged), "a=1 b=2");
-        assert_eq!(made(first, nothing, CustomMetadataMode::Replaced), "");
+        assert_eq!(pairs_after(first, nothing, CustomMetadataMode::Merged), "a=1 b=2");
+        assert_eq!(pairs_after(first, nothing, CustomMetadataMode::Replaced), "");
         assert_eq!(
-            made(first, r#"{"cas_required":true}"#, CustomMetadataMode::Merged),
+            pairs_after(first, r#"{"cas_required":true}"#, CustomMetadataMode::Merged),
             "a=1 b=2"
         );
         let absent = parse_request(then, CustomMetadataMode::Merged)

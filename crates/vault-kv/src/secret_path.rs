@@ -42,7 +42,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SecretPath {
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, VaultError> {
         let target = RequestTarget::from_extensions(&parts.extensions);
-        let (Some(mounted), Some(rest)) = (&target.mounted, target.rest()) else {
+        let (Some(mount), Some(rest)) = (&target.mounted, target.rest()) else {
             return Err(VaultError::UnsupportedPath);
         };
         let name = (target.backend.secret_name)(rest).unwrap_or_default();
@@ -50,7 +50,7 @@ impl<S: Send + Sync> FromRequestParts<S> for SecretPath {
             return Err(VaultError::field("path", "it contains a control character"));
         }
         Ok(Self {
-            store: mounted.store(),
+            store: mount.store(),
             name: name.to_owned(),
         })
     }

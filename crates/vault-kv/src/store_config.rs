@@ -67,10 +67,10 @@ pub(super) async fn read(call: Call) -> Result<ApiResponse, VaultError> {
 /// Replaces the settings that the request names.
 pub(super) async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let fields = Fields::read(&body)?;
-    let mut requested = StoreSettings::default();
-    SETTINGS.update(&mut requested, &fields)?;
+    let mut requested_settings = StoreSettings::default();
+    SETTINGS.update(&mut requested_settings, &fields)?;
     let is_served_by_setec = call.address.store() == StorePath::setec();
-    if requested.applies_to_setec && !is_served_by_setec {
+    if requested_settings.applies_to_setec && !is_served_by_setec {
         return Err(VaultError::field(
             APPLY_TO_SETEC,
             "setec's API does not serve this mount",
@@ -78,8 +78,8 @@ pub(super) async fn write(call: Call, body: Body) -> Result<ApiResponse, VaultEr
     }
     let exempts_setec = AtomicBool::new(false);
     let change = |mut settings: StoreSettings| -> Result<StoreSettings, OperationError> {
-        let updated = SETTINGS.update(&mut settings, &fields);
-        updated.map_err(|_| OperationError::Invalid("the configuration is invalid".to_owned()))?;
+        let update_result = SETTINGS.update(&mut settings, &fields);
+        update_result.map_err(|_| OperationError::Invalid("the configuration is invalid".to_owned()))?;
         exempts_setec.store(settings.exempts_setec(), Ordering::Relaxed);
         Ok(settings)
     };

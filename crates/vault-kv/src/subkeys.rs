@@ -17,22 +17,22 @@ struct Subkeys<'a> {
     subkeys: Option<RawObject<'a>>,
 }
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
+pub(super) async fn read(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
     let query = call.query();
     // 0 and negative numbers mean all levels.
     let depth = query::number_parameter(query, "depth")?.unwrap_or(0);
     let levels = usize::try_from(depth).ok().filter(|&levels| levels > 0);
-    let found = data::fetch(&call.app, &call.caller, &named.secret()?, query).await?;
-    let metadata = VersionMetadata::new(&found.secret, &found.version);
-    let keys = found
+    let fetched_version = data::fetch(&call.app, &call.caller, &path.secret()?, query).await?;
+    let metadata = VersionMetadata::new(&fetched_version.secret, &fetched_version.version);
+    let keys = fetched_version
         .value
         .map(|value| Object::of_value(&value).keys_alone(levels));
     let subkeys = keys.as_ref().map(RawObject::new);
     let is_gone = subkeys.is_none();
-    let answer = Subkeys { metadata, subkeys };
+    let response = Subkeys { metadata, subkeys };
     Ok(if is_gone {
-        envelope::not_found_with_data(&call.caller, &answer)
+        envelope::not_found_with_data(&call.caller, &response)
     } else {
-        envelope::ok(&call.caller, &answer)
+        envelope::ok(&call.caller, &response)
     })
 }

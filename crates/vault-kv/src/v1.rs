@@ -14,14 +14,14 @@ use std::time::Duration;
 /// A write activates the new version and retains only that one.
 const RULES: WriteRules = WriteRules::activating(Some(1));
 
-pub(super) async fn read(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
-    let name = named.secret()?;
-    let found = call
+pub(super) async fn read(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
+    let name = path.secret()?;
+    let secret = call
         .app
         .operations
         .get(&call.caller, &name, VersionRef::Active, call.deadline())
         .await?;
-    let object = Object::of_value(&found.value);
+    let object = Object::of_value(&secret.value);
     let lease = lease_duration(&object, &call.address.mounted.mount.config);
     Ok(envelope::ok_with_lease(
         &call.caller,
@@ -35,8 +35,8 @@ pub(super) async fn mount_root_error() -> VaultError {
     VaultError::Nothing
 }
 
-pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
-    let name = named.secret_to_write()?;
+pub(super) async fn write(call: Call, path: SecretPath, body: Body) -> Result<ApiResponse, VaultError> {
+    let name = path.secret_to_write()?;
     let object = body.to_data()?;
     let value = NewValue::Value(object.into_value());
     call.app
@@ -46,22 +46,22 @@ pub(super) async fn write(call: Call, named: SecretPath, body: Body) -> Result<A
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
-pub(super) async fn delete(call: Call, named: SecretPath) -> Result<ApiResponse, VaultError> {
+pub(super) async fn delete(call: Call, path: SecretPath) -> Result<ApiResponse, VaultError> {
     call.app
         .operations
-        .delete(&call.caller, &named.secret()?, call.deadline())
+        .delete(&call.caller, &path.secret()?, call.deadline())
         .await?;
     Ok(envelope::no_content(&call.caller, &[]))
 }
 
 /// The `lease_duration` of a read: the secret's `ttl` or `lease` field, or otherwise the mount's default TTL.
 fn lease_duration(object: &Object, config: &MountSettings) -> Duration {
-    let supplied = object.field("ttl").or_else(|| object.field("lease"));
-    let supplied = supplied.and_then(|supplied| match object::decode_json_string(supplied) {
-        Some(supplied) => times::parse_duration(&supplied),
-        None => times::parse_duration(supplied),
+    let raw_ttl = object.field("ttl").or_else(|| object.field("lease"));
+    let ttl = raw_ttl.and_then(|raw_ttl| match object::decode_json_string(raw_ttl) {
+        Some(text) => times::parse_duration(&text),
+        None => times::parse_duration(raw_ttl),
     });
-    match supplied {
+    match ttl {
         Some((false, lease)) => lease,
         _ if config.default_lease_ttl > 0 => Duration::from_secs(config.default_lease_ttl),
         _ => DEFAULT_LEASE,

@@ -11,18 +11,18 @@ pub(super) async fn hint(call: Call) -> ApiResponse {
         return hint_at_root(call).await;
     }
     // Clients match the first sentence, and then retry below `data/`.
-    let supplied = format!(
+    let warning = format!(
         "Invalid path for a versioned K/V secrets engine. Values are below {}data/; `vault kv` adds \
          that automatically.",
         call.address.mount_path()
     );
-    envelope::not_found_with_warning(&call.caller, supplied)
+    envelope::not_found_with_warning(&call.caller, warning)
 }
 
 /// The root of a KV v2 mount can only be listed.
 pub(super) async fn hint_at_root(call: Call) -> ApiResponse {
-    let supplied = "Non-listing operations on the root of a K/V v2 mount are not supported.";
-    envelope::not_found_with_warning(&call.caller, supplied.to_owned())
+    let warning = "Non-listing operations on the root of a K/V v2 mount are not supported.";
+    envelope::not_found_with_warning(&call.caller, warning.to_owned())
 }
 
 pub(super) async fn hint_for_write(call: Call) -> Result<ApiResponse, VaultError> {

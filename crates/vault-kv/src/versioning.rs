@@ -70,8 +70,8 @@ impl Codec for VersionLimit {
         }
     }
 
-    fn render(stored: &Option<u32>) -> Value {
-        json!(stored.unwrap_or(0))
+    fn render(max_versions: &Option<u32>) -> Value {
+        json!(max_versions.unwrap_or(0))
     }
 }
 
@@ -94,8 +94,10 @@ impl Codec for Lifetime {
         }
     }
 
-    fn render(stored: &Option<u64>) -> Value {
-        json!(times::format_duration(Duration::from_millis(stored.unwrap_or(0))))
+    fn render(lifetime_ms: &Option<u64>) -> Value {
+        json!(times::format_duration(Duration::from_millis(
+            lifetime_ms.unwrap_or(0)
+        )))
     }
 }
 

@@ -52,7 +52,7 @@ pub(super) async fn collect(app: &AppState) -> (Vec<NodeState>, Vec<Problem>) {
         if let Some(progress) = replication.iter().find(|progress| progress.raft_id == *id) {
             node.lag_entries = newest_index
                 .zip(progress.matched_index)
-                .map(|(newest, own)| newest - own);
+                .map(|(newest, member_index)| newest - member_index);
             node.last_acknowledged_ms = progress.last_acknowledged_ms;
         }
         if let Some(report) = report.and_then(|json| serde_json::from_slice::<PublishedReport>(&json).ok()) {

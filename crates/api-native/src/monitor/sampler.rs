@@ -16,16 +16,16 @@ const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Samples and publishes until the node stops.
 pub async fn run_sampler(app: Arc<AppState>) {
-    let (mut sampled_at, mut published) = (Instant::now(), None);
+    let (mut sampled_at, mut last_state) = (Instant::now(), None);
     loop {
         let (now, state) = (Instant::now(), health::state(&app));
         let elapsed = Some(now - sampled_at).filter(|elapsed| *elapsed >= SAMPLE_INTERVAL);
         if elapsed.is_some() {
             sampled_at = now;
         }
-        if elapsed.is_some() || published != Some(state) {
+        if elapsed.is_some() || last_state != Some(state) {
             publish(&app, state, elapsed).await;
-            published = Some(state);
+            last_state = Some(state);
         }
         tokio::select! {
             () = app.stopping.cancelled() => return,

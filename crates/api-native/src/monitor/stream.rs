@@ -85,10 +85,10 @@ pub(crate) async fn stream(
 
 impl MonitorStream {
     async fn next_state(&mut self) -> Result<ClusterState, ClosingReason> {
-        let stopping = self.app.stopping.clone();
+        let shutdown = self.app.stopping.clone();
         tokio::select! {
             biased;
-            () = stopping.cancelled() => Err(ClosingReason::Stopping),
+            () = shutdown.cancelled() => Err(ClosingReason::Stopping),
             state = self.wait_and_collect() => state,
         }
     }
@@ -122,7 +122,9 @@ impl MonitorStream {
             basis.grants_now().filter(|_| is_valid)
         } else {
             match app.identifier.authenticate(&self.connection, deadline).await {
-                Ok(found) if found.identity.principal == self.caller.principal => Some(found.identity.grants),
+                Ok(caller) if caller.identity.principal == self.caller.principal => {
+                    Some(caller.identity.grants)
+                }
                 Err(CallerAuthError::Unjudged(error)) => return Err(unknown(error)),
                 _ => None,
             }

@@ -66,22 +66,22 @@ fn report(
         summary.notices.push("No existing secret matches.".to_owned());
         return Ok(summary);
     }
-    let (mut holders, mut stopped) = (0, None);
+    let (mut principal_count, mut output_error) = (0, None);
     let mut visit = |rows: Vec<AccessRow>| {
-        holders += 1;
-        let written = rows.iter().try_for_each(|row| output.row(row));
-        written
-            .and_then(|()| output.progress(holders, 0))
+        principal_count += 1;
+        let write_result = rows.iter().try_for_each(|row| output.row(row));
+        write_result
+            .and_then(|()| output.progress(principal_count, 0))
             .map_err(|error| {
                 // A visitor can return only an `OperationError`. The real error replaces it below.
-                stopped = Some(error);
+                output_error = Some(error);
                 OperationError::Overloaded
             })
     };
     let visited = grants::visit_holders(app, &targets, &mut visit)
         .and_then(|()| app.policy_access.visit_holders(app, &targets, &mut visit))
         .and_then(|()| visit(unknown_rows(app, &targets)));
-    visited.map_err(|error| stopped.unwrap_or_else(|| error.into()))?;
+    visited.map_err(|error| output_error.unwrap_or_else(|| error.into()))?;
     summary.notices.extend([
         format!(
             "Grants and settings are those of node {}. Other nodes may differ: compare their digests in `conclave status`.",
@@ -142,7 +142,7 @@ fn targets(
             exists,
         });
     }
-    targets.sort_by(|one, other| one.path.cmp(&other.path));
+    targets.sort_by(|target, other| target.path.cmp(&other.path));
     Ok(targets)
 }
 
@@ -167,7 +167,7 @@ fn matching_secrets(
         for (id, secret) in &page {
             if secret
                 .place
-                .is_none_or(|place| place.namespace == NameHmac::SYSTEM_NAMESPACE)
+                .is_none_or(|name_key| name_key.namespace == NameHmac::SYSTEM_NAMESPACE)
             {
                 continue;
             }
@@ -204,20 +204,20 @@ fn unknown_rows(app: &AppState, targets: &[AccessTarget]) -> Vec<AccessRow> {
         ),
     ];
     let mut rows = Vec::new();
-    for (_, who, rule) in sources.into_iter().filter(|(is_enabled, ..)| *is_enabled) {
-        let allowed = every_permission(targets.iter(), rule);
+    for (_, principal, rule) in sources.into_iter().filter(|(is_enabled, ..)| *is_enabled) {
+        let accesses = every_permission(targets.iter(), rule);
         rows.extend(access_rows(
             HolderKind::Unknown,
-            who,
+            principal,
             "decided outside Conclave",
-            allowed,
+            accesses,
         ));
     }
     rows
 }
 
 fn every_permission<'t>(targets: impl Iterator<Item = &'t AccessTarget>, rule: &str) -> Vec<AllowedAccess> {
-    let allowed = targets.flat_map(|target| {
+    let accesses = targets.flat_map(|target| {
         SecretPermission::ALL.map(|permission| AllowedAccess {
             path: target.path.clone(),
             permission,
@@ -225,5 +225,5 @@ fn every_permission<'t>(targets: impl Iterator<Item = &'t AccessTarget>, rule: &
             conditions: Vec::new(),
         })
     });
-    allowed.collect()
+    accesses.collect()
 }

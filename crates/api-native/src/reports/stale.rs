@@ -70,15 +70,19 @@ fn write_report(
         .iter()
         .filter(|mount| mount.has_secrets && !mount.is_deleted);
     let mut stores: Vec<_> = live.map(|mount| mount.store.clone()).collect();
-    stores.retain(|store| selector.stores().is_none_or(|selected| selected.contains(store)));
+    stores.retain(|store| {
+        selector
+            .stores()
+            .is_none_or(|selected_stores| selected_stores.contains(store))
+    });
     let stores = snapshot.store_set(&stores);
 
-    let (mut rows, mut after, mut examined, mut unknown) = (Vec::new(), None, 0, 0);
+    let (mut rows, mut after, mut examined_count, mut unknown) = (Vec::new(), None, 0, 0);
     loop {
         let page = snapshot
             .stale_page(criteria, after, &stores, &|name| selector.matches_secret(name))
             .map_err(OperationError::from)?;
-        examined += page.examined;
+        examined_count += page.examined;
         for secret in &page.secrets {
             let path = mounts.path_of(&secret.name);
             rows.extend(secret.findings.iter().map(|finding| row(&path, secret, *finding)));
@@ -98,7 +102,7 @@ fn write_report(
     summary.time_ms = snapshot.now_ms();
     summary.usage_since_ms = snapshot.covered_period_ms().map(|(since_ms, _)| since_ms);
     summary.notices = selector.notices().to_vec();
-    if examined == 0 {
+    if examined_count == 0 {
         let notice = "no secret matches the filters; deleted secrets and mounts are not examined";
         summary.notices.push(notice.to_owned());
     }
@@ -107,7 +111,7 @@ fn write_report(
         .covered_period_ms()
         .map_or(snapshot.now_ms(), |(_, until_ms)| until_ms);
     summary.notices.push(format!(
-        "secrets examined: {examined}; unused means neither read nor polled from {} to {}",
+        "secrets examined: {examined_count}; unused means neither read nor polled from {} to {}",
         time_cell(since_ms),
         time_cell(until_ms)
     ));

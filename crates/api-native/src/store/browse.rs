@@ -43,11 +43,11 @@ pub(crate) async fn directory(call: Call) -> Result<Json<DirectoryPage>, NativeE
         limit,
     };
     let app = &call.app;
-    let listed = app
+    let listing = app
         .operations
         .list_directory(&caller, &mount.store, query, app.deadline())
         .await;
-    let listing = listed.map_err(|error| mount.error(error, &pattern))?;
+    let listing = listing.map_err(|error| mount.error(error, &pattern))?;
     let (grants, mut page) = (caller.current_grants(), DirectoryPage::default());
     for secret in listing.secrets {
         let has_info = grants.allows(Right::Info, &mount.store.secret(secret.name.clone()));
@@ -60,17 +60,17 @@ pub(crate) async fn directory(call: Call) -> Result<Json<DirectoryPage>, NativeE
 }
 
 fn to_directory_secret(secret: DescribedSecret, has_info: bool) -> DirectorySecret {
-    let mut shown = DirectorySecret::default();
-    shown.name = secret.name.as_str().to_owned();
+    let mut view = DirectorySecret::default();
+    view.name = secret.name.as_str().to_owned();
     if !has_info {
-        shown.is_metadata_hidden = true;
-        return shown;
+        view.is_metadata_hidden = true;
+        return view;
     }
-    shown.active = secret.versions.active().map(Version::get);
-    shown.latest = secret.versions.numbers().map(Version::get).max();
-    (shown.description, shown.tags) = (secret.description, secret.tags);
-    (shown.created_ms, shown.is_protected) = (secret.created_ms, secret.is_protected);
-    shown
+    view.active = secret.versions.active().map(Version::get);
+    view.latest = secret.versions.numbers().map(Version::get).max();
+    (view.description, view.tags) = (secret.description, secret.tags);
+    (view.created_ms, view.is_protected) = (secret.created_ms, secret.is_protected);
+    view
 }
 
 /// Lists the actions that the caller's grants or policies allow. It does not look at the secret, so it is not audited.
@@ -86,10 +86,10 @@ pub(crate) async fn permissions(call: Call) -> Result<Json<SecretPermissions>, N
     if grants.is_empty() {
         // An empty result would reveal that the mount exists.
         let subject = Subject::Store(&mount.store);
-        let denied = app
+        let denial = app
             .operations
             .deny(&caller, Action::List, subject, app.deadline());
-        return Err(on_secret(denied.await));
+        return Err(on_secret(denial.await));
     }
 
     // A policy that constrains parameters is asked about an empty object and version 1.
@@ -123,7 +123,7 @@ pub(crate) async fn permissions(call: Call) -> Result<Json<SecretPermissions>, N
         ),
     ];
     let mut permissions = SecretPermissions::default();
-    for (action, rights, access) in actions {
+    for (action, required_permissions, access) in actions {
         if !is_supported(mount.kind, action) {
             continue;
         }
@@ -132,7 +132,9 @@ pub(crate) async fn permissions(call: Call) -> Result<Json<SecretPermissions>, N
                 .would_allow(&name, access, action == "create")
                 .await
                 .map_err(on_secret)?,
-            None => rights.iter().all(|&right| grants.allows(right, &name)),
+            None => required_permissions
+                .iter()
+                .all(|&right| grants.allows(right, &name)),
         };
         if is_allowed {
             permissions.actions.push(action.to_owned());

@@ -36,7 +36,7 @@ pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, Nat
         .await?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let before = operations.versions_of(&secret.name, deadline).await?;
-    let (named, change) = if versions.is_empty() {
+    let (target_versions, change) = if versions.is_empty() {
         (
             Vec::from_iter(before.active),
             Change::Delete(VersionSelection::Active),
@@ -48,7 +48,7 @@ pub(crate) async fn soft_delete(call: Call) -> Result<Json<VersionsChanged>, Nat
         .change_and_see(&secret.caller, &secret.name, change, deadline)
         .await;
     let after = after.map_err(|error| mount.error(error, &request.secret))?;
-    Ok(changed_among(&named, &before.states, &after))
+    Ok(changed_among(&target_versions, &before.states, &after))
 }
 
 pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
@@ -60,7 +60,7 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
         let secret = mount.authorize(&name, SecretAccess::Undelete(&versions)).await?;
         match Box::pin(restore(&call, &mount, &secret)).await {
             Err(OperationError::NotFound) => {}
-            restored => return restored.map_err(|error| mount.error(error, &request.secret)),
+            restore_result => return restore_result.map_err(|error| mount.error(error, &request.secret)),
         }
     }
     let secret = mount
@@ -77,7 +77,7 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
     } else {
         Change::All(versions.clone(), UNDELETE)
     };
-    let changed = match operations
+    let response = match operations
         .change_and_see(&secret.caller, &secret.name, change, deadline)
         .await
     {
@@ -87,7 +87,7 @@ pub(crate) async fn undelete(call: Call) -> Result<Json<VersionsChanged>, Native
         }
         Err(error) => Err(error),
     };
-    changed.map_err(|error| mount.error(error, &request.secret))
+    response.map_err(|error| mount.error(error, &request.secret))
 }
 
 /// Restores the secret of this name whose deletion was scheduled last. Finding it is a listing, which requires `info`.
@@ -109,13 +109,13 @@ async fn restore(
     };
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let lister = mount.lister().await?;
-    let found = operations
+    let page = operations
         .select(&lister, &mount.store, selection, deadline)
         .await?;
-    let latest = found
+    let latest = page
         .secrets
         .iter()
-        .max_by_key(|found| found.deletion.map(|deletion| deletion.since_ms));
+        .max_by_key(|candidate| candidate.deletion.map(|deletion| deletion.since_ms));
     let target = Target::Id {
         secret: latest.ok_or(OperationError::NotFound)?.secret,
         store: &mount.store,
@@ -123,11 +123,11 @@ async fn restore(
     let after = operations
         .change_and_see(&secret.caller, target, Change::Restore, deadline)
         .await?;
-    let restored = after
+    let restored_versions = after
         .versions
         .iter()
         .filter(|version| version.state != VersionState::Destroyed);
-    Ok(versions_changed(restored.map(|version| version.version)))
+    Ok(versions_changed(restored_versions.map(|version| version.version)))
 }
 
 pub(crate) async fn destroy_version(call: Call) -> Result<Json<VersionsChanged>, NativeError> {
@@ -141,11 +141,11 @@ pub(crate) async fn destroy_version(call: Call) -> Result<Json<VersionsChanged>,
         .authorize_versioned(&name, SecretAccess::DestroyVersion(version))
         .await?;
     let app = &call.app;
-    let destroyed = app
+    let delete_result = app
         .operations
         .delete_version(&secret.caller, &secret.name, version, app.deadline())
         .await;
-    destroyed.map_err(|error| mount.error(error, &request.secret))?;
+    delete_result.map_err(|error| mount.error(error, &request.secret))?;
     Ok(versions_changed([version]))
 }
 
@@ -155,12 +155,12 @@ pub(crate) async fn destroy(call: Call) -> Result<Json<SecretDeleted>, NativeErr
     let mount = KvMount::resolve(&call, &request.location, Action::Delete, &request.secret).await?;
     let secret = mount.authorize(&name, SecretAccess::Destroy).await?;
     let app = &call.app;
-    let deleted = app
+    let was_deleted = app
         .operations
         .delete_if_exists(&secret.caller, &secret.name, app.deadline())
         .await;
-    let deleted = deleted.map_err(|error| mount.error(error, &request.secret))?;
-    Ok(Json(SecretDeleted { deleted }))
+    let was_deleted = was_deleted.map_err(|error| mount.error(error, &request.secret))?;
+    Ok(Json(SecretDeleted { deleted: was_deleted }))
 }
 
 fn parse_versions(numbers: &[u32]) -> Result<Vec<Version>, NativeError> {
@@ -170,8 +170,8 @@ fn parse_versions(numbers: &[u32]) -> Result<Vec<Version>, NativeError> {
             &format!("may have at most {CHANGED_VERSIONS_MAX} entries"),
         ));
     }
-    let parsed = numbers.iter().map(|&number| parse_version("versions", number));
-    let mut versions = parsed.collect::<Result<Vec<_>, _>>()?;
+    let versions = numbers.iter().map(|&number| parse_version("versions", number));
+    let mut versions = versions.collect::<Result<Vec<_>, _>>()?;
     versions.sort_unstable();
     versions.dedup();
     Ok(versions)
@@ -179,27 +179,28 @@ fn parse_versions(numbers: &[u32]) -> Result<Vec<Version>, NativeError> {
 
 /// The active version if it is deleted, and otherwise the highest deleted one.
 fn version_to_undelete(active: Option<Version>, states: &[(Version, VersionState)]) -> Option<Version> {
-    let deleted = states.iter().filter_map(|&(version, state)| {
+    let deleted_versions = states.iter().filter_map(|&(version, state)| {
         matches!(
             state,
             VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }
         )
         .then_some(version)
     });
-    deleted.max_by_key(|&version| (Some(version) == active, version))
+    deleted_versions.max_by_key(|&version| (Some(version) == active, version))
 }
 
-/// The named versions whose state is no longer what it was. `named` and `before` are sorted.
+/// The named versions whose state is no longer what it was. `target_versions` and `before` are sorted.
 fn changed_among(
-    named: &[Version],
+    target_versions: &[Version],
     before: &[(Version, VersionState)],
     after: &SecretDetails,
 ) -> Json<VersionsChanged> {
-    let changed = after.versions.iter().filter(|now| {
+    let changed_versions = after.versions.iter().filter(|now| {
         let position = before.binary_search_by_key(&now.version, |&(version, _)| version);
-        named.binary_search(&now.version).is_ok() && position.is_ok_and(|at| before[at].1 != now.state)
+        target_versions.binary_search(&now.version).is_ok()
+            && position.is_ok_and(|index| before[index].1 != now.state)
     });
-    versions_changed(changed.map(|now| now.version))
+    versions_changed(changed_versions.map(|now| now.version))
 }
 
 #[cfg(test)]

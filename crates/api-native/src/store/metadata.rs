@@ -27,19 +27,19 @@ pub(crate) async fn edit(call: Call) -> Result<Json<MetadataEdited>, NativeError
     let secret = mount.authorize_versioned(&name, access).await?;
     let metadata_version = AtomicU64::new(0);
     let configure = |current: Option<&SecretFacts>| -> Result<SecretConfiguration, OperationError> {
-        let edited = apply(
+        let configuration = apply(
             edit,
             SecretConfiguration::of(current.ok_or(OperationError::NotFound)?),
         )?;
-        metadata_version.store(edited.metadata.changes, Ordering::Relaxed);
-        Ok(edited)
+        metadata_version.store(configuration.metadata.changes, Ordering::Relaxed);
+        Ok(configuration)
     };
     let change = Change::Configure(&configure);
-    let changed = app
+    let change_result = app
         .operations
         .change(&secret.caller, &secret.name, change, app.deadline())
         .await;
-    changed.map_err(|error| {
+    change_result.map_err(|error| {
         let grants = secret.caller.current_grants();
         let needs_delete =
             grants.allows(Right::Put, &secret.name) && !grants.allows(Right::Delete, &secret.name);
@@ -57,11 +57,11 @@ pub(crate) async fn edit(call: Call) -> Result<Json<MetadataEdited>, NativeError
 
 /// Applies Vault's limits to custom metadata, and protects the keys on which the CRUD API's authorization depends.
 fn check(app: &AppState, edit: &MetadataEdit) -> Result<(), NativeError> {
-    let check_text = |field: &str, what: &str, text: &str, bytes_max: usize| {
+    let check_text = |field: &str, label: &str, text: &str, bytes_max: usize| {
         if (1..=bytes_max).contains(&text.len()) && !text.contains(char::is_control) {
             return Ok(());
         }
-        let reason = format!("each {what} must have 1 to {bytes_max} bytes, without control characters");
+        let reason = format!("each {label} must have 1 to {bytes_max} bytes, without control characters");
         Err(invalid_field(field, &reason))
     };
     for (key, value) in &edit.custom {

@@ -48,7 +48,7 @@ fn check_name_part(field: &str, text: &str) -> Result<(), NativeError> {
 }
 
 fn versions_changed(versions: impl IntoIterator<Item = Version>) -> Json<VersionsChanged> {
-    let mut changed = VersionsChanged::default();
-    changed.versions = versions.into_iter().map(Version::get).collect();
-    Json(changed)
+    let mut response = VersionsChanged::default();
+    response.versions = versions.into_iter().map(Version::get).collect();
+    Json(response)
 }

@@ -83,20 +83,22 @@ impl<'c> KvMount<'c> {
         }
         let namespace = location.namespace.as_deref().unwrap_or_default();
         let path = format!("{}/", location.mount.as_deref().unwrap_or(StoreName::SETEC));
-        let found = find_kv_mount(&call.app, namespace, &path).await?;
-        let kv = found.as_ref().and_then(|found| Some((found, found.kv_mount()?)));
-        let Some((found, mounted)) = kv else {
+        let resolution = find_kv_mount(&call.app, namespace, &path).await?;
+        let kv = resolution
+            .as_ref()
+            .and_then(|resolution| Some((resolution, resolution.kv_mount()?)));
+        let Some((resolution, located_mount)) = kv else {
             return Err(mount.unknown(action, secret).await);
         };
-        mount.store = mounted.store();
-        mount.kind = match mounted.mount.engine {
+        mount.store = located_mount.store();
+        mount.kind = match located_mount.mount.engine {
             Engine::KvV1 => MountKind::KvV1,
-            _ if mounted.mount.is_setec() => MountKind::Default,
+            _ if located_mount.mount.is_setec() => MountKind::Default,
             _ => MountKind::KvV2,
         };
         mount.resolution = Some(PathGuard {
-            path: Arc::new(KvMountPath::from_resolution(found)),
-            by: found.by.clone(),
+            path: Arc::new(KvMountPath::from_resolution(resolution)),
+            by: resolution.by.clone(),
         });
         if !call.credential.is_token() && is_administrator(call).await? {
             // An administrator can create a root token, so this adds no access, and keeps their name in the audit log.
@@ -114,8 +116,8 @@ impl<'c> KvMount<'c> {
             );
         }
         let subject = Subject::Other("a secret in an unknown mount");
-        let denied = app.operations.deny(caller, action, subject, app.deadline()).await;
-        self.error(denied, secret)
+        let error = app.operations.deny(caller, action, subject, app.deadline()).await;
+        self.error(error, secret)
     }
 
     /// Authorizes a token for one secret. Grants are checked by the operation itself.
@@ -125,8 +127,8 @@ impl<'c> KvMount<'c> {
         access: SecretAccess<'_>,
     ) -> Result<AuthorizedSecret, NativeError> {
         let name = self.store.secret(secret.clone());
-        let authorized = self.call.credential.authorize(&self.caller, &name, access).await;
-        let caller = authorized.map_err(|error| self.error(error, secret.as_str()))?;
+        let caller = self.call.credential.authorize(&self.caller, &name, access).await;
+        let caller = caller.map_err(|error| self.error(error, secret.as_str()))?;
         let caller = self.guard(caller.into_owned());
         Ok(AuthorizedSecret { caller, name })
     }
@@ -137,13 +139,13 @@ impl<'c> KvMount<'c> {
         secret: &SecretName,
         access: SecretAccess<'_>,
     ) -> Result<AuthorizedSecret, NativeError> {
-        let authorized = self.authorize(secret, access).await?;
+        let authorized_secret = self.authorize(secret, access).await?;
         self.reject(
             MountKind::KvV1,
-            &authorized,
+            &authorized_secret,
             "is a KV v1 mount, which has no versions or metadata",
         )?;
-        Ok(authorized)
+        Ok(authorized_secret)
     }
 
     /// Rejects the request in a mount of this kind. A caller without any grant in it is left to be denied by the operation,
@@ -233,17 +235,20 @@ pub(crate) async fn find_kv_mount<'p>(
     path: &'p str,
 ) -> Result<Option<PathResolution<'p>>, OperationError> {
     let deadline = app.deadline();
-    let found = app.mounts.find(namespace, path, deadline).await?;
+    let resolution = app.mounts.find(namespace, path, deadline).await?;
     // `find` confirms only that a path has no mount. Another node may just have replaced the one that is known here.
-    if found
+    if resolution
         .as_ref()
-        .is_some_and(|found| found.mounted.is_some() && found.kv_mount().is_none())
+        .is_some_and(|resolution| resolution.mounted.is_some() && resolution.kv_mount().is_none())
     {
         app.cluster.read_barrier(deadline).await?;
-        let by = PreconditionGranularity::Namespaces;
-        return app.mounts.find_local(namespace, path, by, deadline).await;
+        let granularity = PreconditionGranularity::Namespaces;
+        return app
+            .mounts
+            .find_local(namespace, path, granularity, deadline)
+            .await;
     }
-    Ok(found)
+    Ok(resolution)
 }
 
 /// Whether the caller is an administrator. Grants that a handler substitutes are not checked again, so those of a device or
@@ -253,8 +258,8 @@ pub(super) async fn is_administrator(call: &Call) -> Result<bool, OperationError
     if !caller.current_grants().is_administrator() {
         return Ok(false);
     }
-    let confirming = caller
+    let reauthorization = caller
         .basis
         .reauthorize(PreconditionGranularity::Records, call.app.deadline());
-    Ok(confirming.await? && caller.current_grants().is_administrator())
+    Ok(reauthorization.await? && caller.current_grants().is_administrator())
 }

@@ -47,11 +47,11 @@ pub(crate) async fn list(call: Call) -> Result<Json<SecretPage>, NativeError> {
         limit,
     };
     let app = &call.app;
-    let listed = app
+    let listing = app
         .operations
         .walk_prefix(&caller, &mount.store, search, app.deadline())
         .await;
-    let listing = listed.map_err(|error| mount.error(error, &pattern))?;
+    let listing = listing.map_err(|error| mount.error(error, &pattern))?;
     let (grants, mut page) = (caller.current_grants(), SecretPage::default());
     for secret in &listing.secrets {
         let has_info = grants.allows(Right::Info, &mount.store.secret(secret.name.clone()));
@@ -84,15 +84,15 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
             &format!("must have 1 to {} entries", GetSecrets::SECRETS_MAX),
         ));
     }
-    let selected = request
+    let selections = request
         .secrets
         .iter()
         .map(parse_selector)
         .collect::<Result<Vec<_>, _>>()?;
     let mount = KvMount::resolve(&call, &request.location, Action::Get, &request.secrets[0].name).await?;
-    let mut reads = Vec::with_capacity(selected.len());
-    for (name, wanted) in selected {
-        let version = match wanted {
+    let mut reads = Vec::with_capacity(selections.len());
+    for (name, wanted_version) in selections {
+        let version = match wanted_version {
             WantedVersion::Number(version) => Some(version),
             WantedVersion::Active | WantedVersion::ActiveUnless(_) => None,
         };
@@ -102,7 +102,11 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
             Some(_) => mount.authorize_versioned(&name, access).await?,
             None => mount.authorize(&name, access).await?,
         };
-        reads.push(BatchRead { caller, name, wanted });
+        reads.push(BatchRead {
+            caller,
+            name,
+            wanted: wanted_version,
+        });
     }
     check_uses_left(&call, &reads).await?;
     let app = &call.app;
@@ -119,11 +123,13 @@ pub(crate) async fn get(call: Call) -> Result<Response, NativeError> {
         None => NativeError::from(failure.error),
     })?;
     let mut response = SecretValues::default();
-    for (selector, found) in request.secrets.into_iter().zip(values) {
-        if let Some(found) = found {
-            response
-                .secrets
-                .push(NamedValue::new(selector.name, found.version.get(), found.value));
+    for (selector, secret_value) in request.secrets.into_iter().zip(values) {
+        if let Some(secret_value) = secret_value {
+            response.secrets.push(NamedValue::new(
+                selector.name,
+                secret_value.version.get(),
+                secret_value.value,
+            ));
         }
     }
     // `Json` would reallocate its buffer, and leave copies of the values behind.
@@ -137,9 +143,9 @@ async fn check_uses_left(call: &Call, reads: &[BatchRead]) -> Result<(), NativeE
         return Ok(());
     };
     match token.describe().await?.uses_left {
-        Some(left) if u64::from(left) < reads.len() as u64 => {
+        Some(uses_left) if u64::from(uses_left) < reads.len() as u64 => {
             let message = format!(
-                "access denied: reading {} secrets takes as many uses, and the token has {left} left",
+                "access denied: reading {} secrets takes as many uses, and the token has {uses_left} left",
                 reads.len()
             );
             Err(NativeError::new(ErrorCode::Denied, message))
@@ -149,7 +155,7 @@ async fn check_uses_left(call: &Call, reads: &[BatchRead]) -> Result<(), NativeE
 }
 
 fn parse_selector(selector: &SecretSelector) -> Result<(SecretName, WantedVersion), NativeError> {
-    let wanted = match (selector.version, selector.unless_version) {
+    let wanted_version = match (selector.version, selector.unless_version) {
         (None, None) => WantedVersion::Active,
         (Some(version), None) => WantedVersion::Number(parse_version("version", version)?),
         (None, Some(version)) => WantedVersion::ActiveUnless(parse_version("unless_version", version)?),
@@ -160,7 +166,7 @@ fn parse_selector(selector: &SecretSelector) -> Result<(SecretName, WantedVersio
             ));
         }
     };
-    Ok((parse_name(&selector.name)?, wanted))
+    Ok((parse_name(&selector.name)?, wanted_version))
 }
 
 fn to_summary(secret: &ListedSecret, has_info: bool) -> SecretSummary {
@@ -175,27 +181,27 @@ fn to_summary(secret: &ListedSecret, has_info: bool) -> SecretSummary {
 }
 
 fn to_description(SecretDetails { secret, versions, .. }: SecretDetails) -> SecretDescription {
-    let mut shown = SecretDescription::default();
-    shown.name = secret.name.name.as_str().to_owned();
-    shown.active = secret.active.map(Version::get);
-    (shown.created_ms, shown.updated_ms) = (secret.made_ms, secret.changed_ms);
-    shown.description = secret.metadata.description;
-    shown.tags = secret.metadata.tags;
-    shown.kind = secret.metadata.kind;
-    shown.custom = secret.metadata.custom;
-    shown.metadata_version = secret.metadata.changes;
-    shown.max_versions = secret.settings.keep_versions;
-    shown.cas_required = secret.settings.check_and_set_required;
-    shown.version_ttl_ms = secret.settings.default_lifetime_ms;
-    shown.is_protected = secret.settings.protected;
-    shown.versions = versions.into_iter().map(to_version_description).collect();
-    shown
+    let mut description = SecretDescription::default();
+    description.name = secret.name.name.as_str().to_owned();
+    description.active = secret.active.map(Version::get);
+    (description.created_ms, description.updated_ms) = (secret.made_ms, secret.changed_ms);
+    description.description = secret.metadata.description;
+    description.tags = secret.metadata.tags;
+    description.kind = secret.metadata.kind;
+    description.custom = secret.metadata.custom;
+    description.metadata_version = secret.metadata.changes;
+    description.max_versions = secret.settings.keep_versions;
+    description.cas_required = secret.settings.check_and_set_required;
+    description.version_ttl_ms = secret.settings.default_lifetime_ms;
+    description.is_protected = secret.settings.protected;
+    description.versions = versions.into_iter().map(to_version_description).collect();
+    description
 }
 
 fn to_version_description(version: VersionFacts) -> VersionDescription {
-    let mut shown = VersionDescription::default();
-    shown.version = version.version.get();
-    shown.state = match version.unavailable {
+    let mut description = VersionDescription::default();
+    description.version = version.version.get();
+    description.state = match version.unavailable {
         None => VersionStatus::Enabled,
         Some(UnavailableReason::Disabled) => VersionStatus::Disabled,
         Some(UnavailableReason::Deleted { .. }) => VersionStatus::Deleted,
@@ -204,13 +210,13 @@ fn to_version_description(version: VersionFacts) -> VersionDescription {
         Some(UnavailableReason::Destroyed) => VersionStatus::Destroyed,
     };
     if let Some(UnavailableReason::Deleted { until_ms }) = version.unavailable {
-        shown.recoverable_until_ms = until_ms.filter(|&until_ms| until_ms != u64::MAX);
+        description.recoverable_until_ms = until_ms.filter(|&until_ms| until_ms != u64::MAX);
     }
-    (shown.created_ms, shown.updated_ms) = (version.made_ms, version.changed_ms);
-    (shown.expires_ms, shown.reads_left) = (version.expires_ms, version.disclosures_left);
-    shown.description = version.metadata.description;
+    (description.created_ms, description.updated_ms) = (version.made_ms, version.changed_ms);
+    (description.expires_ms, description.reads_left) = (version.expires_ms, version.disclosures_left);
+    description.description = version.metadata.description;
     if let Some(author) = version.metadata.created_by {
-        (shown.author, shown.author_identity) = (Some(author.actor), author.identity);
+        (description.author, description.author_identity) = (Some(author.actor), author.identity);
     }
-    shown
+    description
 }

@@ -52,17 +52,18 @@ pub(crate) async fn recover(call: Call) -> Result<Json<VersionWritten>, NativeEr
     }
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let backup = (request.statement.as_str(), &old);
-    let opening =
+    let decryption =
         operations.open_backed_up_version(&reader.caller, &reader.name, backup, request.force, deadline);
-    let recovered = opening.await;
-    let recovered = recovered.map_err(|error| mount.error(error, &request.secret).for_action(Action::Get))?;
+    let backup_version = decryption.await;
+    let backup_version =
+        backup_version.map_err(|error| mount.error(error, &request.secret).for_action(Action::Get))?;
 
     let writer = mount
-        .authorize(&name, SecretAccess::Write(&recovered.value))
+        .authorize(&name, SecretAccess::Write(&backup_version.value))
         .await?;
     let rules = write_rules(mount.kind, request.activate, None);
-    let writing = operations.write_recovered(&writer.caller, &writer.name, &recovered, rules, deadline);
-    let written = writing.await.map_err(|error| {
+    let write = operations.write_recovered(&writer.caller, &writer.name, &backup_version, rules, deadline);
+    let write_result = write.await.map_err(|error| {
         let may_put = writer.caller.current_grants().allows(Right::Put, &writer.name);
         let action = if may_put && request.activate {
             Action::Activate
@@ -72,16 +73,16 @@ pub(crate) async fn recover(call: Call) -> Result<Json<VersionWritten>, NativeEr
         mount.error(error, &request.secret).for_action(action)
     })?;
     let mut response = VersionWritten::default();
-    response.version = written.version.version.get();
-    response.is_active = written.secret.active == Some(written.version.version);
-    response.is_new = written.stored;
+    response.version = write_result.version.version.get();
+    response.is_active = write_result.secret.active == Some(write_result.version.version);
+    response.is_new = write_result.stored;
     Ok(Json(response))
 }
 
-async fn require_operate(call: &Call, what: &str) -> Result<(), NativeError> {
+async fn require_operate(call: &Call, operation: &str) -> Result<(), NativeError> {
     let app = &call.app;
-    let recording = app
-        .operations
-        .record_operate(&call.caller, what, AuditMode::Required, app.deadline());
-    Ok(recording.await?)
+    let audit_write =
+        app.operations
+            .record_operate(&call.caller, operation, AuditMode::Required, app.deadline());
+    Ok(audit_write.await?)
 }

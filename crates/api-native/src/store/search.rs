@@ -37,30 +37,31 @@ pub(crate) async fn search(call: Call) -> Result<Json<SecretMatches>, NativeErro
         None if is_administrator(&call).await? => caller.grants = Arc::new(Grants::all()),
         None => {}
     }
-    mounts.sort_by_cached_key(|mounted| full_path(mounted));
-    let stores = mounts.iter().map(|mounted| SearchedStore {
-        store: mounted.store(),
-        prefix: full_path(mounted),
+    mounts.sort_by_cached_key(|mount| full_path(mount));
+    let stores = mounts.iter().map(|mount| SearchedStore {
+        store: mount.store(),
+        prefix: full_path(mount),
     });
     let (app, query) = (&call.app, FuzzyQuery::new(&request.query));
     let page = app
         .operations
         .search_stores(&caller, stores.collect(), query.clone(), limit, app.deadline())
         .await?;
-    let (grants, mut found) = (caller.current_grants(), SecretMatches::default());
-    found.has_more = page.has_more;
+    let (grants, mut response) = (caller.current_grants(), SecretMatches::default());
+    response.has_more = page.has_more;
     for (position, secret) in page.secrets {
-        let (mounted, mut shown) = (&mounts[position], SecretMatch::default());
-        (shown.namespace, shown.mount) = (mounted.namespace.path.as_str().to_owned(), mounted.path.clone());
-        shown.name = secret.name.as_str().to_owned();
-        shown.path = format!("{}{}", full_path(mounted), shown.name);
-        let has_info = grants.allows(Right::Info, &mounted.store().secret(secret.name));
-        shown.active = secret.versions.active().filter(|_| has_info).map(Version::get);
-        shown.is_metadata_hidden = !has_info;
-        shown.ranges = query.matched_ranges(&shown.path);
-        found.matches.push(shown);
+        let (mount, mut secret_match) = (&mounts[position], SecretMatch::default());
+        (secret_match.namespace, secret_match.mount) =
+            (mount.namespace.path.as_str().to_owned(), mount.path.clone());
+        secret_match.name = secret.name.as_str().to_owned();
+        secret_match.path = format!("{}{}", full_path(mount), secret_match.name);
+        let has_info = grants.allows(Right::Info, &mount.store().secret(secret.name));
+        secret_match.active = secret.versions.active().filter(|_| has_info).map(Version::get);
+        secret_match.is_metadata_hidden = !has_info;
+        secret_match.ranges = query.matched_ranges(&secret_match.path);
+        response.matches.push(secret_match);
     }
-    Ok(Json(found))
+    Ok(Json(response))
 }
 
 /// The KV mounts of all namespaces, as of a read barrier.
@@ -72,14 +73,14 @@ async fn kv_mounts(call: &Call) -> Result<Vec<Arc<LocatedMount>>, OperationError
     for namespace in app.mounts.namespaces(&root, deadline).await? {
         mounts.extend(app.mounts.all(&namespace, deadline).await?);
     }
-    mounts.retain(|mounted| matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2));
+    mounts.retain(|mount| matches!(mount.mount.engine, Engine::KvV1 | Engine::KvV2));
     Ok(mounts)
 }
 
 /// A mount's path from the root namespace, with a trailing slash.
-fn full_path(mounted: &LocatedMount) -> String {
-    match mounted.namespace.path.as_str() {
-        "" => mounted.path.clone(),
-        namespace => format!("{namespace}/{}", mounted.path),
+fn full_path(mount: &LocatedMount) -> String {
+    match mount.namespace.path.as_str() {
+        "" => mount.path.clone(),
+        namespace => format!("{namespace}/{}", mount.path),
     }
 }

@@ -34,14 +34,14 @@ pub(crate) async fn put(call: Call) -> Result<Json<VersionWritten>, NativeError>
     mount.reject(MountKind::Yaml, &secret, YAML_IS_READ_ONLY)?;
     let rules = write_rules(mount.kind, request.activate, request.cas);
     let app = &call.app;
-    let writing = app.operations.write(
+    let write = app.operations.write(
         &secret.caller,
         &secret.name,
         NewValue::Value(value),
         &rules,
         app.deadline(),
     );
-    let written = writing.await.map_err(|error| {
+    let write_result = write.await.map_err(|error| {
         let (error, grants) = (
             mount.error(error, &request.secret),
             secret.caller.current_grants(),
@@ -52,9 +52,9 @@ pub(crate) async fn put(call: Call) -> Result<Json<VersionWritten>, NativeError>
         error
     })?;
     let mut response = VersionWritten::default();
-    response.version = written.version.version.get();
-    response.is_active = written.secret.active == Some(written.version.version);
-    response.is_new = written.stored;
+    response.version = write_result.version.version.get();
+    response.is_active = write_result.secret.active == Some(write_result.version.version);
+    response.is_new = write_result.stored;
     Ok(Json(response))
 }
 
@@ -94,7 +94,7 @@ pub(crate) async fn create_version(call: Call) -> Result<Json<VersionWritten>, N
         .await?;
     mount.reject(MountKind::Yaml, &secret, YAML_IS_READ_ONLY)?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let adding = operations.add_version(
+    let addition = operations.add_version(
         &secret.caller,
         &secret.name,
         version,
@@ -102,12 +102,12 @@ pub(crate) async fn create_version(call: Call) -> Result<Json<VersionWritten>, N
         request.activate,
         deadline,
     );
-    let added = adding
+    let new_version = addition
         .await
         .map_err(|error| mount.error(error, &request.secret))?;
     let mut response = VersionWritten::default();
     (response.version, response.is_active, response.is_new) =
-        (added.version.get(), added.active, added.stored);
+        (new_version.version.get(), new_version.active, new_version.stored);
     Ok(Json(response))
 }
 
@@ -122,10 +122,10 @@ pub(crate) async fn activate(call: Call) -> Result<Json<VersionsChanged>, Native
         .authorize_versioned(&name, SecretAccess::Activate(version))
         .await?;
     let (app, cas) = (&call.app, cas_condition(request.cas));
-    let activated = app
+    let activation = app
         .operations
         .activate_checked(&secret.caller, &secret.name, version, cas, app.deadline())
         .await;
-    activated.map_err(|error| mount.error(error, &request.secret))?;
+    activation.map_err(|error| mount.error(error, &request.secret))?;
     Ok(super::versions_changed([version]))
 }

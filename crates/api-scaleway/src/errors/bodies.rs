@@ -47,8 +47,8 @@ pub(super) fn not_found((resource, id): Resource<'_, impl AsRef<str>>, message: 
 }
 
 /// 405 `method_not_allowed`.
-pub(super) fn method_not_allowed(allowed: &str) -> ApiResponse {
-    let message = format!("method not allowed; this route supports {allowed}");
+pub(super) fn method_not_allowed(allowed_methods: &str) -> ApiResponse {
+    let message = format!("method not allowed; this route supports {allowed_methods}");
     typed_error(
         StatusCode::METHOD_NOT_ALLOWED,
         "method_not_allowed",

@@ -28,30 +28,30 @@ pub(super) fn rejection_response(status: StatusCode, message: &str) -> ApiRespon
 }
 
 /// The response for an error, naming the resource of the request.
-pub(super) fn error_response(refusal: &ScalewayError, about: &ErrorSubject<'_>) -> ApiResponse {
-    match refusal {
+pub(super) fn error_response(error: &ScalewayError, subject: &ErrorSubject<'_>) -> ApiResponse {
+    match error {
         ScalewayError::Argument(argument) => invalid_arguments(argument),
-        ScalewayError::NotLetIn(refusal) => admission_error_response(refusal, about),
+        ScalewayError::NotLetIn(error) => admission_error_response(error, subject),
         ScalewayError::OtherProject => {
             let message = "the API key belongs to another project";
-            permissions_denied(message, "project", about.verb())
+            permissions_denied(message, "project", subject.verb())
         }
         ScalewayError::Taken { id, help } => already_exists(("secret", id), help),
-        ScalewayError::Expired { since_ms } => resource_expired(about.version(), *since_ms),
+        ScalewayError::Expired { since_ms } => resource_expired(subject.version(), *since_ms),
         ScalewayError::Precondition { precondition, help } => precondition_failed(precondition, help),
         ScalewayError::NoSuchPath => {
             let message = "no such route; paths start with /secret-manager/v1beta1/regions/{region}/";
-            not_found(("path", about.path()), message)
+            not_found(("path", subject.path()), message)
         }
         ScalewayError::NoSuchMethod { allowed } => method_not_allowed(allowed),
-        ScalewayError::Operation(error) => operation_error_response(error, about),
+        ScalewayError::Operation(error) => operation_error_response(error, subject),
     }
 }
 
-fn admission_error_response(refusal: &AdmissionError, about: &ErrorSubject<'_>) -> ApiResponse {
-    match refusal {
-        AdmissionError::Denied(denied) => {
-            let (method, reason) = match denied {
+fn admission_error_response(error: &AdmissionError, subject: &ErrorSubject<'_>) -> ApiResponse {
+    match error {
+        AdmissionError::Denied(auth_error) => {
+            let (method, reason) = match auth_error {
                 AuthenticationError::Missing | AuthenticationError::Malformed => {
                     ("api_key", "invalid_argument")
                 }
@@ -59,22 +59,22 @@ fn admission_error_response(refusal: &AdmissionError, about: &ErrorSubject<'_>) 
                 AuthenticationError::Unknown => ("api_key", "not_found"),
                 AuthenticationError::Expired => ("api_key", "expired"),
             };
-            denied_authentication(&format!("authentication is denied: {denied}"), method, reason)
+            denied_authentication(&format!("authentication is denied: {auth_error}"), method, reason)
         }
         AdmissionError::UnknownRegion => {
             let help = "unknown region; the default regions are fr-par, nl-ams and pl-waw";
             invalid_arguments(&Reason::Unknown.error("region", help))
         }
-        AdmissionError::NotAdmitted(lacking @ CallerAdmissionError::KeyWithoutSecrets) => {
-            permissions_denied(&lacking.to_string(), about.secret().0, about.verb())
+        AdmissionError::NotAdmitted(scope_error @ CallerAdmissionError::KeyWithoutSecrets) => {
+            permissions_denied(&scope_error.to_string(), subject.secret().0, subject.verb())
         }
         AdmissionError::NotAdmitted(
             CallerAdmissionError::Unidentified
             | CallerAdmissionError::UnknownDevice
             | CallerAdmissionError::UnknownKey,
-        ) => admission_error_response(&AdmissionError::Denied(AuthenticationError::Unknown), about),
+        ) => admission_error_response(&AdmissionError::Denied(AuthenticationError::Unknown), subject),
         AdmissionError::NotAdmitted(CallerAdmissionError::Limited(error))
-        | AdmissionError::Operation(error) => operation_error_response(error, about),
+        | AdmissionError::Operation(error) => operation_error_response(error, subject),
         AdmissionError::NotAdmitted(busy @ CallerAdmissionError::Busy) => {
             transient_state(("node", ""), &busy.to_string()).retry_after(retry::TRANSIENT_OUTAGE)
         }
@@ -85,15 +85,15 @@ fn resource_not_found(resource: (&str, String)) -> ApiResponse {
     not_found(resource, "resource is not found")
 }
 
-fn operation_error_response(error: &OperationError, about: &ErrorSubject<'_>) -> ApiResponse {
+fn operation_error_response(error: &OperationError, subject: &ErrorSubject<'_>) -> ApiResponse {
     let message = error.to_string();
     let constraint = |argument| invalid_arguments(&Reason::Constraint.error(argument, &message));
-    let later = || transient_state(about.secret(), &message);
+    let later = || transient_state(subject.secret(), &message);
     match error {
-        OperationError::NotFound => resource_not_found(about.secret()),
-        OperationError::VersionNotFound => resource_not_found(about.version()),
+        OperationError::NotFound => resource_not_found(subject.secret()),
+        OperationError::VersionNotFound => resource_not_found(subject.version()),
         OperationError::Denied => {
-            permissions_denied("insufficient permissions", about.secret().0, about.verb())
+            permissions_denied("insufficient permissions", subject.secret().0, subject.verb())
         }
         OperationError::Invalid(_) => constraint("request"),
         OperationError::TooLarge { .. } => constraint("data"),
@@ -116,7 +116,7 @@ fn operation_error_response(error: &OperationError, about: &ErrorSubject<'_>) ->
             precondition_failed("version_numbers_overlap", help)
         }
         OperationError::AlreadyExists => {
-            already_exists(about.secret(), "another secret now has this path and name")
+            already_exists(subject.secret(), "another secret now has this path and name")
         }
         OperationError::NotAvailable => precondition_failed("version_not_enabled", &message),
         OperationError::NotDeleted => precondition_failed("not_scheduled_for_deletion", &message),
@@ -165,24 +165,24 @@ mod tests {
 
     const SECRET_PATH: &str = "/v1beta1/regions/fr-par/secrets/1-2";
 
-    fn response_parts(refusal: impl Into<ScalewayError>, path: &str) -> (u16, Value, Option<String>) {
+    fn response_parts(error: impl Into<ScalewayError>, path: &str) -> (u16, Value, Option<String>) {
         let about = RequestInfo {
             action: Some(Action::Configure),
             uri: path.parse().expect("the URI is valid"),
         };
-        let answer = refusal.into().answer(&about);
-        assert_eq!(answer.headers()[CONTENT_TYPE], "application/json");
-        let after = answer.headers().get(RETRY_AFTER);
+        let response = error.into().answer(&about);
+        assert_eq!(response.headers()[CONTENT_TYPE], "application/json");
+        let after = response.headers().get(RETRY_AFTER);
         let after = after.map(|after| after.to_str().expect("digits").to_owned());
-        let body = serde_json::from_slice(answer.body()).expect("the body is JSON");
-        (answer.status().as_u16(), body, after)
+        let body = serde_json::from_slice(response.body()).expect("the body is JSON");
+        (response.status().as_u16(), body, after)
     }
 
     /// Statuses, texts and fields match recorded responses of Scaleway's service, where those exist.
     #[test]
     fn errors_match_scaleways_format() {
         let version = format!("{SECRET_PATH}/versions/3");
-        for (refusal, path, status, body) in [
+        for (error, path, status, body) in [
             (
                 ScalewayError::from(OperationError::NotFound),
                 SECRET_PATH,
@@ -220,7 +220,7 @@ mod tests {
                 json!({"expired_since": "1970-01-01T00:00:00.000000Z", "message": "resource is expired", "resource": "secret_version", "resource_id": "1-2/3", "type": "resource_expired"}),
             ),
         ] {
-            assert_eq!(response_parts(refusal, path), (status, body, None));
+            assert_eq!(response_parts(error, path), (status, body, None));
         }
     }
 
@@ -248,14 +248,14 @@ mod tests {
         let sealed = OperationError::Sealed {
             reason: SealedReason::Starting,
         };
-        for refusal in [
+        for error in [
             ScalewayError::NotLetIn(AdmissionError::Operation(sealed.clone())),
             ScalewayError::NotLetIn(AdmissionError::NotAdmitted(CallerAdmissionError::Busy)),
             sealed.into(),
             OperationError::NoMajority.into(),
             OperationError::Changing.into(),
         ] {
-            let (status, body, after) = response_parts(refusal, SECRET_PATH);
+            let (status, body, after) = response_parts(error, SECRET_PATH);
             assert_eq!((status, after.as_deref()), (503, Some("1")), "{body}");
             assert_eq!(body["type"], "transient_state");
             assert!(
@@ -280,9 +280,9 @@ mod tests {
     fn server_rejections_use_the_same_format() {
         for status in [403, 421, 500, 503] {
             let status = StatusCode::from_u16(status).expect("the input is valid");
-            let answer = ScalewayError::at_entrance(status, "why");
-            assert_eq!(answer.status(), status);
-            let body: Value = serde_json::from_slice(answer.body()).expect("the body is JSON");
+            let response = ScalewayError::at_entrance(status, "why");
+            assert_eq!(response.status(), status);
+            let body: Value = serde_json::from_slice(response.body()).expect("the body is JSON");
             assert!(body["message"].is_string() && body["type"].is_string(), "{body}");
         }
     }

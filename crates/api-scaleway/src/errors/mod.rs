@@ -66,13 +66,15 @@ impl RouteError for ScalewayError {
         Self::NoSuchPath
     }
 
-    fn no_such_method(allowed: &str) -> Self {
-        let allowed = allowed.to_owned();
-        Self::NoSuchMethod { allowed }
+    fn no_such_method(allowed_methods: &str) -> Self {
+        let allowed_methods = allowed_methods.to_owned();
+        Self::NoSuchMethod {
+            allowed: allowed_methods,
+        }
     }
 
-    fn answer(&self, about: &RequestInfo) -> ApiResponse {
-        mapping::error_response(self, &ErrorSubject(about))
+    fn answer(&self, request_info: &RequestInfo) -> ApiResponse {
+        mapping::error_response(self, &ErrorSubject(request_info))
     }
 }
 
@@ -115,8 +117,8 @@ impl From<ArgumentError> for ScalewayError {
 }
 
 impl From<AdmissionError> for ScalewayError {
-    fn from(refusal: AdmissionError) -> Self {
-        Self::NotLetIn(refusal)
+    fn from(error: AdmissionError) -> Self {
+        Self::NotLetIn(error)
     }
 }
 

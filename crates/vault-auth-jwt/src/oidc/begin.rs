@@ -47,9 +47,9 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
     );
     let client_nonce = bounded_text(&fields, "client_nonce")?;
     let config = read_config(&app, &address, deadline).await?.record;
-    let at = config.key_source()?;
+    let key_source = config.key_source()?;
     let client = config
-        .client(&at)
+        .client(&key_source)
         .ok_or_else(|| invalid("OIDC login is not configured for this mount"))?;
     let name = role_name(Some(&role), &config)?;
     let role = login_preconditions::find::<Role>(
@@ -62,18 +62,18 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
     let role = role
         .ok_or_else(|| invalid(format!("role {name:?} could not be found")))?
         .record;
-    let begun = |way| LoginState {
+    let login_state = |flow| LoginState {
         mount: address.mounted.mount.accessor.clone(),
         role: name,
         client_nonce,
-        way,
+        way: flow,
     };
     let payload = match role.callback {
         CallbackMode::Device => {
             if lacks_client_nonce(&fields)? {
                 return Err(invalid("missing client_nonce"));
             }
-            begin_device_flow(&app, &caller, &address, &role, client, begun, deadline).await?
+            begin_device_flow(&app, &caller, &address, &role, client, login_state, deadline).await?
         }
         CallbackMode::Client if redirect_uri.is_empty() => return Err(invalid("missing redirect_uri")),
         CallbackMode::Client => {
@@ -89,7 +89,7 @@ pub(super) async fn auth_url(call: PublicCall, body: Body) -> Result<ApiResponse
             let login = NewLogin::new(
                 &app,
                 &address,
-                begun(LoginFlow::Browser(attempt.clone())),
+                login_state(LoginFlow::Browser(attempt.clone())),
                 deadline,
             )
             .await?;
@@ -137,7 +137,7 @@ async fn begin_device_flow(
     address: &MountAddress,
     role: &Role,
     client: Client<'_>,
-    begun: impl FnOnce(LoginFlow) -> LoginState,
+    login_state: impl FnOnce(LoginFlow) -> LoginState,
     deadline: Instant,
 ) -> Result<AuthUrlResponse, VaultError> {
     let providers = app.identifier.providers();
@@ -146,24 +146,24 @@ async fn begin_device_flow(
         FlowError::Provider(_) => provider_error(),
         other => invalid(format!("error authorizing device: {other}")),
     })?;
-    let way = LoginFlow::Device(login.device_code.clone());
-    let pending = NewLogin::new(app, address, begun(way), deadline).await?;
+    let flow = LoginFlow::Device(login.device_code.clone());
+    let pending = NewLogin::new(app, address, login_state(flow), deadline).await?;
     let state = pending.state.clone();
     pending.store(app, caller, address, deadline).await?;
-    let whole = login
+    let complete_uri = login
         .verification_uri_complete
         .clone()
-        .filter(|whole| !whole.is_empty());
+        .filter(|complete_uri| !complete_uri.is_empty());
     let interval_s = match role.poll_interval_s {
         0 => login
             .interval
             .filter(|interval| *interval > 0)
             .unwrap_or(INTERVAL_S),
-        supplied => supplied,
+        role_interval_s => role_interval_s,
     };
     Ok(AuthUrlResponse {
-        user_code: whole.is_none().then(|| login.user_code.clone()),
-        auth_url: whole.unwrap_or_else(|| login.verification_uri.clone()),
+        user_code: complete_uri.is_none().then(|| login.user_code.clone()),
+        auth_url: complete_uri.unwrap_or_else(|| login.verification_uri.clone()),
         state: Some(state),
         poll_interval: Some(interval_s.to_string()),
     })
@@ -198,8 +198,8 @@ fn split_namespace(address: String) -> (String, Option<String>) {
 
 /// Whether a redirect URI is allowed. For loopback addresses the port is ignored ([RFC
 /// 8252](https://www.rfc-editor.org/rfc/rfc8252#section-7.3)).
-fn is_allowed(address: &str, allowed: &[String]) -> bool {
-    if allowed.iter().any(|allowed| allowed == address) {
+fn is_allowed(address: &str, allowed_uris: &[String]) -> bool {
+    if allowed_uris.iter().any(|allowed_uri| allowed_uri == address) {
         return true;
     }
     let without_port = |address: &str| {
@@ -207,8 +207,11 @@ fn is_allowed(address: &str, allowed: &[String]) -> bool {
         let is_own = matches!(url.host_str(), Some("localhost" | "127.0.0.1" | "[::1]"));
         (is_own && url.set_port(None).is_ok()).then_some(url)
     };
-    let wanted = without_port(address);
-    wanted.is_some() && allowed.iter().any(|allowed| without_port(allowed) == wanted)
+    let loopback_url = without_port(address);
+    loopback_url.is_some()
+        && allowed_uris
+            .iter()
+            .any(|allowed_uri| without_port(allowed_uri) == loopback_url)
 }
 
 #[cfg(test)]
@@ -258,10 +261,10 @@ mod tests {
             split("https://a.example/cb?namespace=x%2Fy"),
             (other, Some("x/y".to_owned()))
         );
-        let kept = "https://a.example/cb?b=1".to_owned();
+        let expected_uri = "https://a.example/cb?b=1".to_owned();
         assert_eq!(
             split("https://a.example/cb?namespace=x&b=1"),
-            (kept, Some("x".to_owned()))
+            (expected_uri, Some("x".to_owned()))
         );
     }
 }

@@ -31,22 +31,22 @@ const LOG_TARGET: &str = "conclave::api::vault::logins::jwt::oidc::finish";
 
 pub(super) async fn callback(call: PublicCall) -> Result<ApiResponse, VaultError> {
     let query = call.query().map(str::to_owned);
-    let supplied = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
-    let login = LoginCompletion::find(call.app, call.caller, call.address, &supplied("state")).await?;
+    let parameter = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
+    let login = LoginCompletion::find(call.app, call.caller, call.address, &parameter("state")).await?;
     let LoginFlow::Browser(attempt) = &login.begun.content.way else {
         return Err(expired_state_error());
     };
     login.revoke_lease().await?;
-    let error = supplied("error");
+    let error = parameter("error");
     if !error.is_empty() {
-        let known = PROVIDER_ERROR_CODES
+        let error_code = PROVIDER_ERROR_CODES
             .into_iter()
-            .find(|known| *known == error.trim().to_lowercase());
-        let error = known.unwrap_or("an unknown error occurred at the issuer");
+            .find(|error_code| *error_code == error.trim().to_lowercase());
+        let error = error_code.unwrap_or("an unknown error occurred at the issuer");
         return Err(login.reject_login(login_error(error)).await);
     }
-    login.check_nonce(&supplied("client_nonce")).await?;
-    let code = supplied("code");
+    login.check_nonce(&parameter("client_nonce")).await?;
+    let code = parameter("code");
     if code.is_empty() {
         return Err(login_error("No code or id_token received."));
     }
@@ -70,20 +70,20 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, Va
     let LoginFlow::Device(code) = &login.begun.content.way else {
         return Err(expired_state_error());
     };
-    if let Err(refusal) = login.check_nonce(&text("client_nonce")?).await {
+    if let Err(error) = login.check_nonce(&text("client_nonce")?).await {
         login.revoke_lease().await?;
-        return Err(refusal);
+        return Err(error);
     }
     let config = read_config(&login.app, &login.address, login.deadline)
         .await?
         .record;
-    let at = config.key_source()?;
-    let client = client(&config, &at)?;
+    let key_source = config.key_source()?;
+    let client = client(&config, &key_source)?;
     let providers = login.app.identifier.providers();
-    let exchanged = client.exchange_device(providers, code, login.deadline).await;
+    let exchange_result = client.exchange_device(providers, code, login.deadline).await;
     // The token endpoint may have used up the request's time.
     login.deadline = login.app.deadline();
-    match exchanged {
+    match exchange_result {
         // Clients match these codes and poll again.
         Err(FlowError::Refused(pending @ ("authorization_pending" | "slow_down"))) => Err(invalid(pending)),
         Err(FlowError::Provider(_)) => Err(provider_error()),
@@ -129,10 +129,13 @@ impl LoginCompletion {
     ) -> Result<Self, VaultError> {
         let deadline = app.deadline();
         let state = state.split_once(NAMESPACE).map_or(state, |(state, _)| state);
-        let found = PendingLogin::find(&app, &address, state, deadline).await?;
-        let is_here = |begun: &PendingLogin| begun.content.mount == address.mounted.mount.accessor;
+        let pending_login = PendingLogin::find(&app, &address, state, deadline).await?;
+        let is_same_mount =
+            |pending_login: &PendingLogin| pending_login.content.mount == address.mounted.mount.accessor;
         Ok(Self {
-            begun: found.filter(is_here).ok_or_else(expired_state_error)?,
+            begun: pending_login
+                .filter(is_same_mount)
+                .ok_or_else(expired_state_error)?,
             app,
             caller,
             address,
@@ -142,21 +145,21 @@ impl LoginCompletion {
 
     /// Revokes the login's lease, so that no other request can use it.
     async fn revoke_lease(&self) -> Result<(), VaultError> {
-        let revoking = self.begun.revoke_lease(&self.app, &self.caller, self.deadline);
-        revoking.await?.then_some(()).ok_or_else(expired_state_error)
+        let revocation = self.begun.revoke_lease(&self.app, &self.caller, self.deadline);
+        revocation.await?.then_some(()).ok_or_else(expired_state_error)
     }
 
-    async fn check_nonce(&self, supplied: &str) -> Result<(), VaultError> {
+    async fn check_nonce(&self, client_nonce: &str) -> Result<(), VaultError> {
         let expected = &self.begun.content.client_nonce;
-        if expected.is_empty() || expected == supplied {
+        if expected.is_empty() || expected == client_nonce {
             return Ok(());
         }
         Err(self.reject_login(invalid("invalid client_nonce")).await)
     }
 
-    async fn reject_login(&self, refusal: VaultError) -> VaultError {
+    async fn reject_login(&self, error: VaultError) -> VaultError {
         let role = &self.begun.content.role;
-        reject_login(&self.app, &self.caller, &self.address, role, refusal).await
+        reject_login(&self.app, &self.caller, &self.address, role, error).await
     }
 
     /// Completes the login with an authorization code, or with the tokens that the device flow already
@@ -172,20 +175,20 @@ impl LoginCompletion {
         let role = login_preconditions::find::<Role>(app, home, record, self.deadline).await?;
         let role = role.ok_or_else(|| login_error("Role could not be found"))?;
         match self.map_claims(&config.record, &role.record, code, tokens).await {
-            Ok(who) => {
-                let marking = self
+            Ok(auth) => {
+                let completion = self
                     .begun
                     .mark_completed(app, &self.caller, &self.address, self.deadline);
-                if !marking.await? {
+                if !completion.await? {
                     return Err(expired_state_error());
                 }
                 let mut caller = self.caller.clone();
                 let basis = role.into_preconditions(app, home, None);
                 caller.basis = config.add_precondition(basis, app, home).await?;
-                issue(app, &caller, &self.address, who).await
+                issue(app, &caller, &self.address, auth).await
             }
-            Err(refusal @ VaultError::Provider(_)) => Err(refusal),
-            Err(refusal) => Err(self.reject_login(refusal).await),
+            Err(error @ VaultError::Provider(_)) => Err(error),
+            Err(error) => Err(self.reject_login(error).await),
         }
     }
 
@@ -200,9 +203,9 @@ impl LoginCompletion {
             return Err(OperationError::Denied.into());
         }
         let (providers, deadline) = (self.app.identifier.providers(), self.deadline);
-        let at = config.key_source()?;
-        let client = client(config, &at)?;
-        let wrong = |error: FlowError| match error {
+        let key_source = config.key_source()?;
+        let client = client(config, &key_source)?;
+        let flow_error = |error: FlowError| match error {
             FlowError::Provider(_) => provider_error(),
             FlowError::Refused(_) => login_error(&format!("Error exchanging oidc code: {error}")),
             FlowError::Token(_) => login_error(&error.to_string()),
@@ -211,17 +214,17 @@ impl LoginCompletion {
             (Some((attempt, code)), None) => client
                 .exchange(providers, attempt, code, deadline)
                 .await
-                .map_err(wrong)?,
+                .map_err(flow_error)?,
             (_, tokens) => tokens.ok_or_else(expired_state_error)?,
         };
         let attempt = code.map(|(attempt, _)| attempt);
         // The token endpoint may have used up the request's time.
         let deadline = self.app.deadline();
         let now = (Timestamp::now().as_second(), deadline);
-        let verified = client
+        let claims = client
             .verify(providers, &tokens, attempt, &role.bound_audiences, now)
             .await;
-        let mut claims = verified.map_err(wrong)?;
+        let mut claims = claims.map_err(flow_error)?;
         let subject = claims.text("sub").unwrap_or_default().to_owned();
         if !role.bound_subject.is_empty() && role.bound_subject != subject {
             return Err(login_error("sub claim does not match bound subject"));
@@ -242,7 +245,7 @@ impl LoginCompletion {
                 )
             }
         }
-        let kept = role.oauth2_metadata.iter().map(|name| {
+        let token_metadata = role.oauth2_metadata.iter().map(|name| {
             let token = match name.as_str() {
                 "id_token" => &tokens.id_token,
                 "refresh_token" => &tokens.refresh_token,
@@ -254,17 +257,17 @@ impl LoginCompletion {
             &self.begun.content.role,
             role,
             &claims,
-            kept.collect::<BTreeMap<_, _>>(),
+            token_metadata.collect::<BTreeMap<_, _>>(),
         )
     }
 }
 
 fn client<'a>(
     config: &'a Config,
-    at: &'a conclave_identity::jwt::KeySource,
+    key_source: &'a conclave_identity::jwt::KeySource,
 ) -> Result<Client<'a>, VaultError> {
     config
-        .client(at)
+        .client(key_source)
         .ok_or_else(|| login_error("OIDC login is not configured for this mount"))
 }
 
@@ -272,6 +275,6 @@ fn expired_state_error() -> VaultError {
     login_error("Expired or missing OAuth state.")
 }
 
-fn login_error(why: &str) -> VaultError {
-    invalid(format!("login failed. {why}"))
+fn login_error(reason: &str) -> VaultError {
+    invalid(format!("login failed. {reason}"))
 }

@@ -134,16 +134,16 @@ impl PendingLogin {
         let barrier = app.cluster.read_barrier(deadline).await?;
         // Another node may have encrypted it with a key that was only just added.
         let keyring = app.sealer.keyring_as_of(barrier.index, deadline).await?;
-        let decrypted = EncryptedLogin::decrypt(&keyring, home, state);
+        let login = EncryptedLogin::decrypt(&keyring, home, state);
         let Some(EncryptedLogin { id, login, .. }) =
-            decrypted.filter(|login| login.is_valid(app.cluster.cluster_id(), barrier.now_ms()))
+            login.filter(|login| login.is_valid(app.cluster.cluster_id(), barrier.now_ms()))
         else {
             return Ok(None);
         };
-        let completed = leases
+        let completion_marker = leases
             .find_now::<CompletedLogin>(home, LeaseSelector::Handle(&id), deadline)
             .await?;
-        Ok(completed.is_none().then(|| Self {
+        Ok(completion_marker.is_none().then(|| Self {
             content: Arc::new(login),
             storage: Storage::Encrypted { id },
         }))
@@ -161,7 +161,7 @@ impl PendingLogin {
         };
         match app.leases.revoke(caller, lease, false, deadline).await {
             Err(OperationError::NotFound) => Ok(false),
-            revoked => revoked.map(|()| true),
+            revoke_result => revoke_result.map(|()| true),
         }
     }
 
@@ -182,17 +182,17 @@ impl PendingLogin {
         };
         match grant_lease(app, caller, address, names, CompletedLogin {}, deadline).await {
             Err(OperationError::AlreadyExists) => Ok(false),
-            granted => granted.map(|()| true),
+            grant_result => grant_result.map(|()| true),
         }
     }
 }
 
 impl EncryptedLogin {
     fn encrypt(&self, keyring: &Keyring, home: &NamespacePath) -> String {
-        let sealed = keyring.encrypt_lease(NO_LEASE, Self::domain(keyring, home), &plaintext::json(self));
+        let ciphertext = keyring.encrypt_lease(NO_LEASE, Self::domain(keyring, home), &plaintext::json(self));
         format!(
             "{ENCRYPTED_PREFIX}{}",
-            URL_SAFE_NO_PAD.encode(codec::encode(&sealed))
+            URL_SAFE_NO_PAD.encode(codec::encode(&ciphertext))
         )
     }
 
@@ -200,8 +200,8 @@ impl EncryptedLogin {
         let bytes = URL_SAFE_NO_PAD
             .decode(state.strip_prefix(ENCRYPTED_PREFIX)?)
             .ok()?;
-        let sealed: Ciphertext = codec::decode(&bytes).ok()?;
-        let json = keyring.decrypt_lease(NO_LEASE, Self::domain(keyring, home), &sealed);
+        let ciphertext: Ciphertext = codec::decode(&bytes).ok()?;
+        let json = keyring.decrypt_lease(NO_LEASE, Self::domain(keyring, home), &ciphertext);
         serde_json::from_slice(&json.ok()?).ok()
     }
 
@@ -230,7 +230,7 @@ async fn grant_lease<T: LeaseContent>(
         uses: None,
         content,
     };
-    let granting = app.leases.grant_as(
+    let grant = app.leases.grant_as(
         caller,
         Action::Grant,
         address.namespace_path(),
@@ -238,7 +238,7 @@ async fn grant_lease<T: LeaseContent>(
         new,
         deadline,
     );
-    granting.await.map(drop)
+    grant.await.map(drop)
 }
 
 #[cfg(test)]

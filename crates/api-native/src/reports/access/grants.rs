@@ -37,11 +37,13 @@ const ACTIONS: [(SecretPermission, &[Action]); 3] = [
 struct GrantedAccess(BTreeMap<String, Vec<AllowedAccess>>);
 
 impl GrantedAccess {
-    fn of_tagged(&self, own: Option<&str>, tags: &Tags) -> Vec<AllowedAccess> {
+    fn of_tagged(&self, own_principal: Option<&str>, tags: &Tags) -> Vec<AllowedAccess> {
         let tags: Vec<Principal> = tags.iter().map(Principal::tagged).collect();
-        let principals = own.into_iter().chain(tags.iter().map(Principal::as_str));
-        let granted = principals.filter_map(|principal| self.0.get(principal));
-        granted.flatten().cloned().collect()
+        let principals = own_principal
+            .into_iter()
+            .chain(tags.iter().map(Principal::as_str));
+        let accesses = principals.filter_map(|principal| self.0.get(principal));
+        accesses.flatten().cloned().collect()
     }
 }
 
@@ -52,15 +54,17 @@ pub(super) fn visit_holders(
     visit: &mut AccessVisitor<'_>,
 ) -> Result<(), OperationError> {
     let runtime = Handle::current();
-    let mut granted = GrantedAccess(BTreeMap::new());
+    let mut access_by_principal = GrantedAccess(BTreeMap::new());
     for (principal, grants) in app.grants.all() {
         let grants = runtime.block_on(app.mounts.resolve_grants(&grants, app.deadline()))?;
-        let who = principal.as_str();
-        let mut allowed = allowed_by(&grants, targets, |position, pattern| {
-            format!("grant {position} of {who}: secret {pattern}")
+        let principal_name = principal.as_str();
+        let mut accesses = allowed_by(&grants, targets, |position, pattern| {
+            format!("grant {position} of {principal_name}: secret {pattern}")
         });
-        if !allowed.is_empty() {
-            granted.0.insert(who.to_owned(), allowed.clone());
+        if !accesses.is_empty() {
+            access_by_principal
+                .0
+                .insert(principal_name.to_owned(), accesses.clone());
         }
         let description = match principal.kind() {
             PrincipalKind::Uri | PrincipalKind::Email | PrincipalKind::Dns | PrincipalKind::Cn => {
@@ -73,28 +77,33 @@ pub(super) fn visit_holders(
         };
         if grants.is_administrator() {
             let is_missing = |access: &AllowedAccess| {
-                !allowed
+                !accesses
                     .iter()
-                    .any(|known| known.path == access.path && known.permission == access.permission)
+                    .any(|direct| direct.path == access.path && direct.permission == access.permission)
             };
-            let mounted = targets.iter().filter(|target| target.mount.is_some());
-            let mut indirect = every_permission(mounted, "administrator");
+            let mount_targets = targets.iter().filter(|target| target.mount.is_some());
+            let mut indirect = every_permission(mount_targets, "administrator");
             indirect.retain(is_missing);
             let condition = "through the native API, or after creating a Vault root token";
-            allowed.extend(with_condition(indirect, condition));
+            accesses.extend(with_condition(indirect, condition));
         }
-        visit(access_rows(HolderKind::Principal, who, description, allowed))?;
+        visit(access_rows(
+            HolderKind::Principal,
+            principal_name,
+            description,
+            accesses,
+        ))?;
     }
     if app.identifier.is_for_development() {
-        let allowed = every_permission(targets.iter(), "development cluster");
+        let accesses = every_permission(targets.iter(), "development cluster");
         visit(access_rows(
             HolderKind::Principal,
             Principal::dev().as_str(),
             "any local process",
-            allowed,
+            accesses,
         ))?;
     }
-    visit_devices(app, &runtime, &granted, visit)?;
+    visit_devices(app, &runtime, &access_by_principal, visit)?;
     let (root, mut after) = (NamespacePath::root(), None::<Arc<str>>);
     loop {
         let page = app
@@ -102,13 +111,13 @@ pub(super) fn visit_holders(
             .list_page::<ApiKey>(&root, after.as_deref(), PAGE_SIZE, app.deadline());
         let (keys, has_more) = runtime.block_on(page)?;
         for key in &keys {
-            let who = format!("key:{}", key.handle);
-            let allowed = allowed_for_key(app, key, &who, &granted, targets);
+            let principal_name = format!("key:{}", key.handle);
+            let accesses = allowed_for_key(app, key, &principal_name, &access_by_principal, targets);
             visit(access_rows(
                 HolderKind::Key,
-                &who,
+                &principal_name,
                 &key.content.description,
-                allowed,
+                accesses,
             ))?;
         }
         if !has_more {
@@ -121,7 +130,7 @@ pub(super) fn visit_holders(
 fn visit_devices(
     app: &AppState,
     runtime: &Handle,
-    granted: &GrantedAccess,
+    access_by_principal: &GrantedAccess,
     visit: &mut AccessVisitor<'_>,
 ) -> Result<(), OperationError> {
     let mut after: Option<String> = None;
@@ -131,33 +140,41 @@ fn visit_devices(
             .list_page(after.as_deref(), PAGE_SIZE, |_, _| true, app.deadline());
         let page = runtime.block_on(page)?;
         let now_ms = app.cluster.view().time_ms();
-        for known in &page.devices {
-            let (who, device) = (format!("device:{}", known.id), &known.device);
+        for known_device in &page.devices {
+            let (principal_name, device) = (format!("device:{}", known_device.id), &known_device.device);
             let has_expired = device.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
-            let allowed = if device.is_authorized() && !has_expired {
-                granted.of_tagged(Some(&who), &device.tags)
+            let accesses = if device.is_authorized() && !has_expired {
+                access_by_principal.of_tagged(Some(&principal_name), &device.tags)
             } else {
                 Vec::new()
             };
-            visit(access_rows(HolderKind::Device, &who, &known.device.name, allowed))?;
+            visit(access_rows(
+                HolderKind::Device,
+                &principal_name,
+                &known_device.device.name,
+                accesses,
+            ))?;
         }
         if !page.has_more {
             return Ok(());
         }
-        after = page.devices.last().map(|known| known.device.name.clone());
+        after = page
+            .devices
+            .last()
+            .map(|known_device| known_device.device.name.clone());
     }
 }
 
 fn allowed_for_key(
     app: &AppState,
     key: &Lease<ApiKey>,
-    who: &str,
-    granted: &GrantedAccess,
+    principal_name: &str,
+    access_by_principal: &GrantedAccess,
     targets: &[AccessTarget],
 ) -> Vec<AllowedAccess> {
     match &key.content.allows {
         KeyPermissions::Project(project) => {
-            let mut allowed = Vec::new();
+            let mut accesses = Vec::new();
             for target in targets
                 .iter()
                 .filter(|target| is_in_project(app, project, target))
@@ -166,20 +183,21 @@ fn allowed_for_key(
                     namespace: target.name.namespace.clone(),
                     store: target.name.store.clone(),
                 };
-                allowed.extend(allowed_by(
+                accesses.extend(allowed_by(
                     &project.grants(&store),
                     slice::from_ref(target),
                     |_, pattern| format!("Scaleway key of project {}: secret {pattern}", project.project),
                 ));
             }
-            allowed
+            accesses
         }
-        KeyPermissions::Machines(devices) => {
-            with_condition(granted.of_tagged(None, &devices.tags), "after enrolling a device")
-        }
+        KeyPermissions::Machines(devices) => with_condition(
+            access_by_principal.of_tagged(None, &devices.tags),
+            "after enrolling a device",
+        ),
         KeyPermissions::Tailnet(rights) | KeyPermissions::Client(OauthClient { rights, .. }) => {
             if rights.scopes.allow(Scope::Secrets, Access::Write) {
-                granted.of_tagged(Some(who), &rights.tags)
+                access_by_principal.of_tagged(Some(principal_name), &rights.tags)
             } else {
                 Vec::new()
             }
@@ -195,9 +213,9 @@ fn is_in_project(app: &AppState, project: &ProjectPermissions, target: &AccessTa
         if project.namespace == default.namespace && *region == default.store {
             return target.name.namespace == default.namespace && target.name.store == default.store;
         }
-        target.mount.as_ref().is_some_and(|mounted| {
-            mounted.namespace.path == project.namespace
-                && mounted.path.trim_end_matches('/') == region.as_str().trim_matches('/')
+        target.mount.as_ref().is_some_and(|mount| {
+            mount.namespace.path == project.namespace
+                && mount.path.trim_end_matches('/') == region.as_str().trim_matches('/')
         })
     };
     let mut regions = app.scaleway.regions.values();
@@ -210,13 +228,13 @@ fn allowed_by(
     targets: &[AccessTarget],
     describe: impl Fn(usize, &str) -> String,
 ) -> Vec<AllowedAccess> {
-    let mut allowed = Vec::new();
+    let mut accesses = Vec::new();
     for target in targets {
         for (permission, actions) in ACTIONS {
             let rule = actions
                 .iter()
                 .find_map(|action| grants.deciding_rule(*action, &target.name));
-            allowed.extend(rule.map(|(position, pattern)| AllowedAccess {
+            accesses.extend(rule.map(|(position, pattern)| AllowedAccess {
                 path: target.path.clone(),
                 permission,
                 rule: describe(position, pattern.as_str()),
@@ -224,5 +242,5 @@ fn allowed_by(
             }));
         }
     }
-    allowed
+    accesses
 }
