@@ -69,7 +69,8 @@ impl Sealer {
             .await
     }
 
-    /// Decrypts the stored keyring, which must not be older than `held`. `key` overrides the seal source.
+    /// Decrypts the stored keyring, which must not be older than `loaded_keyring`. `key` overrides the seal
+    /// source.
     pub(super) async fn decrypt_stored(
         &self,
         stored_keyring: &StoredKeyring,

@@ -68,7 +68,7 @@ impl Default for SnapshotPolicyOptions {
 }
 
 /// Takes snapshots and purges the log, until openraft stops or the future is dropped. The purge index is
-/// published on `purging`, because openraft delays a purge until earlier replication streams have ended.
+/// published on `purge_target`, because openraft delays a purge until earlier replication streams have ended.
 pub async fn run(
     raft: Raft,
     log: LogStore,

@@ -216,7 +216,8 @@ impl SnapshotStore {
         self.record_linked(checkpoint, base_snapshot)
     }
 
-    /// Like [`Self::record`]. Files that are hard links to those of `former` are neither read nor synced again.
+    /// Like [`Self::record`]. Files that are hard links to those of `base_snapshot` are neither read nor
+    /// synced again.
     pub(super) fn record_linked(
         &self,
         checkpoint: &Checkpoint,

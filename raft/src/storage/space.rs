@@ -194,8 +194,8 @@ impl SpaceGate {
         is_admitted
     }
 
-    /// Whether an append is accepted, given the classes of its new entries. `is_draining` means that the leader
-    /// proposes only relieving entries.
+    /// Whether an append is accepted, given the classes of its new entries. `is_draining` means that the
+    /// leader proposes only relieving entries.
     pub fn admits_append(&self, classes: impl Iterator<Item = EntryClass>, is_draining: bool) -> bool {
         let level = self.level();
         if level == SpaceLevel::Enough {

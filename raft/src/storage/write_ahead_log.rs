@@ -169,8 +169,8 @@ pub(super) fn checksum(bytes: &[u8]) -> u32 {
     crc32c::crc32c(bytes).rotate_right(15).wrapping_add(0xa282_ead8)
 }
 
-/// Whether a write begins after the bad record at `corrupt_offset`. In its own block it may begin anywhere; in
-/// later blocks the records line up with the block.
+/// Whether a write begins after the bad record at `corrupt_offset`. In its own block it may begin anywhere;
+/// in later blocks the records line up with the block.
 fn has_write_after(bytes: &[u8], corrupt_offset: usize) -> bool {
     let is_write_start = |offset: usize| matches!(record_at(bytes, offset), Some((FULL | FIRST, _)));
     let block_end = bytes.len().min((corrupt_offset / BLOCK_BYTES + 1) * BLOCK_BYTES);

@@ -215,9 +215,9 @@ fn corruption_error(path: &Path, offset: impl std::fmt::Display) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
         format!(
-            "{} is damaged at byte {offset}, and later writes follow: refusing to start, because acknowledged \
-             entries would be lost. Move this data directory aside; the node then rejoins under a new \
-             Raft ID",
+            "{} is damaged at byte {offset}, and later writes follow: refusing to start, because \
+             acknowledged entries would be lost. Move this data directory aside; the node then rejoins \
+             under a new Raft ID",
             path.display()
         ),
     )

@@ -146,8 +146,8 @@ fn check_space(directory: &Path) -> io::Result<()> {
         return Ok(());
     }
     let reason = format!(
-        "{}: migrating the log from RocksDB temporarily needs {needed_bytes} bytes, but only {free} are free; \
-         free some space, or start the previous version",
+        "{}: migrating the log from RocksDB temporarily needs {needed_bytes} bytes, but only {free} are \
+         free; free some space, or start the previous version",
         directory.display()
     );
     Err(io::Error::new(io::ErrorKind::StorageFull, reason))
