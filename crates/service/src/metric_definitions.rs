@@ -275,8 +275,8 @@ pub fn count_rejected_connection() {
 }
 
 pub fn count_request(api: &'static str, action: &'static str, outcome: &'static str, elapsed: Duration) {
-    REQUEST_HANDLES.with_borrow_mut(|known| {
-        let requests = known
+    REQUEST_HANDLES.with_borrow_mut(|handles| {
+        let requests = handles
             .entry([api, action, outcome])
             .or_insert_with(|| RequestHandles {
                 count: counter!(REQUESTS, "api" => api, "action" => action, "outcome" => outcome),
@@ -303,10 +303,10 @@ pub fn count_authentication_failure(reason: &CallerAuthError) {
     counter!(UNIDENTIFIED, "reason" => reason.kind()).increment(1);
 }
 
-pub fn count_reload(succeeded: bool) {
+pub fn count_reload(is_success: bool) {
     counter!(RELOADS).increment(1);
-    gauge!(RELOAD_FAILED).set(f64::from(u8::from(!succeeded)));
-    if !succeeded {
+    gauge!(RELOAD_FAILED).set(f64::from(u8::from(!is_success)));
+    if !is_success {
         counter!(RELOAD_ERRORS).increment(1);
     }
 }
@@ -333,8 +333,8 @@ pub fn set_seal_gauges(status: &conclave_seal::SealStatus, data_key_made_ms: Opt
     gauge!(SEALED).set(f64::from(u8::from(is_sealed)));
     gauge!(SEAL_WARNING).set(f64::from(u8::from(status.warning.is_some())));
     gauge!(KEY_TERM).set(f64::from(status.key_term.unwrap_or_default()));
-    if let Some(made_ms) = data_key_made_ms {
-        gauge!(DATA_KEY_MADE_SECONDS).set(made_ms as f64 / 1000.0);
+    if let Some(created_ms) = data_key_made_ms {
+        gauge!(DATA_KEY_MADE_SECONDS).set(created_ms as f64 / 1000.0);
     }
 }
 
@@ -343,16 +343,16 @@ pub fn set_seal_slot_gauges(checks: &[conclave_seal::SlotCheck]) {
     use std::sync::{Mutex, PoisonError};
     // The recorder cannot drop a series, so a slot that is gone must stop reporting its last result.
     static EXPORTED: Mutex<BTreeMap<String, f64>> = Mutex::new(BTreeMap::new());
-    let mut exported = EXPORTED.lock().unwrap_or_else(PoisonError::into_inner);
-    exported.values_mut().for_each(|value| *value = f64::NAN);
+    let mut slot_values = EXPORTED.lock().unwrap_or_else(PoisonError::into_inner);
+    slot_values.values_mut().for_each(|value| *value = f64::NAN);
     for check in checks {
         match check.outcome {
-            CheckOutcome::Usable => exported.insert(check.slot.clone(), 1.0),
-            CheckOutcome::Failed(_) => exported.insert(check.slot.clone(), 0.0),
+            CheckOutcome::Usable => slot_values.insert(check.slot.clone(), 1.0),
+            CheckOutcome::Failed(_) => slot_values.insert(check.slot.clone(), 0.0),
             CheckOutcome::NotConfigured | CheckOutcome::NotAdded(_) => None,
         };
     }
-    for (slot, value) in exported.iter() {
+    for (slot, value) in slot_values.iter() {
         gauge!(SEAL_SLOT_USABLE, "slot" => slot.clone()).set(*value);
     }
 }
@@ -362,13 +362,13 @@ pub fn set_certificate_expiry(expires: SystemTime) {
     gauge!(CERTIFICATE_EXPIRY_SECONDS).set(since_1970.as_secs_f64());
 }
 
-pub fn set_audit_gauges(room: &conclave_audit::AuditCapacity) {
-    gauge!(AUDIT_ARCHIVED_RECORDS).set(room.archived as f64);
-    gauge!(AUDIT_STAYING_BYTES).set(room.staying_bytes as f64);
-    let full_in_seconds = room.full_in_ms.map(|ms| ms as f64 / 1000.0);
+pub fn set_audit_gauges(capacity: &conclave_audit::AuditCapacity) {
+    gauge!(AUDIT_ARCHIVED_RECORDS).set(capacity.archived as f64);
+    gauge!(AUDIT_STAYING_BYTES).set(capacity.staying_bytes as f64);
+    let full_in_seconds = capacity.full_in_ms.map(|ms| ms as f64 / 1000.0);
     gauge!(AUDIT_FULL_IN_SECONDS).set(full_in_seconds.unwrap_or(f64::INFINITY));
-    let kept_seconds = room.kept_ms.map(|ms| ms as f64 / 1000.0);
-    gauge!(AUDIT_KEPT_SECONDS).set(kept_seconds.unwrap_or(f64::INFINITY));
+    let retention_seconds = capacity.kept_ms.map(|ms| ms as f64 / 1000.0);
+    gauge!(AUDIT_KEPT_SECONDS).set(retention_seconds.unwrap_or(f64::INFINITY));
 }
 
 pub fn set_node_gauges(status: &conclave_cluster::node::ClusterStatus) {
@@ -400,11 +400,11 @@ pub async fn follow_elections(cluster: conclave_cluster::node::Cluster) {
         let raft = &status.borrow().raft;
         (raft.term, raft.leader)
     };
-    while let Ok(changed) = status
+    while let Ok(new_status) = status
         .wait_for(|status| (status.raft.term, status.raft.leader) != (term, leader))
         .await
     {
-        let raft = &changed.raft;
+        let raft = &new_status.raft;
         // The first term comes from storage, not from an election.
         if term > 0 {
             counter!(ELECTIONS).increment(raft.term.saturating_sub(term));
@@ -526,7 +526,7 @@ mod tests {
                 name.starts_with("conclave_") && !help.is_empty(),
                 "{name}: {help}"
             );
-            let shown =
+            let has_suffix =
                 ["_seconds", "_bytes"].map(|suffix| name.trim_end_matches("_total").ends_with(suffix));
             let expected = match unit {
                 Some(Unit::Seconds) => [true, false],
@@ -534,7 +534,7 @@ mod tests {
                 Some(Unit::Count) => [false, false],
                 other => panic!("{name} has the unit {other:?}"),
             };
-            assert_eq!(shown, expected, "{name}: {unit:?}");
+            assert_eq!(has_suffix, expected, "{name}: {unit:?}");
         }
         let names: BTreeSet<&String> = described.iter().map(|(name, ..)| name).collect();
         assert_eq!(names.len(), described.len(), "a name is described twice");

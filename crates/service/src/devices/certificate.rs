@@ -79,11 +79,11 @@ impl Devices {
         public_key: &CsrPublicKey,
         deadline: Instant,
     ) -> Result<DeviceCertificate, OperationError> {
-        let (caller, what) = (&Self::on_behalf_of(caller), format!("device {id}"));
+        let (caller, subject) = (&Self::on_behalf_of(caller), format!("device {id}"));
         for _ in 0..MAX_ATTEMPTS {
             let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-            if let Some(again) = self.recent_certificate(id, public_key, now_ms, deadline).await? {
-                return Ok(again);
+            if let Some(certificate) = self.recent_certificate(id, public_key, now_ms, deadline).await? {
+                return Ok(certificate);
             }
             let change = |draft: &mut Draft<'_>| {
                 let device = draft.get::<Device>(&NamespacePath::root(), id)?;
@@ -93,11 +93,11 @@ impl Devices {
                 }
                 self.issue(draft, id, &device, public_key, now_ms)
             };
-            let changed = self.operations.change_records(caller, &what, change, deadline);
-            match changed.await {
+            let issuance = self.operations.change_records(caller, &subject, change, deadline);
+            match issuance.await {
                 // The same device sent a concurrent request to another node.
                 Err(OperationError::Changing) => {}
-                changed => return changed,
+                result => return result,
             }
         }
         Err(OperationError::Overloaded)
@@ -114,39 +114,39 @@ impl Devices {
     ) -> Result<DeviceCertificate, OperationError> {
         let bearers = CertificateLease::bearers(id, public_key);
         let bearer = self.unused_bearer(&bearers, &[])?.clone();
-        let signed = self.authority.sign(draft, public_key, id, now_ms)?;
-        let got = match device.expires_ms {
+        let certificate = self.authority.sign(draft, public_key, id, now_ms)?;
+        let event = match device.expires_ms {
             None => "got its first certificate",
             Some(_) => "got its next certificate",
         };
-        let what = device.audit_text(id, got);
+        let subject = device.audit_text(id, event);
         let device = Device {
-            expires_ms: Some(signed.expires_ms),
+            expires_ms: Some(certificate.expires_ms),
             ..device.clone()
         };
         draft.put(&NamespacePath::root(), id, &device)?;
-        let issued = NewLease {
+        let new_lease = NewLease {
             // The stored certificate is removed with the device.
             parent: Some(device.lease),
             lifetime_ms: Some(RETRY_WINDOW_MS),
             last_ms: Some(RETRY_WINDOW_MS),
             uses: None,
             content: CertificateLease {
-                certificate_pem: signed.certificate_pem.clone(),
-                expires_ms: signed.expires_ms,
+                certificate_pem: certificate.certificate_pem.clone(),
+                expires_ms: certificate.expires_ms,
             },
         };
         let names = LeaseIdentifiers {
             bearer,
             ..LeaseIdentifiers::random("")
         };
-        let (_, granting) = self.plan_grant(&names, &issued, what)?;
-        draft.add_step(granting);
+        let (_, grant_step) = self.plan_grant(&names, &new_lease, subject)?;
+        draft.add_step(grant_step);
         Ok(DeviceCertificate {
             device: id.to_owned(),
             name: device.name,
-            certificate_pem: signed.certificate_pem,
-            expires_ms: signed.expires_ms,
+            certificate_pem: certificate.certificate_pem,
+            expires_ms: certificate.expires_ms,
         })
     }
 
@@ -158,36 +158,36 @@ impl Devices {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<DeviceCertificate>, OperationError> {
-        let (root, mut found) = (NamespacePath::root(), None);
+        let (root, mut lease) = (NamespacePath::root(), None);
         for bearer in CertificateLease::bearers(id, public_key) {
-            let by = LeaseSelector::Bearer(bearer.as_bytes());
-            found = self
+            let selector = LeaseSelector::Bearer(bearer.as_bytes());
+            lease = self
                 .leases
-                .find::<CertificateLease>(&root, by, now_ms, deadline)
+                .find::<CertificateLease>(&root, selector, now_ms, deadline)
                 .await?;
-            if found.is_some() {
+            if lease.is_some() {
                 break;
             }
         }
-        let Some(issued) = found else {
+        let Some(lease) = lease else {
             return Ok(None);
         };
         if !self
-            .is_certificate_valid(issued.content.expires_ms, now_ms, deadline)
+            .is_certificate_valid(lease.content.expires_ms, now_ms, deadline)
             .await?
         {
             return Ok(None);
         }
-        let seen = self
+        let lookup = self
             .operations
             .registry()
             .lookup::<Device>(&root, id, deadline)
             .await?;
-        Ok(seen.record.map(|device| DeviceCertificate {
+        Ok(lookup.record.map(|device| DeviceCertificate {
             device: id.to_owned(),
             name: device.name.clone(),
-            certificate_pem: issued.content.certificate_pem.clone(),
-            expires_ms: issued.content.expires_ms,
+            certificate_pem: lease.content.certificate_pem.clone(),
+            expires_ms: lease.content.expires_ms,
         }))
     }
 
@@ -196,16 +196,16 @@ impl Devices {
         &self,
         names: &LeaseIdentifiers,
         new: &NewLease<T>,
-        what: String,
+        subject: String,
     ) -> Result<(LeaseId, DraftStep), OperationError> {
         let keyring = self.sealer.keyring()?;
         let (lease, operation) = self.leases.granting(&keyring, &NamespacePath::root(), names, new);
-        let granting = DraftStep {
+        let grant_step = DraftStep {
             action: Action::Grant,
-            what,
+            what: subject,
             operation,
             preconditions: Vec::new(),
         };
-        Ok((lease, granting))
+        Ok((lease, grant_step))
     }
 }

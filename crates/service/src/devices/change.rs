@@ -36,21 +36,21 @@ impl Devices {
         is_approved: bool,
         deadline: Instant,
     ) -> Result<KnownDevice, OperationError> {
-        let approved = |device: &Device| Device {
+        let set_approval = |device: &Device| Device {
             approval: match device.approval {
                 _ if is_approved => Approval::Given,
                 // A pending device has no permissions either way, so it stays pending.
-                awaited @ Approval::Awaited { .. } => awaited,
+                approval @ Approval::Awaited { .. } => approval,
                 Approval::Given | Approval::Withdrawn => Approval::Withdrawn,
             },
             ..device.clone()
         };
-        let what = if is_approved {
+        let event = if is_approved {
             "approved"
         } else {
             "not approved any more"
         };
-        self.change(caller, id, what, approved, deadline).await
+        self.change(caller, id, event, set_approval, deadline).await
     }
 
     /// Replaces a device's tags.
@@ -64,16 +64,16 @@ impl Devices {
         tags: &Tags,
         deadline: Instant,
     ) -> Result<KnownDevice, OperationError> {
-        let tagged = |device: &Device| Device {
+        let replace_tags = |device: &Device| Device {
             tags: tags.clone(),
             ..device.clone()
         };
-        let given: Vec<&str> = tags.iter().map(Tag::as_str).collect();
-        let what = match &given[..] {
+        let tag_names: Vec<&str> = tags.iter().map(Tag::as_str).collect();
+        let event = match &tag_names[..] {
             [] => "without tags now".to_owned(),
-            given => format!("tagged {}", given.join(", ")),
+            tag_names => format!("tagged {}", tag_names.join(", ")),
         };
-        self.change(caller, id, &what, tagged, deadline).await
+        self.change(caller, id, &event, replace_tags, deadline).await
     }
 
     /// Deletes a device. Once this returns, every node rejects it.
@@ -96,9 +96,9 @@ impl Devices {
             self.remove(draft, id, device.lease)?;
             Ok(Some(device))
         };
-        let what = format!("device {id}");
-        let deleted = self.operations.change_records(caller, &what, delete, deadline);
-        let device = deleted.await?.ok_or(OperationError::NotFound)?;
+        let subject = format!("device {id}");
+        let deletion = self.operations.change_records(caller, &subject, delete, deadline);
+        let device = deletion.await?.ok_or(OperationError::NotFound)?;
         let id = id.to_owned();
         Ok(KnownDevice { id, device })
     }
@@ -112,18 +112,18 @@ impl Devices {
         deadline: Instant,
     ) -> Result<usize, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let (key_id, mut after, mut deleted) = (Arc::<str>::from(key_id), None::<String>, 0);
+        let (key_id, mut after, mut deleted_count) = (Arc::<str>::from(key_id), None::<String>, 0);
         loop {
             let key = key_id.clone();
             let is_its = move |_: &str, device: &Device| *device.key == *key;
             let page = self
                 .list_page(after.as_deref(), BATCH_SIZE, is_its, deadline)
                 .await?;
-            after = page.devices.last().map(|known| known.device.name.clone());
+            after = page.devices.last().map(|last| last.device.name.clone());
             let is_any = |_: &Device| Ok(true);
-            deleted += self.delete_batch(caller, &page.devices, is_any, deadline).await?;
+            deleted_count += self.delete_batch(caller, &page.devices, is_any, deadline).await?;
             if !page.has_more {
-                return Ok(deleted);
+                return Ok(deleted_count);
             }
         }
     }
@@ -142,21 +142,21 @@ impl Devices {
         };
         let root = NamespacePath::root();
         let delete = |draft: &mut Draft<'_>| {
-            let mut deleted = 0;
+            let mut deleted_count = 0;
             for KnownDevice { id, .. } in devices {
                 let Some(device) = draft.get::<Device>(&root, id)? else {
                     continue;
                 };
                 if is_to_go(&device)? {
                     self.remove(draft, id, device.lease)?;
-                    deleted += 1;
+                    deleted_count += 1;
                 }
             }
-            Ok(deleted)
+            Ok(deleted_count)
         };
-        let what = format!("device {first} and others");
+        let subject = format!("device {first} and others");
         self.operations
-            .change_records(caller, &what, delete, deadline)
+            .change_records(caller, &subject, delete, deadline)
             .await
     }
 
@@ -172,21 +172,21 @@ impl Devices {
         // A corrupt record is deleted too.
         let device = draft.get::<Device>(&root, id).ok().flatten();
         draft.delete::<Device>(&root, id)?;
-        let removed = device.map_or_else(
+        let subject = device.map_or_else(
             || format!("{} {id}", NameLease::KIND),
             |device| device.audit_text(id, "removed"),
         );
-        self.revoke(draft, lease, removed)
+        self.revoke(draft, lease, subject)
     }
 
     /// Adds the revocation of a lease to the command, if the lease is valid.
-    fn revoke(&self, draft: &mut Draft<'_>, lease: LeaseId, what: String) -> Result<(), OperationError> {
+    fn revoke(&self, draft: &mut Draft<'_>, lease: LeaseId, subject: String) -> Result<(), OperationError> {
         let view = self.cluster.view();
-        let held = view.lease(lease, view.time_ms())?;
-        if held.is_some_and(|held| held.is_living) {
+        let lease_view = view.lease(lease, view.time_ms())?;
+        if lease_view.is_some_and(|lease_view| lease_view.is_living) {
             draft.add_step(DraftStep {
                 action: Action::Revoke,
-                what,
+                what: subject,
                 operation: Operation::Revoke {
                     lease,
                     release: false,
@@ -201,8 +201,8 @@ impl Devices {
         &self,
         caller: &Caller,
         id: &str,
-        what: &str,
-        changed: impl Fn(&Device) -> Device + Send + Sync,
+        event: &str,
+        update: impl Fn(&Device) -> Device + Send + Sync,
         deadline: Instant,
     ) -> Result<KnownDevice, OperationError> {
         let (root, now_ms) = (
@@ -214,15 +214,15 @@ impl Devices {
             if before.has_expired(&self.cluster.view(), now_ms)? {
                 return Err(OperationError::NotFound);
             }
-            let mut after = changed(&before);
+            let mut after = update(&before);
             match after.life {
                 None if after.is_ephemeral && after.is_authorized() => {
                     after.life = Some(self.grant_liveness_lease(draft, id, after.lease)?);
                 }
                 // An unapproved device cannot renew its liveness lease. It would expire and could rejoin as a
                 // new device.
-                Some(life) if !after.is_authorized() => {
-                    self.revoke(draft, life, format!("{} {id}", LivenessLease::KIND))?;
+                Some(liveness_lease) if !after.is_authorized() => {
+                    self.revoke(draft, liveness_lease, format!("{} {id}", LivenessLease::KIND))?;
                     after.life = None;
                 }
                 _ => {}
@@ -235,16 +235,16 @@ impl Devices {
             // returned.
             draft.add_step(DraftStep {
                 action: Action::Operate,
-                what: after.audit_text(id, what),
+                what: after.audit_text(id, event),
                 operation: Operation::Look(MetadataRead::Other),
                 preconditions: Vec::new(),
             });
             Ok(after)
         };
-        let about = format!("device {id}");
+        let subject = format!("device {id}");
         let device = self
             .operations
-            .change_records(caller, &about, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await?;
         let id = id.to_owned();
         Ok(KnownDevice { id, device })

@@ -82,9 +82,9 @@ impl Device {
     }
 
     /// Normalizes a device name. `None`: the name is invalid.
-    pub(super) fn normalize_name(said: &str) -> Option<String> {
+    pub(super) fn normalize_name(raw_name: &str) -> Option<String> {
         // A fully qualified host name may end in a dot.
-        let name = said.strip_suffix('.').unwrap_or(said);
+        let name = raw_name.strip_suffix('.').unwrap_or(raw_name);
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
         let are_parts = name.split('.').all(|part| !part.is_empty());
         (name.len() <= Self::NAME_BYTES_MAX && are_parts && name.bytes().all(is_plain))
@@ -98,8 +98,8 @@ impl Device {
         let (host, domain) = name.split_at(name.find('.').unwrap_or(name.len()));
         let domain = Some(domain).filter(|domain| domain.len() < Self::NAME_BYTES_MAX / 2);
         let domain = domain.unwrap_or_default();
-        let room = Self::NAME_BYTES_MAX - domain.len() - random.len() - 1;
-        let host = &host[..host.len().min(room)];
+        let host_bytes_max = Self::NAME_BYTES_MAX - domain.len() - random.len() - 1;
+        let host = &host[..host.len().min(host_bytes_max)];
         format!("{host}-{}{domain}", *random)
     }
 
@@ -110,8 +110,8 @@ impl Device {
     }
 
     /// The audit text for an event of this device. It names the auth key too.
-    pub(super) fn audit_text(&self, id: &str, what: &str) -> String {
-        format!("{} {id} {what} ({} {})", Self::KIND, ApiKey::KIND, self.key)
+    pub(super) fn audit_text(&self, id: &str, event: &str) -> String {
+        format!("{} {id} {event} ({} {})", Self::KIND, ApiKey::KIND, self.key)
     }
 
     /// Whether its grants apply.
@@ -124,10 +124,10 @@ impl Device {
         if matches!(self.approval, Approval::Awaited { until_ms } if until_ms <= now_ms) {
             return Ok(true);
         }
-        let Some(life) = self.life else {
+        let Some(liveness_lease) = self.life else {
             return Ok(false);
         };
-        let lease = view.lease(life, now_ms)?;
+        let lease = view.lease(liveness_lease, now_ms)?;
         Ok(lease.is_none_or(|lease| !lease.is_living))
     }
 
@@ -197,16 +197,16 @@ mod tests {
 
     #[test]
     fn names_are_lowercase_host_names() {
-        for (said, kept) in [
+        for (raw_name, expected) in [
             ("Build-1", "build-1"),
             ("a.example.", "a.example"),
             ("web_01", "web_01"),
         ] {
-            assert_eq!(Device::normalize_name(said).as_deref(), Some(kept));
+            assert_eq!(Device::normalize_name(raw_name).as_deref(), Some(expected));
         }
         let longest = "a".repeat(Device::NAME_BYTES_MAX);
         assert!(Device::normalize_name(&longest).is_some());
-        for said in [
+        for raw_name in [
             "",
             ".",
             "a..b",
@@ -218,7 +218,7 @@ mod tests {
             "a\0",
             &format!("{longest}a"),
         ] {
-            assert_eq!(Device::normalize_name(said), None, "{said:?}");
+            assert_eq!(Device::normalize_name(raw_name), None, "{raw_name:?}");
         }
     }
 

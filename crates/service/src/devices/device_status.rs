@@ -45,28 +45,33 @@ impl Devices {
             return Ok(None);
         }
         let registry = self.operations.registry();
-        let seen = registry
+        let lookup = registry
             .lookup::<Device>(&NamespacePath::root(), id, deadline)
             .await?;
-        let Some(device) = seen.record.filter(|device| device.is_authorized()) else {
+        let Some(device) = lookup.record.filter(|device| device.is_authorized()) else {
             return Ok(None);
         };
-        let mut by = vec![seen.unchanged];
-        if let Some(life) = device.life {
+        let mut preconditions = vec![lookup.unchanged];
+        if let Some(liveness_lease) = device.life {
             let view = self.cluster.view();
             if device.has_expired(&view, view.time_ms())? {
                 return Ok(None);
             }
-            self.contacts.record_call(id, life);
-            by.push(Precondition::Living { lease: life });
+            self.contacts.record_call(id, liveness_lease);
+            preconditions.push(Precondition::Living {
+                lease: liveness_lease,
+            });
         }
-        Ok(Some(AuthorizedDevice { device, by }))
+        Ok(Some(AuthorizedDevice {
+            device,
+            by: preconditions,
+        }))
     }
 
     /// Renews the leases of the ephemeral devices that called. `caller` is this node.
     pub async fn renew_active(&self, caller: &Caller, deadline: Instant) {
-        let called = self.contacts.take();
-        if called.is_empty() {
+        let active_devices = self.contacts.take();
+        if active_devices.is_empty() {
             return;
         }
         // State time does not advance on an idle cluster, so take the time from a read barrier.
@@ -74,15 +79,15 @@ impl Devices {
             Ok(now) => now.now_ms(),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to renew ephemeral devices; will retry");
-                called
+                active_devices
                     .iter()
                     .for_each(|(id, lease)| self.contacts.record_call(id, *lease));
                 return;
             }
         };
-        let called = called.into_iter();
-        let renewing = called.map(|(id, lease)| self.renew_one(caller, id, lease, now_ms, deadline));
-        stream::iter(renewing)
+        let active_devices = active_devices.into_iter();
+        let renewals = active_devices.map(|(id, lease)| self.renew_one(caller, id, lease, now_ms, deadline));
+        stream::iter(renewals)
             .buffer_unordered(CONCURRENT_RENEWALS)
             .collect::<()>()
             .await;
@@ -102,28 +107,28 @@ impl Devices {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let (root, by) = (NamespacePath::root(), LeaseSelector::Id(lease));
-        let Some(life) = self
+        let (root, selector) = (NamespacePath::root(), LeaseSelector::Id(lease));
+        let Some(liveness_lease) = self
             .leases
-            .find::<LivenessLease>(&root, by, now_ms, deadline)
+            .find::<LivenessLease>(&root, selector, now_ms, deadline)
             .await?
         else {
             return Ok(());
         };
         // Renew only after a sixth of the lifetime has passed, so that not every request causes a write.
-        let is_due = life
+        let is_due = liveness_lease
             .ends_ms
-            .is_some_and(|ends_ms| ends_ms < life.seen_ms + self.settings.ephemeral_ms / 6 * 5);
+            .is_some_and(|ends_ms| ends_ms < liveness_lease.seen_ms + self.settings.ephemeral_ms / 6 * 5);
         if !is_due {
             return Ok(());
         }
-        let renewed = self
+        let renewal = self
             .leases
-            .renew(caller, life, self.settings.ephemeral_ms, deadline);
-        match renewed.await {
+            .renew(caller, liveness_lease, self.settings.ephemeral_ms, deadline);
+        match renewal.await {
             // The device has expired or was deleted.
             Err(OperationError::NotFound) => Ok(()),
-            renewed => renewed.map(drop),
+            result => result.map(drop),
         }
     }
 
@@ -146,9 +151,9 @@ impl Devices {
 
 impl ActiveDevices {
     fn record_call(&self, id: &str, lease: LeaseId) {
-        let mut called = self.lock();
-        if !called.contains_key(id) {
-            called.insert(id.to_owned(), lease);
+        let mut active_devices = self.lock();
+        if !active_devices.contains_key(id) {
+            active_devices.insert(id.to_owned(), lease);
         }
     }
 

@@ -20,8 +20,8 @@ use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 impl Devices {
-    /// Creates a device whose name lease is found by one of `bearers`. `former` is the name lease of an
-    /// earlier enrollment of the same host; that device is removed.
+    /// Creates a device whose name lease is found by one of `bearers`. `previous_lease` is the name lease of
+    /// an earlier enrollment of the same host; that device is removed.
     ///
     /// # Errors
     /// `Changing` or `NotFound`: a concurrent join interfered or the key is no longer valid. The caller
@@ -29,42 +29,42 @@ impl Devices {
     pub(super) async fn admit(
         &self,
         caller: &Caller,
-        (joining, name, bearers): (&JoinRequest<'_>, &str, &[Zeroizing<String>]),
-        (key, enrols): (&Lease<ApiKey>, &AuthKeyCapabilities),
-        former: Option<Lease<NameLease>>,
+        (request, name, bearers): (&JoinRequest<'_>, &str, &[Zeroizing<String>]),
+        (key, capabilities): (&Lease<ApiKey>, &AuthKeyCapabilities),
+        previous_lease: Option<Lease<NameLease>>,
         deadline: Instant,
     ) -> Result<JoinOutcome, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let mut name = name.to_owned();
-        let mut holder = self.find_name_owner(&name, now_ms, deadline).await?;
-        if let Some(present) = &holder
-            && self.still_owns_name(present, now_ms, deadline).await?
+        let mut name_owner = self.find_name_owner(&name, now_ms, deadline).await?;
+        if let Some(name_lease) = &name_owner
+            && self.still_owns_name(name_lease, now_ms, deadline).await?
         {
             // The name's holder may be this very device, admitted by a concurrent copy of the request.
             if matches!(
-                self.unused_bearer(bearers, former.as_slice()),
+                self.unused_bearer(bearers, previous_lease.as_slice()),
                 Err(OperationError::Changing)
             ) {
                 return Err(OperationError::Changing);
             }
-            if !enrols.ephemeral {
+            if !capabilities.ephemeral {
                 return Err(OperationError::AlreadyExists);
             }
             // The previous device of this name may just have shut down. Pick a new name instead of waiting.
-            (name, holder) = (Device::with_random_suffix(&name), None);
+            (name, name_owner) = (Device::with_random_suffix(&name), None);
         }
-        let waits = self.settings.needs_approval && !enrols.preauthorized;
+        let waits = self.settings.needs_approval && !capabilities.preauthorized;
         let new = Device {
             name: name.clone(),
-            kind: joining.kind.to_owned(),
-            tags: enrols.tags.clone(),
+            kind: request.kind.to_owned(),
+            tags: capabilities.tags.clone(),
             approval: if waits {
                 let until_ms = now_ms + self.settings.awaited_ms;
                 Approval::Awaited { until_ms }
             } else {
                 Approval::Given
             },
-            is_ephemeral: enrols.ephemeral,
+            is_ephemeral: capabilities.ephemeral,
             key: key.handle.to_string(),
             owner: key.content.owner.clone(),
             made_ms: now_ms,
@@ -72,32 +72,36 @@ impl Devices {
             lease: LeaseId([0; 16]),
             life: None,
         };
-        let holds = holder.as_ref().map(|holder| holder.id);
-        let mut leaving: Vec<Lease<NameLease>> = holder.into_iter().chain(former).collect();
-        leaving.dedup_by_key(|named| named.id);
+        let owner_id = name_owner.as_ref().map(|name_lease| name_lease.id);
+        let mut replaced_leases: Vec<Lease<NameLease>> =
+            name_owner.into_iter().chain(previous_lease).collect();
+        replaced_leases.dedup_by_key(|name_lease| name_lease.id);
         let (id, root) = (Device::random_id(), NamespacePath::root());
         let change = |draft: &mut Draft<'_>| {
             // This checks what was committed before the draft. The command itself rejects later changes.
-            if self.lease_of_name(&name, now_ms)? != holds {
+            if self.lease_of_name(&name, now_ms)? != owner_id {
                 return Err(OperationError::Changing);
             }
-            for named in &leaving {
-                let device = draft.get::<Device>(&root, &named.content.device).ok().flatten();
+            for name_lease in &replaced_leases {
+                let device = draft
+                    .get::<Device>(&root, &name_lease.content.device)
+                    .ok()
+                    .flatten();
                 if device.is_some_and(|device| device.approval == Approval::Withdrawn) {
                     return Err(OperationError::Changing);
                 }
-                self.remove(draft, &named.content.device, named.id)?;
+                self.remove(draft, &name_lease.content.device, name_lease.id)?;
             }
-            let bearer = self.unused_bearer(bearers, &leaving)?;
+            let bearer = self.unused_bearer(bearers, &replaced_leases)?;
             let mut device = self.grant_name_lease(draft, &id, &new, bearer)?;
-            let joined = if waits {
+            let outcome = if waits {
                 draft.put(&root, &id, &device)?;
                 JoinOutcome::Waiting { device: id.clone() }
             } else {
                 if device.is_ephemeral {
                     device.life = Some(self.grant_liveness_lease(draft, &id, device.lease)?);
                 }
-                JoinOutcome::Admitted(self.issue(draft, &id, &device, joining.public_key, now_ms)?)
+                JoinOutcome::Admitted(self.issue(draft, &id, &device, request.public_key, now_ms)?)
             };
             draft.add_step(DraftStep {
                 action: Action::Redeem,
@@ -108,23 +112,23 @@ impl Devices {
                 },
                 preconditions: Vec::new(),
             });
-            Ok(joined)
+            Ok(outcome)
         };
         // Joins with the same single-use key are serialized, because only the first can succeed.
-        let about = if enrols.reusable { &*id } else { &*key.handle };
+        let lock_name = if capabilities.reusable { &*id } else { &*key.handle };
         let mut identity = new.audit_identity();
         identity.issued = Some(format!("device:{id}"));
         let caller = &Caller {
             identity: Some(identity.into()),
             ..Self::on_behalf_of(caller)
         };
-        let what = format!("joining with {about}");
-        let joined = self
+        let subject = format!("joining with {lock_name}");
+        let outcome = self
             .operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await?;
         self.counted.increment();
-        Ok(joined)
+        Ok(outcome)
     }
 
     /// Adds the liveness lease of an ephemeral device to the command. It is a child of the name lease.
@@ -134,7 +138,7 @@ impl Devices {
         id: &str,
         name: LeaseId,
     ) -> Result<LeaseId, OperationError> {
-        let life = NewLease {
+        let new_lease = NewLease {
             parent: Some(name),
             lifetime_ms: Some(self.settings.ephemeral_ms),
             last_ms: None,
@@ -146,8 +150,9 @@ impl Devices {
             handle: Zeroizing::new(id.to_owned()),
             ..LeaseIdentifiers::random("")
         };
-        let (lease, granting) = self.plan_grant(&names, &life, format!("{} {id}", LivenessLease::KIND))?;
-        draft.add_step(granting);
+        let (lease, grant_step) =
+            self.plan_grant(&names, &new_lease, format!("{} {id}", LivenessLease::KIND))?;
+        draft.add_step(grant_step);
         Ok(lease)
     }
 
@@ -163,7 +168,7 @@ impl Devices {
             bearer: bearer.clone(),
             handle: Zeroizing::new(device.name.clone()),
         };
-        let named = NewLease {
+        let new_lease = NewLease {
             parent: None,
             lifetime_ms: None,
             last_ms: None,
@@ -172,24 +177,25 @@ impl Devices {
                 device: id.to_owned(),
             },
         };
-        let (lease, granting) = self.plan_grant(&names, &named, format!("{} {id}", NameLease::KIND))?;
-        draft.add_step(granting);
+        let (lease, grant_step) = self.plan_grant(&names, &new_lease, format!("{} {id}", NameLease::KIND))?;
+        draft.add_step(grant_step);
         let device = device.clone();
         Ok(Device { lease, ..device })
     }
 
-    /// Returns the first bearer that no lease uses. Fails with `Changing` if a valid lease outside `leaving`
-    /// has one of them, which means that the device has already joined or got its certificate.
+    /// Returns the first bearer that no lease uses. Fails with `Changing` if a valid lease outside
+    /// `replaced_leases` has one of them, which means that the device has already joined or got its
+    /// certificate.
     pub(super) fn unused_bearer<'b>(
         &self,
         bearers: &'b [Zeroizing<String>],
-        leaving: &[Lease<NameLease>],
+        replaced_leases: &[Lease<NameLease>],
     ) -> Result<&'b Zeroizing<String>, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let mut free = None;
         for bearer in bearers {
             let id = LeaseId(keyring.lease_id(bearer.as_bytes()));
-            let leaves = leaving.iter().any(|named| named.id == id);
+            let leaves = replaced_leases.iter().any(|name_lease| name_lease.id == id);
             match view.lease(id, view.time_ms())? {
                 Some(lease) if lease.is_living && !leaves => return Err(OperationError::Changing),
                 Some(_) => {}
@@ -206,8 +212,10 @@ impl Devices {
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<Lease<NameLease>>, OperationError> {
-        let (root, by) = (NamespacePath::root(), LeaseSelector::Handle(name));
-        self.leases.find::<NameLease>(&root, by, now_ms, deadline).await
+        let (root, selector) = (NamespacePath::root(), LeaseSelector::Handle(name));
+        self.leases
+            .find::<NameLease>(&root, selector, now_ms, deadline)
+            .await
     }
 
     /// Whether the device with this name still exists and can authenticate.
@@ -217,13 +225,13 @@ impl Devices {
     /// as a new device.
     async fn still_owns_name(
         &self,
-        named: &Lease<NameLease>,
+        name_lease: &Lease<NameLease>,
         now_ms: u64,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
         let (registry, root) = (self.operations.registry(), NamespacePath::root());
-        let seen = registry.lookup::<Device>(&root, &named.content.device, deadline);
-        let Some(device) = seen.await?.record else {
+        let lookup = registry.lookup::<Device>(&root, &name_lease.content.device, deadline);
+        let Some(device) = lookup.await?.record else {
             return Ok(false);
         };
         if device.approval == Approval::Withdrawn {
@@ -251,7 +259,9 @@ impl Devices {
     fn lease_of_name(&self, name: &str, now_ms: u64) -> Result<Option<LeaseId>, OperationError> {
         let (keyring, view) = (self.sealer.keyring()?, self.cluster.view());
         let store = keyring.lease_store(NameLease::KIND, &NamespacePath::root());
-        let found = view.lease_by_handle(store, keyring.lease_handle(store, name), now_ms)?;
-        Ok(found.filter(|found| found.is_living).map(|found| found.lease))
+        let lease_view = view.lease_by_handle(store, keyring.lease_handle(store, name), now_ms)?;
+        Ok(lease_view
+            .filter(|lease_view| lease_view.is_living)
+            .map(|lease_view| lease_view.lease))
     }
 }

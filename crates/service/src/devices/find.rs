@@ -51,13 +51,15 @@ impl Devices {
         id: &str,
         deadline: Instant,
     ) -> Result<KnownDevice, OperationError> {
-        let what = format!("device {id}");
-        self.operations.look_at_records(caller, &what, deadline).await?;
+        let subject = format!("device {id}");
+        self.operations
+            .look_at_records(caller, &subject, deadline)
+            .await?;
         let registry = self.operations.registry();
-        let seen = registry
+        let lookup = registry
             .lookup::<Device>(&NamespacePath::root(), id, deadline)
             .await?;
-        let device = seen.record.ok_or(OperationError::NotFound)?;
+        let device = lookup.record.ok_or(OperationError::NotFound)?;
         let view = self.cluster.view();
         if device.has_expired(&view, view.time_ms())? {
             return Err(OperationError::NotFound);
@@ -77,12 +79,17 @@ impl Devices {
             return Ok(id_or_name.to_owned());
         }
         let name = Device::normalize_name(id_or_name).ok_or(OperationError::NotFound)?;
-        let what = format!("{} {name}", NameLease::KIND);
-        self.operations.look_at_records(caller, &what, deadline).await?;
-        let (root, by) = (NamespacePath::root(), LeaseSelector::Handle(&name));
-        let named = self.leases.find::<NameLease>(&root, by, 0, deadline).await?;
-        let named = named.ok_or(OperationError::NotFound)?;
-        Ok(named.content.device.clone())
+        let subject = format!("{} {name}", NameLease::KIND);
+        self.operations
+            .look_at_records(caller, &subject, deadline)
+            .await?;
+        let (root, selector) = (NamespacePath::root(), LeaseSelector::Handle(&name));
+        let name_lease = self
+            .leases
+            .find::<NameLease>(&root, selector, 0, deadline)
+            .await?;
+        let name_lease = name_lease.ok_or(OperationError::NotFound)?;
+        Ok(name_lease.content.device.clone())
     }
 
     /// Audits a device listing and waits until this node's state is current. Requires `operate`. Concurrent
@@ -103,18 +110,18 @@ impl Devices {
         &self,
         after: Option<&str>,
         limit: usize,
-        is_wanted: impl Fn(&str, &Device) -> bool + Send + Sync,
+        is_match: impl Fn(&str, &Device) -> bool + Send + Sync,
         deadline: Instant,
     ) -> Result<DevicePage, OperationError> {
         let cluster = &self.cluster;
         let is_picked = |id: &str, device: &Device| {
-            let is_there = || {
+            let is_unexpired = || {
                 let view = cluster.view();
                 let has_ended = device.has_expired(&view, view.time_ms());
                 // If the expiry cannot be read, list the device.
                 !has_ended.unwrap_or(false)
             };
-            is_wanted(id, device) && is_there()
+            is_match(id, device) && is_unexpired()
         };
         self.scan_page(after, limit, is_picked, deadline).await
     }
@@ -131,14 +138,14 @@ impl Devices {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
         let (mut devices, mut after) = (Vec::new(), after.map(str::to_owned));
         loop {
-            let some = self
+            let page = self
                 .leases
                 .list_page::<NameLease>(&root, after.as_deref(), READ_PAGE_SIZE, deadline);
-            let (named, has_more) = some.await?;
-            for named in &named {
-                let id = &named.content.device;
-                let seen = registry.lookup::<Device>(&root, id, deadline).await?;
-                let Some(device) = seen.record.filter(|device| is_picked(id, device)) else {
+            let (name_leases, has_more) = page.await?;
+            for name_lease in &name_leases {
+                let id = &name_lease.content.device;
+                let lookup = registry.lookup::<Device>(&root, id, deadline).await?;
+                let Some(device) = lookup.record.filter(|device| is_picked(id, device)) else {
                     continue;
                 };
                 if devices.len() == limit {
@@ -151,23 +158,23 @@ impl Devices {
             if !has_more {
                 return Ok(DevicePage { devices, has_more });
             }
-            after = named.last().map(|named| named.handle.to_string());
+            after = name_leases.last().map(|name_lease| name_lease.handle.to_string());
         }
     }
 
     /// Whether another device may join. Concurrent joins can exceed the limit slightly.
     pub(super) async fn has_capacity(&self, deadline: Instant) -> Result<bool, OperationError> {
-        let most = self.settings.most;
-        if self.counted.cached(most).is_none() {
+        let limit = self.settings.most;
+        if self.counted.cached(limit).is_none() {
             // One task counts, and the others wait for its result.
-            let turn = timeout_at(deadline, self.counted.counting.lock()).await;
-            let _turn = turn.map_err(|_| OperationError::Overloaded)?;
-            if self.counted.cached(most).is_none() {
+            let guard = timeout_at(deadline, self.counted.counting.lock()).await;
+            let _guard = guard.map_err(|_| OperationError::Overloaded)?;
+            if self.counted.cached(limit).is_none() {
                 self.counted
-                    .set(self.leases.count::<NameLease>(most, deadline).await?);
+                    .set(self.leases.count::<NameLease>(limit, deadline).await?);
             }
         }
-        Ok(self.counted.cached(most).is_none_or(|devices| devices < most))
+        Ok(self.counted.cached(limit).is_none_or(|devices| devices < limit))
     }
 
     #[doc(hidden)]
@@ -176,10 +183,10 @@ impl Devices {
         &self,
         after: Option<&str>,
         limit: usize,
-        is_wanted: impl Fn(&str, &Device) -> bool + Send + Sync,
+        is_match: impl Fn(&str, &Device) -> bool + Send + Sync,
         deadline: Instant,
     ) -> Result<DevicePage, OperationError> {
-        self.list_page(after, limit, is_wanted, deadline).await
+        self.list_page(after, limit, is_match, deadline).await
     }
 }
 
@@ -188,15 +195,15 @@ impl DeviceCount {
     const TTL: Duration = Duration::from_secs(300);
     const TTL_WHEN_FULL: Duration = Duration::from_secs(2);
 
-    fn cached(&self, most: usize) -> Option<usize> {
-        let (at, devices) = (*self.devices.lock().unwrap_or_else(PoisonError::into_inner))?;
-        let is_nearly_full = devices >= most - most / 16;
-        let believed = if is_nearly_full {
+    fn cached(&self, limit: usize) -> Option<usize> {
+        let (count_time, devices) = (*self.devices.lock().unwrap_or_else(PoisonError::into_inner))?;
+        let is_nearly_full = devices >= limit - limit / 16;
+        let ttl = if is_nearly_full {
             Self::TTL_WHEN_FULL
         } else {
             Self::TTL
         };
-        (at.elapsed() < believed).then_some(devices)
+        (count_time.elapsed() < ttl).then_some(devices)
     }
 
     fn set(&self, devices: usize) {

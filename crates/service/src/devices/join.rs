@@ -62,61 +62,62 @@ impl Devices {
     pub async fn join(
         &self,
         caller: &Caller,
-        joining: JoinRequest<'_>,
+        request: JoinRequest<'_>,
         deadline: Instant,
     ) -> Result<JoinOutcome, JoinError> {
-        let name = checked_name(&joining)?;
-        let bearers = NameLease::bearers(joining.key, joining.public_key.der());
+        let name = checked_name(&request)?;
+        let bearers = NameLease::bearers(request.key, request.public_key.der());
         for _ in 0..MAX_ATTEMPTS {
-            let key = self.confirmed_auth_key(caller, joining.key, deadline).await?;
-            let former = self.find_name_lease(&bearers, deadline).await?;
-            if let Some(former) = &former
-                && let Some(joined) = self
-                    .repeat_join(caller, former, joining.public_key, deadline)
+            let key = self.confirmed_auth_key(caller, request.key, deadline).await?;
+            let previous_lease = self.find_name_lease(&bearers, deadline).await?;
+            if let Some(previous_lease) = &previous_lease
+                && let Some(outcome) = self
+                    .repeat_join(caller, previous_lease, request.public_key, deadline)
                     .await?
             {
-                return Ok(joined);
+                return Ok(outcome);
             }
-            let (key, enrols) = match key {
-                AuthKey::Living(key, enrols) => (key, enrols),
+            let (key, capabilities) = match key {
+                AuthKey::Living(key, capabilities) => (key, capabilities),
                 AuthKey::Past { key_id, why } => {
-                    let (why, refused) = match why {
+                    let (reason, error) = match why {
                         KeyEndReason::Used => ("it was used", JoinError::Used),
                         KeyEndReason::Expired => ("it has expired", JoinError::Key),
                         KeyEndReason::Deleted => ("it was deleted", JoinError::Key),
                     };
-                    self.audit_rejection(caller, &name, &key_id, why, deadline).await;
-                    return Err(refused);
+                    self.audit_rejection(caller, &name, &key_id, reason, deadline)
+                        .await;
+                    return Err(error);
                 }
             };
             if !self.has_capacity(deadline).await? {
-                let why = "there are as many devices as may be";
-                self.audit_rejection(caller, &name, &key.handle, why, deadline)
+                let reason = "there are as many devices as may be";
+                self.audit_rejection(caller, &name, &key.handle, reason, deadline)
                     .await;
                 return Err(JoinError::Full);
             }
-            let admitted = self.admit(
+            let admission = self.admit(
                 caller,
-                (&joining, &name, &bearers),
-                (&key, &enrols),
-                former,
+                (&request, &name, &bearers),
+                (&key, &capabilities),
+                previous_lease,
                 deadline,
             );
-            match admitted.await {
+            match admission.await {
                 // A concurrent join took the key or the name, or the key is no longer valid.
                 Err(OperationError::Changing | OperationError::NotFound) => {}
-                Err(refused) => {
-                    let why = match &refused {
+                Err(error) => {
+                    let reason = match &error {
                         OperationError::Invalid(reason) => reason,
                         OperationError::AlreadyExists => "a device has the same name",
                         OperationError::Denied => "the device of the same name is not approved any more",
-                        _ => return Err(refused.into()),
+                        _ => return Err(error.into()),
                     };
-                    self.audit_rejection(caller, &name, &key.handle, why, deadline)
+                    self.audit_rejection(caller, &name, &key.handle, reason, deadline)
                         .await;
-                    return Err(refused.into());
+                    return Err(error.into());
                 }
-                Ok(joined) => return Ok(joined),
+                Ok(outcome) => return Ok(outcome),
             }
         }
         Err(OperationError::Overloaded.into())
@@ -131,34 +132,34 @@ impl Devices {
     ) -> Result<AuthKey, JoinError> {
         let (key, from) = (key.as_bytes(), caller.remote.ip());
         // For a key that is not valid locally, the lookup takes its own barrier, within a limit per source address.
-        let mut found = self.leases.auth_key(key, from, deadline).await?;
-        if matches!(found, Some(AuthKey::Living(..))) {
+        let mut auth_key = self.leases.auth_key(key, from, deadline).await?;
+        if matches!(auth_key, Some(AuthKey::Living(..))) {
             let barrier = self.cluster.read_barrier(deadline).await;
             barrier.map_err(OperationError::from)?;
-            found = self.leases.auth_key(key, from, deadline).await?;
+            auth_key = self.leases.auth_key(key, from, deadline).await?;
         }
-        found.ok_or(JoinError::Key)
+        auth_key.ok_or(JoinError::Key)
     }
 
     /// Handles a repeated join. `None`: the device or its certificate has expired, so it must enroll again.
     async fn repeat_join(
         &self,
         caller: &Caller,
-        former: &Lease<NameLease>,
+        previous_lease: &Lease<NameLease>,
         public_key: &CsrPublicKey,
         deadline: Instant,
     ) -> Result<Option<JoinOutcome>, OperationError> {
-        let id = &former.content.device;
+        let id = &previous_lease.content.device;
         // Another node may just have approved it.
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let (registry, root) = (self.operations.registry(), NamespacePath::root());
-        let seen = registry.lookup::<Device>(&root, id, deadline).await?;
-        let Some(device) = seen.record else {
+        let lookup = registry.lookup::<Device>(&root, id, deadline).await?;
+        let Some(device) = lookup.record else {
             return Ok(None);
         };
         if device.approval == Approval::Withdrawn {
-            let (name, why) = (&device.name, format!("device {id} is not approved any more"));
-            self.audit_rejection(caller, name, &device.key, &why, deadline)
+            let (name, reason) = (&device.name, format!("device {id} is not approved any more"));
+            self.audit_rejection(caller, name, &device.key, &reason, deadline)
                 .await;
             return Err(OperationError::Denied);
         }
@@ -191,18 +192,29 @@ impl Devices {
     ) -> Result<Option<Lease<NameLease>>, OperationError> {
         let root = NamespacePath::root();
         for bearer in bearers {
-            let by = LeaseSelector::Bearer(bearer.as_bytes());
-            if let Some(named) = self.leases.find::<NameLease>(&root, by, 0, deadline).await? {
-                return Ok(Some(named));
+            let selector = LeaseSelector::Bearer(bearer.as_bytes());
+            if let Some(name_lease) = self
+                .leases
+                .find::<NameLease>(&root, selector, 0, deadline)
+                .await?
+            {
+                return Ok(Some(name_lease));
             }
         }
         Ok(None)
     }
 
     /// Audits a rejected join with a known key.
-    async fn audit_rejection(&self, caller: &Caller, name: &str, key_id: &str, why: &str, deadline: Instant) {
-        let what = format!("{name} joining with {} {key_id}: {why}", ApiKey::KIND);
-        let subject = Subject::Other(&what);
+    async fn audit_rejection(
+        &self,
+        caller: &Caller,
+        name: &str,
+        key_id: &str,
+        reason: &str,
+        deadline: Instant,
+    ) {
+        let description = format!("{name} joining with {} {key_id}: {reason}", ApiKey::KIND);
+        let subject = Subject::Other(&description);
         self.operations
             .deny(caller, Action::Login, subject, deadline)
             .await;
@@ -218,14 +230,14 @@ impl Devices {
     }
 }
 
-fn checked_name(joining: &JoinRequest<'_>) -> Result<String, OperationError> {
+fn checked_name(request: &JoinRequest<'_>) -> Result<String, OperationError> {
     let invalid = |reason: &str| OperationError::Invalid(reason.to_owned());
-    if !Device::is_valid_kind(joining.kind) {
+    if !Device::is_valid_kind(request.kind) {
         return Err(invalid(
             "kind: at most 32 letters, digits, spaces, dots, hyphens and underscores",
         ));
     }
-    Device::normalize_name(joining.name).ok_or_else(|| {
+    Device::normalize_name(request.name).ok_or_else(|| {
         invalid(
             "name: must be a host name of letters, digits, hyphens and underscores, with dots between its \
              parts",

@@ -93,7 +93,7 @@ impl Devices {
         sealer: Arc<Sealer>,
         operations: Arc<Operations>,
         leases: Arc<Leases>,
-        authority: DeviceCa,
+        ca: DeviceCa,
         settings: DeviceSettings,
     ) -> Self {
         Self {
@@ -101,7 +101,7 @@ impl Devices {
             sealer,
             operations,
             leases,
-            authority,
+            authority: ca,
             settings,
             contacts: ActiveDevices::default(),
             counted: DeviceCount::default(),

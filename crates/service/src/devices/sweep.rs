@@ -72,7 +72,7 @@ impl Devices {
     pub async fn remove_ended(&self, caller: &Caller) -> Result<usize, OperationError> {
         let deadline = || Instant::now() + COMMAND_TIMEOUT;
         let now_ms = self.cluster.read_barrier(deadline()).await?.now_ms();
-        let (mut after, mut removed) = (None::<String>, 0);
+        let (mut after, mut removed_count) = (None::<String>, 0);
         loop {
             let has_ended = |device: &Device| device.has_expired(&self.cluster.view(), now_ms);
             let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
@@ -80,13 +80,13 @@ impl Devices {
             let page = page.await?;
             // Check again: a device may have been approved just in time.
             let is_to_go = |device: &Device| Ok(has_ended(device)?);
-            removed += self
+            removed_count += self
                 .delete_batch(caller, &page.devices, is_to_go, deadline())
                 .await?;
             if !page.has_more {
-                return Ok(removed);
+                return Ok(removed_count);
             }
-            after = page.devices.last().map(|known| known.device.name.clone());
+            after = page.devices.last().map(|last| last.device.name.clone());
             sleep(BATCH_PAUSE).await;
         }
     }

@@ -11,8 +11,8 @@ impl Devices {
     /// Returns the device if it is authorized.
     pub async fn own(&self, id: &str, deadline: Instant) -> Result<Option<Arc<Device>>, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let standing = self.find_authorized(id, deadline).await?;
-        Ok(standing.map(|standing| standing.device))
+        let authorized_device = self.find_authorized(id, deadline).await?;
+        Ok(authorized_device.map(|authorized_device| authorized_device.device))
     }
 
     /// Whether the device exists but its approval is pending or withdrawn.
@@ -22,9 +22,9 @@ impl Devices {
         }
         self.cluster.read_barrier(deadline).await?;
         let registry = self.operations.registry();
-        let seen = registry
+        let lookup = registry
             .lookup::<Device>(&NamespacePath::root(), id, deadline)
             .await?;
-        Ok(seen.record.is_some_and(|device| !device.is_authorized()))
+        Ok(lookup.record.is_some_and(|device| !device.is_authorized()))
     }
 }

@@ -35,42 +35,39 @@ impl Leases {
         change: impl Fn(Option<&T>) -> (LeaseUpdate<T>, A) + Send + Sync,
         deadline: Instant,
     ) -> Result<A, OperationError> {
-        let about = audit_subject::<T>(handle);
+        let subject = audit_subject::<T>(handle);
         for _ in 0..MAX_ATTEMPTS {
             let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
             let keyring = self.sealer.keyring_by(deadline).await?;
             let store = keyring.lease_store(T::KIND, namespace);
             let view = self.cluster.view();
             let now_ms = now_ms.max(view.time_ms());
-            let found = view.lease_by_handle(store, keyring.lease_handle(store, handle), now_ms)?;
-            let found = found.filter(|found| found.is_living);
-            let present = match &found {
-                Some(found) => Some(
-                    self.decrypt::<T>(&keyring, found, now_ms, deadline)
+            let lease_view = view.lease_by_handle(store, keyring.lease_handle(store, handle), now_ms)?;
+            let lease_view = lease_view.filter(|lease_view| lease_view.is_living);
+            let stored_content = match &lease_view {
+                Some(lease_view) => Some(
+                    self.decrypt::<T>(&keyring, lease_view, now_ms, deadline)
                         .await?
                         .content,
                 ),
                 None => None,
             };
-            let lease = match &found {
-                Some(found) => found.lease,
+            let lease = match &lease_view {
+                Some(lease_view) => lease_view.lease,
                 None if !T::IS_AUDITED && self.cluster.state_machine_version() >= CHECKED_RETENTION => {
                     LeaseId::unaudited(random_bytes())
                 }
                 None => LeaseId(random_bytes()),
             };
-            let (amended, answer) = change(present.as_deref());
-            let refilling = |content: &T| {
-                let found = found.as_ref()?;
-                Some(content::replace_operation(&keyring, found, handle, content))
+            let (update, output) = change(stored_content.as_deref());
+            let refill = |content: &T| {
+                let lease_view = lease_view.as_ref()?;
+                Some(content::replace_operation(&keyring, lease_view, handle, content))
             };
-            let steps = match (amended, &found, &present) {
+            let steps = match (update, &lease_view, &stored_content) {
                 (LeaseUpdate::Says { content, lifetime_ms }, Some(_), _) => {
-                    let renewing = Operation::Renew { lease, lifetime_ms };
-                    vec![
-                        (Action::Refill, refilling(&content)),
-                        (Action::Renew, Some(renewing)),
-                    ]
+                    let renewal = Operation::Renew { lease, lifetime_ms };
+                    vec![(Action::Refill, refill(&content)), (Action::Renew, Some(renewal))]
                 }
                 (LeaseUpdate::Says { content, lifetime_ms }, None, _) => {
                     let new = NewLease {
@@ -84,23 +81,23 @@ impl Leases {
                         handle: handle.to_owned().into(),
                         ..LeaseIdentifiers::random("")
                     };
-                    let (_, granting) = self.grant_operation_with_id(&keyring, store, lease, &names, &new);
-                    vec![(Action::Grant, Some(granting))]
+                    let (_, grant) = self.grant_operation_with_id(&keyring, store, lease, &names, &new);
+                    vec![(Action::Grant, Some(grant))]
                 }
                 // The refill checks the revision, so content written since the read is not revoked.
-                (LeaseUpdate::Ends, Some(_), Some(present)) => {
-                    let revoking = Operation::Revoke {
+                (LeaseUpdate::Ends, Some(_), Some(stored_content)) => {
+                    let revocation = Operation::Revoke {
                         lease,
                         release: false,
                     };
                     vec![
-                        (Action::Refill, refilling(present)),
-                        (Action::Revoke, Some(revoking)),
+                        (Action::Refill, refill(stored_content)),
+                        (Action::Revoke, Some(revocation)),
                     ]
                 }
-                _ => return Ok(answer),
+                _ => return Ok(output),
             };
-            let call = self.begin_call(caller, steps[0].0, &about, deadline).await?;
+            let call = self.begin_call(caller, steps[0].0, &subject, deadline).await?;
             let step = |action, operation| match lease.is_unaudited() {
                 true => Step {
                     preconditions: Vec::new(),
@@ -111,17 +108,17 @@ impl Leases {
             };
             let steps = steps.into_iter();
             let steps = steps.filter_map(|(action, operation)| Some(step(action, operation?)));
-            let refusal = match call.propose_steps(steps.collect()).await?.outcome {
-                Outcome::Done(_) => return Ok(answer),
+            let rejection = match call.propose_steps(steps.collect()).await?.outcome {
+                Outcome::Done(_) => return Ok(output),
                 Outcome::Refused { refusal, .. } => refusal,
             };
-            match refusal {
+            match rejection {
                 // A concurrent request changed, created or revoked the lease.
                 StepRejection::Changed
                 | StepRejection::AlreadyExists
                 | StepRejection::LeaseEnded { .. }
                 | StepRejection::NotFound => {}
-                refusal => return Err(refusal.into()),
+                rejection => return Err(rejection.into()),
             }
         }
         Err(OperationError::Overloaded)

@@ -140,11 +140,11 @@ impl KeyPermissions {
     pub fn may_open_secrets(&self) -> bool {
         match self {
             Self::Project(_) => true,
-            Self::Machines(enrols) => !enrols.tags.is_empty(),
+            Self::Machines(capabilities) => !capabilities.tags.is_empty(),
             Self::Tailnet(rights) | Self::Client(OauthClient { rights, .. }) => {
-                let opening = [Scope::Secrets, Scope::AuthKeys, Scope::OauthKeys, Scope::Devices];
-                let mut opening = opening.into_iter();
-                opening.any(|scope| rights.scopes.allow(scope, Access::Write))
+                let secret_scopes = [Scope::Secrets, Scope::AuthKeys, Scope::OauthKeys, Scope::Devices];
+                let mut secret_scopes = secret_scopes.into_iter();
+                secret_scopes.any(|scope| rights.scopes.allow(scope, Access::Write))
             }
         }
     }

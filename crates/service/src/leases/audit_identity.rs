@@ -17,19 +17,19 @@ impl IssuingRole {
         alias: Option<&str>,
         metadata: Option<&BTreeMap<String, String>>,
     ) -> AuditIdentity {
-        let is = |engine: Engine| self.method == engine.name();
+        let is_method = |engine: Engine| self.method == engine.name();
         let mut identity = AuditIdentity::of_method(&self.method);
         identity.auth_accessor = Some(self.accessor.clone());
-        if is(Engine::Userpass) {
+        if is_method(Engine::Userpass) {
             identity.user = Some(self.name.clone());
             return identity;
         }
         identity.role = Some(self.name.clone());
-        if is(Engine::Kubernetes) {
+        if is_method(Engine::Kubernetes) {
             let field = |key: &str| metadata?.get(key);
             let account = field("service_account_namespace").zip(field("service_account_name"));
             identity.user = account.map(|(namespace, name)| format!("{namespace}/{name}"));
-        } else if is(Engine::Jwt) || is(Engine::Oidc) || is(Engine::Cert) {
+        } else if is_method(Engine::Jwt) || is_method(Engine::Oidc) || is_method(Engine::Cert) {
             identity.user = alias.map(ToOwned::to_owned);
         }
         identity
@@ -40,8 +40,8 @@ impl Token {
     /// The identity of a token that `creator` creates without a login. It has no entity yet.
     pub fn child_identity(creator: &Caller, role: Option<&IssuingRole>) -> AuditIdentity {
         let mut identity = Self::identity_without_login(role);
-        let (own, principal) = (creator.identity.as_deref(), creator.principal.as_str());
-        identity.created_by = Some(AuditIdentity::as_creator(own, principal));
+        let (creator_identity, principal) = (creator.identity.as_deref(), creator.principal.as_str());
+        identity.created_by = Some(AuditIdentity::as_creator(creator_identity, principal));
         identity
     }
 
@@ -80,8 +80,8 @@ impl Token {
 impl Lease<Token> {
     /// Who is behind this token, for [`Caller::identity`].
     pub fn audit_identity(&self) -> Arc<AuditIdentity> {
-        let stored = self.content.identity.clone();
-        stored.unwrap_or_else(|| Arc::new(self.content.derived_identity()))
+        let identity = self.content.identity.clone();
+        identity.unwrap_or_else(|| Arc::new(self.content.derived_identity()))
     }
 }
 
@@ -89,7 +89,7 @@ impl ApiKey {
     /// Who is behind this key, for [`Caller::identity`].
     pub fn audit_identity(&self) -> Arc<AuditIdentity> {
         let tags = match &self.allows {
-            KeyPermissions::Tailnet(rights) => &rights.tags,
+            KeyPermissions::Tailnet(permissions) => &permissions.tags,
             KeyPermissions::Client(client) => &client.rights.tags,
             _ => &Tags::default(),
         };
@@ -110,8 +110,8 @@ pub(super) fn key_identity(description: &str, owner: Option<&str>, tags: &Tags) 
 /// caller's audit entries name that principal.
 pub(crate) fn issuing(caller: &Caller, content: &impl LeaseContent, names: &LeaseIdentifiers) -> Caller {
     let mut issuer = caller.clone();
-    if let Some(issued) = content.principal(&names.handle) {
-        Arc::make_mut(issuer.identity.get_or_insert_default()).issued = Some(issued);
+    if let Some(principal) = content.principal(&names.handle) {
+        Arc::make_mut(issuer.identity.get_or_insert_default()).issued = Some(principal);
     }
     issuer
 }

@@ -34,14 +34,17 @@ impl BarrierLimiter {
     pub(crate) fn acquire(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
         let source = source_of(address);
         let mut counts = self.counts();
-        let of_source = counts.by_source.get(&source).copied().unwrap_or(0);
-        if counts.all >= Self::TOTAL_MAX || of_source >= Self::PER_SOURCE_MAX {
+        let source_count = counts.by_source.get(&source).copied().unwrap_or(0);
+        if counts.all >= Self::TOTAL_MAX || source_count >= Self::PER_SOURCE_MAX {
             return None;
         }
         counts.all += 1;
-        counts.by_source.insert(source, of_source + 1);
-        let waiting = self;
-        Some(WaitSlot { waiting, source })
+        counts.by_source.insert(source, source_count + 1);
+        let limiter = self;
+        Some(WaitSlot {
+            waiting: limiter,
+            source,
+        })
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -53,10 +56,10 @@ impl Drop for WaitSlot<'_> {
     fn drop(&mut self) {
         let mut counts = self.waiting.counts();
         counts.all -= 1;
-        if let Entry::Occupied(mut of_source) = counts.by_source.entry(self.source) {
-            *of_source.get_mut() -= 1;
-            if *of_source.get() == 0 {
-                of_source.remove();
+        if let Entry::Occupied(mut source_count) = counts.by_source.entry(self.source) {
+            *source_count.get_mut() -= 1;
+            if *source_count.get() == 0 {
+                source_count.remove();
             }
         }
     }

@@ -132,10 +132,10 @@ impl Leases {
         deadline: Instant,
     ) -> Result<Option<Lease<BrowserSession>>, OperationError> {
         let root = NamespacePath::root();
-        let found = self
+        let session = self
             .presented::<BrowserSession>(&root, bearer, from, deadline)
             .await?;
-        Ok(found.filter(|session| session.content.cluster_id == self.cluster_id()))
+        Ok(session.filter(|session| session.content.cluster_id == self.cluster_id()))
     }
 
     fn cluster_id(&self) -> Option<String> {

@@ -38,11 +38,11 @@ impl LeaseCache {
         if !T::IS_REMEMBERED {
             return None;
         }
-        let place = self
+        let slot = self
             .slot(view.lease)
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        let lately = place.as_ref().filter(|lately| lately.matches(view))?;
+        let lately = slot.as_ref().filter(|lately| lately.matches(view))?;
         let content = Arc::clone(&lately.content).downcast().ok()?;
         Some((lately.handle.clone(), content))
     }
@@ -67,11 +67,11 @@ impl LeaseCache {
             content: content.clone(),
             derived: None,
         };
-        let mut place = self
+        let mut slot = self
             .slot(view.lease)
             .lock()
             .unwrap_or_else(PoisonError::into_inner);
-        *place = Some(lately);
+        *slot = Some(lately);
     }
 
     /// The value that is attached to this lease's content. If there is none, attaches the result of `derive`,
@@ -84,18 +84,22 @@ impl LeaseCache {
         let Some(entry) = slot.as_mut().filter(has_same_content) else {
             return Arc::new(derive());
         };
-        if let Some(derived) = entry.derived.clone().and_then(|any| any.downcast::<D>().ok()) {
-            return derived;
+        if let Some(derived_value) = entry
+            .derived
+            .clone()
+            .and_then(|erased_value| erased_value.downcast::<D>().ok())
+        {
+            return derived_value;
         }
-        let derived = Arc::new(derive());
-        entry.derived = Some(derived.clone());
-        derived
+        let derived_value = Arc::new(derive());
+        entry.derived = Some(derived_value.clone());
+        derived_value
     }
 
     /// Clears the cache.
     pub fn clear(&self) {
-        for place in &self.0 {
-            *place.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        for slot in &self.0 {
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
     }
 
@@ -254,6 +258,6 @@ mod tests {
     fn leases_with_secret_values_are_not_cached() {
         let opened = LeaseCache::default();
         opened.insert(&view(1, 1), UNENCRYPTED, &("h".into(), Arc::new(Value(5))));
-        assert!(opened.0.iter().all(|place| place.lock().unwrap().is_none()));
+        assert!(opened.0.iter().all(|slot| slot.lock().unwrap().is_none()));
     }
 }

@@ -45,41 +45,41 @@ impl ClientShares {
     /// A client's share is the limit divided by this.
     const SHARE_DIVISOR: usize = 10;
 
-    /// Takes one token from a client's share of `most`. The share resets after `period`.
-    pub(super) fn take(&self, client: &str, most: usize, period: Duration) -> Result<(), OperationError> {
-        self.take_at(client, most, period, Instant::now())
+    /// Takes one token from a client's share of `limit`. The share resets after `period`.
+    pub(super) fn take(&self, client: &str, limit: usize, period: Duration) -> Result<(), OperationError> {
+        self.take_at(client, limit, period, Instant::now())
     }
 
     fn take_at(
         &self,
         client: &str,
-        most: usize,
+        limit: usize,
         period: Duration,
         now: Instant,
     ) -> Result<(), OperationError> {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        shares.make_room(client, |taken| now >= taken.since + period);
+        shares.make_room(client, |usage| now >= usage.since + period);
         let new = || ShareUsage {
             tokens: 0,
             since: now,
         };
-        let taken = shares.get_or_grow(client, new);
-        if now >= taken.since + period {
-            *taken = new();
+        let usage = shares.get_or_grow(client, new);
+        if now >= usage.since + period {
+            *usage = new();
         }
-        if taken.tokens >= (most / Self::SHARE_DIVISOR).max(1) {
-            let retry_after = taken.since + period - now;
+        if usage.tokens >= (limit / Self::SHARE_DIVISOR).max(1) {
+            let retry_after = usage.since + period - now;
             return Err(OperationError::RateLimited { retry_after });
         }
-        taken.tokens += 1;
+        usage.tokens += 1;
         Ok(())
     }
 
     /// Returns a token that was taken but not created.
     pub(super) fn refund(&self, client: &str) {
         let mut shares = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(taken) = shares.get_mut(client) {
-            taken.tokens = taken.tokens.saturating_sub(1);
+        if let Some(usage) = shares.get_mut(client) {
+            usage.tokens = usage.tokens.saturating_sub(1);
         }
     }
 }
@@ -92,10 +92,13 @@ impl CapacityLimiter {
 
     /// Takes one lease from the allowance. False: a new count is needed.
     fn take(&self, now: Instant) -> bool {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
-        match left.as_mut().filter(|left| now < left.until && left.may_make > 0) {
-            Some(left) => {
-                left.may_make -= 1;
+        let mut allowance = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        match allowance
+            .as_mut()
+            .filter(|allowance| now < allowance.until && allowance.may_make > 0)
+        {
+            Some(allowance) => {
+                allowance.may_make -= 1;
                 true
             }
             None => false,
@@ -104,8 +107,8 @@ impl CapacityLimiter {
 
     /// Sets the allowance from the remaining capacity, less the lease that is being created.
     fn reset_allowance(&self, missing: usize, now: Instant) {
-        let mut left = self.left.lock().unwrap_or_else(PoisonError::into_inner);
-        *left = Some(Allowance {
+        let mut allowance = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        *allowance = Some(Allowance {
             may_make: (missing / Self::NODES).saturating_sub(1),
             until: now + Self::COUNT_TTL,
         });
@@ -130,63 +133,64 @@ impl Leases {
     /// The limit on traces, as a multiple of the limit on keys.
     const TRACES_PER_KEY: usize = 20;
 
-    /// Fails if `most` leases of this kind are valid. `what` names them in the error.
+    /// Fails if `limit` leases of this kind are valid. `plural_noun` names them in the error.
     pub(super) async fn check_capacity<T: LeaseContent>(
         &self,
-        room: &CapacityLimiter,
-        (most, what): (usize, &str),
+        limiter: &CapacityLimiter,
+        (limit, plural_noun): (usize, &str),
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        if room.take(Instant::now()) {
+        if limiter.take(Instant::now()) {
             return Ok(());
         }
-        let counting = timeout_at(deadline, room.counting.lock()).await;
-        let _counting = counting.map_err(|_| OperationError::Overloaded)?;
+        let guard = timeout_at(deadline, limiter.counting.lock()).await;
+        let _guard = guard.map_err(|_| OperationError::Overloaded)?;
         let now = Instant::now();
-        if room.take(now) {
+        if limiter.take(now) {
             return Ok(());
         }
-        let living = self.count::<T>(most, deadline).await?;
-        if living >= most {
+        let valid_count = self.count::<T>(limit, deadline).await?;
+        if valid_count >= limit {
             return Err(OperationError::PreconditionFailed(format!(
-                "there are {most} {what}, the most that limits.api_keys allows; raise the limit or reduce \
+                "there are {limit} {plural_noun}, the most that limits.api_keys allows; raise the limit or reduce \
                  their number"
             )));
         }
-        room.reset_allowance(most - living, now);
+        limiter.reset_allowance(limit - valid_count, now);
         Ok(())
     }
 
     /// [`Self::count_in`] for the root namespace.
     pub async fn count<T: LeaseContent>(
         &self,
-        most: usize,
+        limit: usize,
         deadline: Instant,
     ) -> Result<usize, OperationError> {
-        self.count_in::<T>(&NamespacePath::root(), most, deadline).await
+        self.count_in::<T>(&NamespacePath::root(), limit, deadline).await
     }
 
-    /// Counts the valid leases in a namespace without decrypting them. Stops after the page that reaches `most`.
+    /// Counts the valid leases in a namespace without decrypting them. Stops after the page that reaches
+    /// `limit`.
     pub async fn count_in<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
-        most: usize,
+        limit: usize,
         deadline: Instant,
     ) -> Result<usize, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let store = self.sealer.keyring()?.lease_store(T::KIND, namespace);
-        let (mut living, mut after) = (0, None);
-        while living < most {
-            let some = self
+        let (mut valid_count, mut after) = (0, None);
+        while valid_count < limit {
+            let page = self
                 .cluster
                 .view()
                 .leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
-            let Some(last) = some.last() else { break };
+            let Some(last) = page.last() else { break };
             after = Some(last.handle);
-            living += some.iter().filter(|lease| lease.is_living).count();
+            valid_count += page.iter().filter(|lease| lease.is_living).count();
             tokio::task::yield_now().await;
         }
-        Ok(living)
+        Ok(valid_count)
     }
 }
 
@@ -223,7 +227,7 @@ mod tests {
             let room = CapacityLimiter::default();
             assert!(!room.take(now), "nothing was counted yet");
             room.reset_allowance(missing, now);
-            let more = std::iter::repeat_with(|| room.take(now)).take_while(|taken| *taken);
+            let more = std::iter::repeat_with(|| room.take(now)).take_while(|is_allowed| *is_allowed);
             assert!(
                 (1 + more.count()) * CapacityLimiter::NODES <= missing.max(CapacityLimiter::NODES),
                 "{missing}"

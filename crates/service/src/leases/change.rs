@@ -71,18 +71,18 @@ impl<T> GrantedLease<T> {
         id: LeaseId,
         names: LeaseIdentifiers,
         new: NewLease<T>,
-        (made_ms, ends_ms): (u64, Option<u64>),
+        (created_ms, ends_ms): (u64, Option<u64>),
     ) -> Self {
         let lease = Lease {
             id,
             handle: names.handle.as_str().into(),
             parent: new.parent,
             depth: 0,
-            made_ms,
+            made_ms: created_ms,
             ends_ms,
-            last_ms: new.last_ms.map(|last_ms| made_ms.saturating_add(last_ms)),
+            last_ms: new.last_ms.map(|last_ms| created_ms.saturating_add(last_ms)),
             uses_left: new.uses,
-            seen_ms: made_ms,
+            seen_ms: created_ms,
             content: Arc::new(new.content),
         };
         Self {
@@ -123,21 +123,21 @@ impl Leases {
         new: NewLease<T>,
         deadline: Instant,
     ) -> Result<GrantedLease<T>, OperationError> {
-        let about = audit_subject::<T>(&names.handle);
+        let subject = audit_subject::<T>(&names.handle);
         let issuer = issuing(caller, &new.content, &names);
-        let call = self.begin_call(&issuer, action, &about, deadline).await?;
+        let call = self.begin_call(&issuer, action, &subject, deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
             let (id, grant) = self.granting(&call.keyring, namespace, &names, &new);
-            let answer = call.propose(grant).await?;
-            match single_step_result(answer.outcome)? {
+            let response = call.propose(grant).await?;
+            match single_step_result(response.outcome)? {
                 Ok(StepResult::Until { ends_ms }) => {
-                    return Ok(GrantedLease::new(id, names, new, (answer.time_ms, ends_ms)));
+                    return Ok(GrantedLease::new(id, names, new, (response.time_ms, ends_ms)));
                 }
                 Ok(_) => return Err(unexpected_response()),
                 Err(StepRejection::Changed) => {
                     self.cluster.read_barrier(deadline).await?;
                 }
-                Err(refusal) => return Err(refusal.into()),
+                Err(rejection) => return Err(rejection.into()),
             }
         }
         Err(OperationError::Overloaded)
@@ -228,17 +228,17 @@ impl Leases {
         lifetime_ms: u64,
         deadline: Instant,
     ) -> Result<Lease<T>, OperationError> {
-        let about = audit_subject::<T>(&lease.handle);
-        let call = self.begin_call(caller, Action::Renew, &about, deadline).await?;
-        let renewing = Operation::Renew {
+        let subject = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Renew, &subject, deadline).await?;
+        let renewal = Operation::Renew {
             lease: lease.id,
             lifetime_ms,
         };
-        let answer = call.propose(renewing).await?;
-        match single_step_result(answer.outcome)?? {
+        let response = call.propose(renewal).await?;
+        match single_step_result(response.outcome)?? {
             StepResult::Until { ends_ms } => Ok(Lease {
                 ends_ms,
-                seen_ms: answer.time_ms,
+                seen_ms: response.time_ms,
                 ..lease
             }),
             _ => Err(unexpected_response()),
@@ -255,11 +255,11 @@ impl Leases {
         new_content: T,
         deadline: Instant,
     ) -> Result<Lease<T>, OperationError> {
-        let about = audit_subject::<T>(&lease.handle);
-        let call = self.begin_call(caller, Action::Renew, &about, deadline).await?;
+        let subject = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Renew, &subject, deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
-            let stored = self.cluster.view().lease(lease.id, 0)?;
-            let stored = stored.ok_or(OperationError::NotFound)?;
+            let lease_view = self.cluster.view().lease(lease.id, 0)?;
+            let lease_view = lease_view.ok_or(OperationError::NotFound)?;
             let renewal = call.step(Operation::Renew {
                 lease: lease.id,
                 lifetime_ms,
@@ -267,18 +267,23 @@ impl Leases {
             // The renewal's audit entry covers both steps.
             let replacement = Step {
                 preconditions: Vec::new(),
-                operation: content::replace_operation(&call.keyring, &stored, &lease.handle, &new_content),
+                operation: content::replace_operation(
+                    &call.keyring,
+                    &lease_view,
+                    &lease.handle,
+                    &new_content,
+                ),
                 audit: None,
             };
-            let answer = call.propose_steps(vec![renewal, replacement]).await?;
-            match answer.outcome {
+            let response = call.propose_steps(vec![renewal, replacement]).await?;
+            match response.outcome {
                 Outcome::Done(results) => {
                     let Some(&StepResult::Until { ends_ms }) = results.first() else {
                         return Err(unexpected_response());
                     };
                     return Ok(Lease {
                         ends_ms,
-                        seen_ms: answer.time_ms,
+                        seen_ms: response.time_ms,
                         content: Arc::new(new_content),
                         ..lease
                     });
@@ -307,8 +312,10 @@ impl Leases {
         release: bool,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = audit_subject::<T>(&lease.handle);
-        let call = self.begin_call(caller, Action::Revoke, &about, deadline).await?;
+        let subject = audit_subject::<T>(&lease.handle);
+        let call = self
+            .begin_call(caller, Action::Revoke, &subject, deadline)
+            .await?;
         let lease = lease.id;
         call.execute(Operation::Revoke { lease, release }).await.map(drop)
     }
@@ -320,8 +327,8 @@ impl Leases {
         lease: &Lease<T>,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = audit_subject::<T>(&lease.handle);
-        let call = self.begin_call(caller, Action::Info, &about, deadline).await?;
+        let subject = audit_subject::<T>(&lease.handle);
+        let call = self.begin_call(caller, Action::Info, &subject, deadline).await?;
         call.audit_read(MetadataRead::Other).await
     }
 
@@ -331,8 +338,8 @@ impl Leases {
         caller: &Caller,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = format!("all {}s", T::KIND);
-        let call = self.begin_call(caller, Action::List, &about, deadline).await?;
+        let subject = format!("all {}s", T::KIND);
+        let call = self.begin_call(caller, Action::List, &subject, deadline).await?;
         call.audit_read(MetadataRead::Other).await
     }
 
@@ -340,10 +347,17 @@ impl Leases {
         &'a self,
         caller: &'a Caller,
         action: Action,
-        about: &'a str,
+        subject: &'a str,
         deadline: Instant,
     ) -> Result<Call<'a>, OperationError> {
-        Call::begin(&self.operations, caller, action, Subject::Other(about), deadline).await
+        Call::begin(
+            &self.operations,
+            caller,
+            action,
+            Subject::Other(subject),
+            deadline,
+        )
+        .await
     }
 }
 

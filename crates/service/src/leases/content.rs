@@ -54,33 +54,33 @@ pub(super) fn encrypt<T: LeaseContent>(
     clear: &UnencryptedFields,
     content: &T,
 ) -> Ciphertext {
-    let written = Envelope {
+    let envelope = Envelope {
         format: FORMAT,
         handle: handle.to_owned(),
         clear: clear.clone(),
         content,
     };
-    keyring.encrypt_lease(lease.0, store, &plaintext::json(&written))
+    keyring.encrypt_lease(lease.0, store, &plaintext::json(&envelope))
 }
 
-/// Builds the operation that replaces a lease's content, unless it has changed since `seen`.
+/// Builds the operation that replaces a lease's content, unless it has changed since `view`.
 pub(super) fn replace_operation<T: LeaseContent>(
     keyring: &Keyring,
-    seen: &LeaseView,
+    view: &LeaseView,
     handle: &str,
     content: &T,
 ) -> Operation {
     Operation::Refill {
-        lease: seen.lease,
+        lease: view.lease,
         content: encrypt(
             keyring,
-            seen.lease,
-            seen.store,
+            view.lease,
+            view.store,
             handle,
-            &UnencryptedFields::from_view(seen),
+            &UnencryptedFields::from_view(view),
             content,
         ),
-        at_revision: seen.revision,
+        at_revision: view.revision,
     }
 }
 
@@ -94,8 +94,8 @@ pub(super) fn parse<T: LeaseContent>(
     struct Format {
         format: u32,
     }
-    let written: Envelope<T> = match serde_json::from_slice(json) {
-        Ok(written) => written,
+    let envelope: Envelope<T> = match serde_json::from_slice(json) {
+        Ok(envelope) => envelope,
         Err(_) => {
             let format = serde_json::from_slice(json).map(|Format { format }| format);
             return Err(match format {
@@ -104,13 +104,14 @@ pub(super) fn parse<T: LeaseContent>(
             });
         }
     };
-    if written.format > FORMAT {
+    if envelope.format > FORMAT {
         return Err(ContentError::Later);
     }
-    if !written.clear.matches(view) || handle_key::<T>(keyring, view.store, &written.handle) != view.handle {
+    if !envelope.clear.matches(view) || handle_key::<T>(keyring, view.store, &envelope.handle) != view.handle
+    {
         return Err(ContentError::OtherInClear);
     }
-    Ok((written.handle, written.clear, written.content))
+    Ok((envelope.handle, envelope.clear, envelope.content))
 }
 
 impl UnencryptedFields {
@@ -128,7 +129,7 @@ impl UnencryptedFields {
     pub(super) fn matches(&self, view: &LeaseView) -> bool {
         let uses_fit = match (self.uses, view.uses_left) {
             (None, None) => true,
-            (Some(uses), Some(left)) => left <= uses,
+            (Some(uses), Some(remaining_uses)) => remaining_uses <= uses,
             _ => false,
         };
         let last_ms = self.last_ms.map(|last_ms| view.made_ms.saturating_add(last_ms));

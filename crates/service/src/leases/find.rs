@@ -43,8 +43,8 @@ impl Leases {
         from: IpAddr,
         deadline: Instant,
     ) -> Result<Option<Lease<T>>, OperationError> {
-        let found = self.presented_in(&[namespace], bearer, from, deadline).await?;
-        Ok(found.map(|(_, lease)| lease))
+        let indexed_lease = self.presented_in(&[namespace], bearer, from, deadline).await?;
+        Ok(indexed_lease.map(|(_, lease)| lease))
     }
 
     /// Like [`Self::presented`], for several namespaces. Also returns the index of the lease's namespace.
@@ -55,10 +55,10 @@ impl Leases {
         from: IpAddr,
         deadline: Instant,
     ) -> Result<Option<(usize, Lease<T>)>, OperationError> {
-        if let Some(found) = self.find_in(namespaces, bearer, 0, deadline).await? {
-            return Ok(Some(found));
+        if let Some(indexed_lease) = self.find_in(namespaces, bearer, 0, deadline).await? {
+            return Ok(Some(indexed_lease));
         }
-        let _place = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
+        let _slot = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         self.find_in(namespaces, bearer, now_ms, deadline).await
     }
@@ -67,11 +67,11 @@ impl Leases {
     pub async fn find_now<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
-        by: LeaseSelector<'_>,
+        selector: LeaseSelector<'_>,
         deadline: Instant,
     ) -> Result<Option<Lease<T>>, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        self.find(namespace, by, now_ms, deadline).await
+        self.find(namespace, selector, now_ms, deadline).await
     }
 
     /// The handles of at most `limit` valid leases after the handle `after`.
@@ -154,16 +154,16 @@ impl Leases {
         deadline: Instant,
     ) -> Result<bool, OperationError> {
         let lease = LeaseId(self.sealer.keyring_by(deadline).await?.lease_id(bearer));
-        let lives = |now_ms: u64| {
+        let is_valid_at = |now_ms: u64| {
             let view = self.cluster.view();
-            let found = view.lease(lease, now_ms.max(view.time_ms()))?;
-            Ok::<_, OperationError>(found.is_some_and(|found| found.is_living))
+            let lease_view = view.lease(lease, now_ms.max(view.time_ms()))?;
+            Ok::<_, OperationError>(lease_view.is_some_and(|lease_view| lease_view.is_living))
         };
-        if lives(0)? {
+        if is_valid_at(0)? {
             return Ok(true);
         }
-        let _place = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
-        lives(self.cluster.read_barrier(deadline).await?.now_ms())
+        let _slot = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
+        is_valid_at(self.cluster.read_barrier(deadline).await?.now_ms())
     }
 
     /// Looks up a bearer in this node's applied state.
@@ -177,16 +177,16 @@ impl Leases {
         let keyring = self.sealer.keyring_by(deadline).await?;
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
-        let found = view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?;
-        let Some(found) = found.filter(|found| found.is_living) else {
+        let lease_view = view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?;
+        let Some(lease_view) = lease_view.filter(|lease_view| lease_view.is_living) else {
             return Ok(None);
         };
-        let is_its = |namespace: &&NamespacePath| keyring.lease_store(T::KIND, namespace) == found.store;
+        let is_its = |namespace: &&NamespacePath| keyring.lease_store(T::KIND, namespace) == lease_view.store;
         match namespaces.iter().position(is_its) {
             None => Ok(None),
-            Some(at) => {
-                let lease = self.decrypt(&keyring, &found, now_ms, deadline).await?;
-                Ok(Some((at, lease)))
+            Some(index) => {
+                let lease = self.decrypt(&keyring, &lease_view, now_ms, deadline).await?;
+                Ok(Some((index, lease)))
             }
         }
     }
@@ -196,7 +196,7 @@ impl Leases {
     pub async fn find<T: LeaseContent>(
         &self,
         namespace: &NamespacePath,
-        by: LeaseSelector<'_>,
+        selector: LeaseSelector<'_>,
         now_ms: u64,
         deadline: Instant,
     ) -> Result<Option<Lease<T>>, OperationError> {
@@ -204,7 +204,7 @@ impl Leases {
         let store = keyring.lease_store(T::KIND, namespace);
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
-        let found = match by {
+        let lease_view = match selector {
             LeaseSelector::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
             LeaseSelector::Id(id) => view.lease(id, now_ms)?,
             LeaseSelector::Handle(handle) => {
@@ -213,12 +213,14 @@ impl Leases {
             }
         };
         // A lease of another kind or namespace is treated as not found.
-        let Some(found) = found.filter(|found| found.is_living && found.store == store) else {
+        let Some(lease_view) =
+            lease_view.filter(|lease_view| lease_view.is_living && lease_view.store == store)
+        else {
             return Ok(None);
         };
-        let lease = self.decrypt::<T>(&keyring, &found, now_ms, deadline).await?;
+        let lease = self.decrypt::<T>(&keyring, &lease_view, now_ms, deadline).await?;
         // The key of an indexed lease depends on only 32 bits of its handle's digest.
-        let is_other = matches!(by, LeaseSelector::Handle(handle) if handle != &*lease.handle);
+        let is_other = matches!(selector, LeaseSelector::Handle(handle) if handle != &*lease.handle);
         Ok((!is_other).then_some(lease))
     }
 
@@ -254,16 +256,16 @@ impl Leases {
         deadline: Instant,
     ) -> Result<CachedLease<T>, OperationError> {
         let open = |keyring: &Keyring| keyring.decrypt_lease(view.lease.0, view.store, &view.content);
-        let opened = match open(keyring) {
+        let plaintext = match open(keyring) {
             // It was encrypted with a data key that another node has just created.
             Err(DecryptError::UnknownTerm(_)) => {
                 let index = self.cluster.view().applied_index().unwrap_or(0);
                 open(&*self.sealer.keyring_as_of(index, deadline).await?)
             }
-            opened => opened,
+            plaintext => plaintext,
         };
-        let opened = opened.map_err(|error| OperationError::Damaged(error.to_string()))?;
-        let read = content::parse::<T>(keyring, view, &opened);
+        let plaintext = plaintext.map_err(|error| OperationError::Damaged(error.to_string()))?;
+        let read = content::parse::<T>(keyring, view, &plaintext);
         let (handle, clear, content) =
             read.map_err(|error: ContentError| OperationError::Damaged(error.to_string()))?;
         let read = (handle.into(), Arc::new(content));

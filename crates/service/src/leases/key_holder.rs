@@ -88,10 +88,10 @@ impl Leases {
         from: IpAddr,
         deadline: Instant,
     ) -> Result<Option<KeyHolder>, OperationError> {
-        if let Some(holder) = self.holder_here(bearer, deadline).await? {
-            return Ok(Some(holder));
+        if let Some(key_holder) = self.holder_here(bearer, deadline).await? {
+            return Ok(Some(key_holder));
         }
-        let _place = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
+        let _slot = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
         self.holder_now(bearer, deadline).await
     }
 
@@ -107,11 +107,11 @@ impl Leases {
         }
         let root = NamespacePath::root();
         if let Some(lease) = self.presented::<ApiKey>(&root, bearer, from, deadline).await? {
-            let enrols = match &lease.content.allows {
-                KeyPermissions::Machines(enrols) => Some(enrols.clone()),
+            let capabilities = match &lease.content.allows {
+                KeyPermissions::Machines(capabilities) => Some(capabilities.clone()),
                 _ => None,
             };
-            return Ok(enrols.map(|enrols| AuthKey::Living(lease, enrols)));
+            return Ok(capabilities.map(|capabilities| AuthKey::Living(lease, capabilities)));
         }
         let bearer = KeyTrace::bearer(bearer);
         let trace = self.find::<KeyTrace>(&root, LeaseSelector::Bearer(bearer.as_bytes()), 0, deadline);
@@ -137,14 +137,14 @@ impl Leases {
             return Ok(None);
         }
         let root = NamespacePath::root();
-        let Some(seen) = self.presented::<ApiKey>(&root, bearer, from, deadline).await? else {
+        let Some(presented_lease) = self.presented::<ApiKey>(&root, bearer, from, deadline).await? else {
             return Ok(None);
         };
         // Read it again after a barrier: a recent update has revoked the previous parent of its tokens.
-        let found = self
-            .find_now::<ApiKey>(&root, LeaseSelector::Id(seen.id), deadline)
+        let current_lease = self
+            .find_now::<ApiKey>(&root, LeaseSelector::Id(presented_lease.id), deadline)
             .await?;
-        Ok(found.and_then(|lease| match &lease.content.allows {
+        Ok(current_lease.and_then(|lease| match &lease.content.allows {
             KeyPermissions::Client(client) => {
                 let basis = lease_preconditions(self.cluster.clone(), lease.id);
                 Some((lease.handle.clone(), client.clone(), basis))
@@ -162,13 +162,13 @@ impl Leases {
         if !may_be_key(bearer) {
             return Ok(None);
         }
-        let (root, by) = (NamespacePath::root(), LeaseSelector::Bearer(bearer));
-        if let Some(key) = self.find::<ApiKey>(&root, by, now_ms, deadline).await? {
+        let (root, selector) = (NamespacePath::root(), LeaseSelector::Bearer(bearer));
+        if let Some(key) = self.find::<ApiKey>(&root, selector, now_ms, deadline).await? {
             return Ok(match &key.content.allows {
-                KeyPermissions::Tailnet(rights) => Some(KeyHolder {
+                KeyPermissions::Tailnet(permissions) => Some(KeyHolder {
                     key_id: key.handle.clone(),
                     owner: key.content.owner.clone(),
-                    rights: rights.clone(),
+                    rights: permissions.clone(),
                     identity: key.content.audit_identity(),
                     presented: key.id,
                     cluster: self.cluster.clone(),
@@ -176,7 +176,9 @@ impl Leases {
                 KeyPermissions::Project(_) | KeyPermissions::Machines(_) | KeyPermissions::Client(_) => None,
             });
         }
-        let token = self.find::<AccessToken>(&root, by, now_ms, deadline).await?;
+        let token = self
+            .find::<AccessToken>(&root, selector, now_ms, deadline)
+            .await?;
         Ok(token.map(|token| KeyHolder {
             key_id: token.content.client.as_str().into(),
             owner: None,
@@ -205,9 +207,9 @@ impl KeyHolder {
     }
 
     /// Whether the caller may create a key with these permissions.
-    pub fn may_give(&self, rights: &TailnetPermissions) -> bool {
-        let may_tag = rights.tags.is_empty() || self.may_tag(&rights.tags);
-        may_tag && rights.scopes.are_within(&self.rights.scopes)
+    pub fn may_give(&self, permissions: &TailnetPermissions) -> bool {
+        let may_tag = permissions.tags.is_empty() || self.may_tag(&permissions.tags);
+        may_tag && permissions.scopes.are_within(&self.rights.scopes)
     }
 
     /// Whether the caller may assign these tags to keys and devices. An access token or tagged key must
@@ -241,9 +243,9 @@ impl Authorizer for LeaseAuthorizer {
         Box::pin(async move {
             let (cluster, lease) = (&self.cluster, self.lease);
             let now_ms = cluster.read_barrier(deadline).await?.now_ms();
-            let found = cluster.view().lease(lease, now_ms)?;
+            let lease_view = cluster.view().lease(lease, now_ms)?;
             Ok(AuthzDecision {
-                is_allowed: found.is_some_and(|found| found.is_living),
+                is_allowed: lease_view.is_some_and(|lease_view| lease_view.is_living),
                 by: vec![Precondition::Living { lease }],
             })
         })

@@ -85,8 +85,8 @@ impl KeyTrace {
 
     /// The key's expiry, given the state time at which the trace was created.
     pub(super) fn key_expiry_ms(&self, trace_made_ms: u64) -> Option<u64> {
-        let made_ms = self.deleted_and_made_ms.unwrap_or(trace_made_ms);
-        Some(made_ms.saturating_add(self.lifetime_ms?))
+        let created_ms = self.deleted_and_made_ms.unwrap_or(trace_made_ms);
+        Some(created_ms.saturating_add(self.lifetime_ms?))
     }
 
     /// When the key was deleted, computed from the trace's expiry.
@@ -111,8 +111,8 @@ impl Leases {
     pub async fn known_key(&self, id: &str, deadline: Instant) -> Result<Option<KnownKey>, OperationError> {
         let root = NamespacePath::root();
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        let living = self.find::<ApiKey>(&root, LeaseSelector::Handle(id), now_ms, deadline);
-        if let Some(lease) = living.await? {
+        let lookup = self.find::<ApiKey>(&root, LeaseSelector::Handle(id), now_ms, deadline);
+        if let Some(lease) = lookup.await? {
             let is_of_tailnet = lease.content.allows.tailnet_prefix().is_some();
             return Ok(is_of_tailnet.then(|| lease.into()));
         }
@@ -127,8 +127,8 @@ impl Leases {
         key: &KnownKey,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let about = audit_subject::<ApiKey>(&key.id);
-        let call = self.begin_call(caller, Action::Info, &about, deadline).await?;
+        let subject = audit_subject::<ApiKey>(&key.id);
+        let call = self.begin_call(caller, Action::Info, &subject, deadline).await?;
         call.audit_read(MetadataRead::Other).await
     }
 
@@ -148,13 +148,13 @@ impl Leases {
         let store = keyring.lease_store(KeyTrace::KIND, &root);
         let view = self.cluster.view();
         let handle = keyring.lease_handle(store, &key.id);
-        let present = view.lease_by_handle(store, handle, view.time_ms())?;
+        let lease_view = view.lease_by_handle(store, handle, view.time_ms())?;
         let lifetime_ms = KeyTrace::retention_ms();
-        Ok(match present.filter(|present| present.is_living) {
-            Some(present) => vec![
-                content::replace_operation(keyring, &present, &key.id, &trace),
+        Ok(match lease_view.filter(|lease_view| lease_view.is_living) {
+            Some(lease_view) => vec![
+                content::replace_operation(keyring, &lease_view, &key.id, &trace),
                 Operation::Renew {
-                    lease: present.lease,
+                    lease: lease_view.lease,
                     lifetime_ms,
                 },
             ],

@@ -137,10 +137,10 @@ impl<T: PathIndexed> PathScan<'_, T> {
             return;
         }
         let segment = below_stem.split('/').next().unwrap_or_default();
-        let wanted = KeySpan::group_of(subgroup.first).subgroup(keyring, self.store, segment);
-        if subgroup.last < wanted.first {
-            self.continue_after(wanted.before());
-        } else if subgroup.first > wanted.last {
+        let target_subgroup = KeySpan::group_of(subgroup.first).subgroup(keyring, self.store, segment);
+        if subgroup.last < target_subgroup.first {
+            self.continue_after(target_subgroup.before());
+        } else if subgroup.first > target_subgroup.last {
             self.skip_group(lease);
         }
     }

@@ -38,25 +38,25 @@ impl Leases {
     pub async fn get_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: EntryOwner,
+        owner: EntryOwner,
         name: &str,
         deadline: Instant,
     ) -> Result<Option<Arc<T>>, OperationError> {
         let call = self
             .begin_entry_call::<T>(caller, Action::Redeem, deadline)
             .await?;
-        let Some(found) = self.find_entry::<T>(&call, within, name).await? else {
+        let Some(entry) = self.find_entry::<T>(&call, owner, name).await? else {
             return Ok(None);
         };
-        let redeeming = Operation::Redeem {
-            lease: found.lease,
+        let operation = Operation::Redeem {
+            lease: entry.lease,
             disclose: true,
         };
-        let answer = call.propose(redeeming).await?;
-        match single_step_result(answer.outcome)? {
+        let response = call.propose(operation).await?;
+        match single_step_result(response.outcome)? {
             Ok(StepResult::Lease(view)) => {
-                let opened = self.decrypt::<T>(&call.keyring, &view, answer.time_ms, deadline);
-                Ok(Some(opened.await?.content))
+                let decryption = self.decrypt::<T>(&call.keyring, &view, response.time_ms, deadline);
+                Ok(Some(decryption.await?.content))
             }
             Ok(_) => Err(unexpected_response()),
             // It was deleted concurrently.
@@ -64,7 +64,7 @@ impl Leases {
                 call.read_barrier().await?;
                 Ok(None)
             }
-            Err(refusal) => Err(refusal.into()),
+            Err(rejection) => Err(rejection.into()),
         }
     }
 
@@ -72,7 +72,7 @@ impl Leases {
     pub async fn put_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: EntryOwner,
+        owner: EntryOwner,
         name: &str,
         content: T,
         deadline: Instant,
@@ -81,7 +81,7 @@ impl Leases {
             .begin_entry_call::<T>(caller, Action::Grant, deadline)
             .await?;
         let new = NewLease {
-            parent: Some(within.lease).filter(|_| within.is_lease),
+            parent: Some(owner.lease).filter(|_| owner.is_lease),
             lifetime_ms: None,
             last_ms: None,
             uses: None,
@@ -90,15 +90,15 @@ impl Leases {
         // The limits must include earlier writes through any node.
         self.cluster.read_barrier(deadline).await?;
         for _ in 0..MAX_ATTEMPTS {
-            self.check_entry_limits::<T>(&call.keyring, within, name)?;
-            let operation = match self.find_entry_local::<T>(&call.keyring, within, name)? {
-                Some(found) => {
+            self.check_entry_limits::<T>(&call.keyring, owner, name)?;
+            let operation = match self.find_entry_local::<T>(&call.keyring, owner, name)? {
+                Some(entry) => {
                     call.action = Action::Refill;
-                    content::replace_operation(&call.keyring, &found, name, &new.content)
+                    content::replace_operation(&call.keyring, &entry, name, &new.content)
                 }
                 None => {
                     call.action = Action::Grant;
-                    let store = entry_store::<T>(&call.keyring, within);
+                    let store = entry_store::<T>(&call.keyring, owner);
                     let names = LeaseIdentifiers {
                         bearer: random_text("", ""),
                         handle: Zeroizing::new(name.to_owned()),
@@ -114,7 +114,7 @@ impl Leases {
                 ) => {
                     self.cluster.read_barrier(deadline).await?;
                 }
-                Err(refusal) => return Err(refusal.into()),
+                Err(rejection) => return Err(rejection.into()),
             }
         }
         Err(OperationError::Overloaded)
@@ -124,23 +124,23 @@ impl Leases {
     pub async fn delete_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: EntryOwner,
+        owner: EntryOwner,
         name: &str,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let call = self
             .begin_entry_call::<T>(caller, Action::Revoke, deadline)
             .await?;
-        let Some(found) = self.find_entry::<T>(&call, within, name).await? else {
+        let Some(entry) = self.find_entry::<T>(&call, owner, name).await? else {
             return Ok(());
         };
-        let revoking = Operation::Revoke {
-            lease: found.lease,
+        let revocation = Operation::Revoke {
+            lease: entry.lease,
             release: false,
         };
-        match single_step_result(call.propose(revoking).await?.outcome)? {
+        match single_step_result(call.propose(revocation).await?.outcome)? {
             Ok(_) | Err(StepRejection::NotFound) => Ok(()),
-            Err(refusal) => Err(refusal.into()),
+            Err(rejection) => Err(rejection.into()),
         }
     }
 
@@ -148,24 +148,24 @@ impl Leases {
     pub async fn names_within<T: LeaseContent>(
         &self,
         caller: &Caller,
-        within: EntryOwner,
+        owner: EntryOwner,
         deadline: Instant,
     ) -> Result<Vec<String>, OperationError> {
         let call = self.begin_entry_call::<T>(caller, Action::List, deadline).await?;
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        let (view, store) = (self.cluster.view(), entry_store::<T>(&call.keyring, within));
+        let (view, store) = (self.cluster.view(), entry_store::<T>(&call.keyring, owner));
         let (mut names, mut after) = (Vec::new(), None);
         loop {
-            let some = view.leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
-            let Some(last) = some.last() else { break };
+            let page = view.leases_of(store, after, Self::READ_PAGE_SIZE, now_ms)?;
+            let Some(last) = page.last() else { break };
             after = Some(last.handle);
-            for seen in &some {
+            for entry in &page {
                 if Instant::now() >= deadline {
                     return Err(OperationError::Overloaded);
                 }
                 // Decrypting a large entry takes CPU time, so other tasks run between entries.
                 tokio::task::yield_now().await;
-                let lease = self.decrypt::<T>(&call.keyring, seen, now_ms, deadline).await?;
+                let lease = self.decrypt::<T>(&call.keyring, entry, now_ms, deadline).await?;
                 names.push(lease.handle.to_string());
             }
         }
@@ -179,24 +179,25 @@ impl Leases {
     fn check_entry_limits<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        within: EntryOwner,
+        owner: EntryOwner,
         name: &str,
     ) -> Result<(), OperationError> {
-        let (view, store) = (self.cluster.view(), entry_store::<T>(keyring, within));
-        let own = keyring.lease_handle(store, name);
+        let (view, store) = (self.cluster.view(), entry_store::<T>(keyring, owner));
+        let entry_handle = keyring.lease_handle(store, name);
         let (mut others, mut bytes, mut after) = (0, 0, None);
         loop {
-            let some = view.leases_of(store, after, Self::READ_PAGE_SIZE, 0)?;
-            let Some(last) = some.last() else { return Ok(()) };
+            let page = view.leases_of(store, after, Self::READ_PAGE_SIZE, 0)?;
+            let Some(last) = page.last() else { return Ok(()) };
             after = Some(last.handle);
-            for other in some.iter().filter(|other| other.handle != own) {
+            for other in page.iter().filter(|other| other.handle != entry_handle) {
                 others += 1;
                 bytes += other.content.ciphertext.len();
             }
-            let (most, most_mib) = (Self::WITHIN_MAX, Self::WITHIN_BYTES_MAX >> 20);
-            if others >= most || bytes >= Self::WITHIN_BYTES_MAX {
-                let reason =
-                    format!("a token can store at most {most} entries and {most_mib} MiB; delete some first");
+            let (entries_max, most_mib) = (Self::WITHIN_MAX, Self::WITHIN_BYTES_MAX >> 20);
+            if others >= entries_max || bytes >= Self::WITHIN_BYTES_MAX {
+                let reason = format!(
+                    "a token can store at most {entries_max} entries and {most_mib} MiB; delete some first"
+                );
                 return Err(OperationError::Invalid(reason));
             }
         }
@@ -206,28 +207,28 @@ impl Leases {
     async fn find_entry<T: LeaseContent>(
         &self,
         call: &Call<'_>,
-        within: EntryOwner,
+        owner: EntryOwner,
         name: &str,
     ) -> Result<Option<LeaseView>, OperationError> {
-        if let Some(found) = self.find_entry_local::<T>(&call.keyring, within, name)? {
-            return Ok(Some(found));
+        if let Some(entry) = self.find_entry_local::<T>(&call.keyring, owner, name)? {
+            return Ok(Some(entry));
         }
         self.cluster.read_barrier(call.deadline).await?;
-        let found = self.find_entry_local::<T>(&call.keyring, within, name)?;
-        if found.is_none() {
+        let entry = self.find_entry_local::<T>(&call.keyring, owner, name)?;
+        if entry.is_none() {
             call.read_barrier().await?;
         }
-        Ok(found)
+        Ok(entry)
     }
 
     /// Looks up an entry in this node's applied state.
     fn find_entry_local<T: LeaseContent>(
         &self,
         keyring: &Keyring,
-        within: EntryOwner,
+        owner: EntryOwner,
         name: &str,
     ) -> Result<Option<LeaseView>, OperationError> {
-        let store = entry_store::<T>(keyring, within);
+        let store = entry_store::<T>(keyring, owner);
         let handle = keyring.lease_handle(store, name);
         Ok(self.cluster.view().lease_by_handle(store, handle, 0)?)
     }
@@ -246,6 +247,6 @@ impl Leases {
     }
 }
 
-fn entry_store<T: LeaseContent>(keyring: &Keyring, within: EntryOwner) -> NameHmac {
-    keyring.lease_store_within(T::KIND, within.lease.0)
+fn entry_store<T: LeaseContent>(keyring: &Keyring, owner: EntryOwner) -> NameHmac {
+    keyring.lease_store_within(T::KIND, owner.lease.0)
 }

@@ -132,10 +132,10 @@ impl Leases {
         let (mut after, mut page_size) = (keys.before(), 1);
         while !quota.is_exhausted() {
             let page = self.cluster.view().leases_of(store, after, page_size, now_ms)?;
-            let own = page
+            let span_leases = page
                 .iter()
                 .filter(|lease| key_to_number(lease.handle) <= keys.last);
-            for lease in own.filter(|lease| lease.is_living) {
+            for lease in span_leases.filter(|lease| lease.is_living) {
                 quota.charge(lease.content.ciphertext.len());
             }
             after = page.last().map(|lease| lease.handle);

@@ -23,9 +23,9 @@ pub fn random_characters(alphabet: &[u8], count: usize) -> Zeroizing<String> {
     // Discard bytes above the last multiple of the alphabet's length, to avoid modulo bias.
     let fair = 256 - 256 % alphabet.len();
     while text.len() < count {
-        let drawn = Zeroizing::new(random_bytes::<32>());
-        let drawn = drawn.iter().map(|byte| usize::from(*byte));
-        let characters = drawn
+        let bytes = Zeroizing::new(random_bytes::<32>());
+        let numbers = bytes.iter().map(|byte| usize::from(*byte));
+        let characters = numbers
             .filter(|byte| *byte < fair)
             .map(|byte| char::from(alphabet[byte % alphabet.len()]));
         let missing = count - text.len();

@@ -20,43 +20,45 @@ impl Leases {
     /// perhaps because a concurrent request used it. If a leader change loses the result, only this caller
     /// gets it again.
     ///
-    /// `of` names the secret whose value the lease contains. A read of that secret is audited too.
+    /// `secret` names the secret whose value the lease contains. A read of that secret is audited too.
     pub async fn redeem<T: LeaseContent>(
         &self,
         caller: &Caller,
         lease: &Lease<T>,
-        of: Option<&FullName>,
+        secret: Option<&FullName>,
         deadline: Instant,
     ) -> Result<Option<Lease<T>>, OperationError> {
-        let about = audit_subject::<T>(&lease.handle);
-        let call = self.begin_call(caller, Action::Redeem, &about, deadline).await?;
-        let redeeming = Operation::Redeem {
+        let lease_subject = audit_subject::<T>(&lease.handle);
+        let call = self
+            .begin_call(caller, Action::Redeem, &lease_subject, deadline)
+            .await?;
+        let redemption = Operation::Redeem {
             lease: lease.id,
             disclose: true,
         };
-        let mut steps = vec![call.step(redeeming)];
-        if let Some(secret) = of {
+        let mut steps = vec![call.step(redemption)];
+        if let Some(secret) = secret {
             let subject = Subject::Secret(secret);
-            let mut getting = Call::begin_now(&self.operations, caller, Action::Get, subject, deadline)?;
-            getting.detail = Some(format!("out of {about}"));
-            steps.push(getting.step(Operation::Look(MetadataRead::Store(
+            let mut get_call = Call::begin_now(&self.operations, caller, Action::Get, subject, deadline)?;
+            get_call.detail = Some(format!("out of {lease_subject}"));
+            steps.push(get_call.step(Operation::Look(MetadataRead::Store(
                 call.keyring.name_key(secret),
             ))));
         }
-        let answer = call.propose_steps(steps).await?;
-        match answer.outcome {
-            Outcome::Done(mut answers) if !answers.is_empty() => match answers.remove(0) {
+        let response = call.propose_steps(steps).await?;
+        match response.outcome {
+            Outcome::Done(mut results) if !results.is_empty() => match results.remove(0) {
                 StepResult::Lease(view) => {
-                    let opened = self.decrypt(&call.keyring, &view, answer.time_ms, deadline);
-                    opened.await.map(Some)
+                    let decryption = self.decrypt(&call.keyring, &view, response.time_ms, deadline);
+                    decryption.await.map(Some)
                 }
                 _ => Err(unexpected_response()),
             },
             Outcome::Done(_) => Err(unexpected_response()),
             Outcome::Refused {
-                refusal: StepRejection::LeaseEnded { lease: ended },
+                refusal: StepRejection::LeaseEnded { lease: ended_id },
                 ..
-            } if ended == lease.id => Ok(None),
+            } if ended_id == lease.id => Ok(None),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }
     }
@@ -66,7 +68,7 @@ impl Leases {
     pub async fn exchange<T: LeaseContent>(
         &self,
         caller: &Caller,
-        (former, handle): (LeaseId, &str),
+        (old_id, handle): (LeaseId, &str),
         namespace: &NamespacePath,
         prefix: &str,
         new: NewLease<T>,
@@ -78,33 +80,33 @@ impl Leases {
             let store = keyring.lease_store(T::KIND, namespace);
             names.handle = self.unused_handle::<T>(&keyring, store, subgroup)?;
         }
-        let (about_former, about_new) = (audit_subject::<T>(handle), audit_subject::<T>(&names.handle));
-        let spending = self
-            .begin_call(caller, Action::Redeem, &about_former, deadline)
+        let (old_subject, new_subject) = (audit_subject::<T>(handle), audit_subject::<T>(&names.handle));
+        let redeem_call = self
+            .begin_call(caller, Action::Redeem, &old_subject, deadline)
             .await?;
-        let making = self
-            .begin_call(caller, Action::Grant, &about_new, deadline)
+        let grant_call = self
+            .begin_call(caller, Action::Grant, &new_subject, deadline)
             .await?;
         for _ in 0..MAX_ATTEMPTS {
-            let (id, grant) = self.granting(&making.keyring, namespace, &names, &new);
-            let redeeming = Operation::Redeem {
-                lease: former,
+            let (id, grant) = self.granting(&grant_call.keyring, namespace, &names, &new);
+            let redemption = Operation::Redeem {
+                lease: old_id,
                 disclose: false,
             };
-            let steps = vec![spending.step(redeeming), making.step(grant)];
-            let answer = making.propose_steps(steps).await?;
-            match answer.outcome {
-                Outcome::Done(answers) => {
-                    let Some(StepResult::Until { ends_ms }) = answers.last() else {
+            let steps = vec![redeem_call.step(redemption), grant_call.step(grant)];
+            let response = grant_call.propose_steps(steps).await?;
+            match response.outcome {
+                Outcome::Done(results) => {
+                    let Some(StepResult::Until { ends_ms }) = results.last() else {
                         return Err(unexpected_response());
                     };
-                    let times = (answer.time_ms, *ends_ms);
+                    let times = (response.time_ms, *ends_ms);
                     return Ok(Some(GrantedLease::new(id, names, new, times)));
                 }
                 Outcome::Refused {
                     refusal: StepRejection::LeaseEnded { lease },
                     ..
-                } if lease == former => return Ok(None),
+                } if lease == old_id => return Ok(None),
                 Outcome::Refused {
                     refusal: StepRejection::Changed,
                     ..

@@ -62,11 +62,11 @@ impl Leases {
         let prefix = key.allows.tailnet_prefix().unwrap_or(TailnetPrefix::Api);
         let names = ApiKey::tailnet_identifiers(prefix);
         let uses = match &key.allows {
-            KeyPermissions::Machines(enrols) if !enrols.reusable => Some(1),
+            KeyPermissions::Machines(capabilities) if !capabilities.reusable => Some(1),
             _ => None,
         };
         let lifetime_ms = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
-        let (trace, its_names) = (
+        let (trace, trace_names) = (
             KeyTrace::for_key(&key, lifetime_ms),
             KeyTrace::identifiers(&names),
         );
@@ -84,16 +84,16 @@ impl Leases {
             .begin_call(&issuer, Action::Grant, ApiKey::KIND, deadline)
             .await?;
         let plan = || {
-            let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
-            let (_, tracing) = self.granting(&call.keyring, &root, &its_names, &trace);
+            let (_, grant) = self.granting(&call.keyring, &root, &names, &new);
+            let (_, tracing) = self.granting(&call.keyring, &root, &trace_names, &trace);
             Ok(vec![
-                (Action::Grant, audit_subject::<ApiKey>(&names.handle), granting),
+                (Action::Grant, audit_subject::<ApiKey>(&names.handle), grant),
                 (Action::Grant, audit_subject::<KeyTrace>(&names.handle), tracing),
             ])
         };
-        let (answers, time_ms) = self.apply_plan(&call, plan).await?;
+        let (results, time_ms) = self.apply_plan(&call, plan).await?;
         let id = LeaseId(call.keyring.lease_id(names.bearer.as_bytes()));
-        let ends_ms = granted_expiry_ms(answers.first())?;
+        let ends_ms = granted_expiry_ms(results.first())?;
         Ok(GrantedLease::new(id, names, new, (time_ms, ends_ms)))
     }
 
@@ -102,36 +102,39 @@ impl Leases {
         &self,
         caller: &Caller,
         (owner, description): (Option<String>, String),
-        rights: TailnetPermissions,
+        permissions: TailnetPermissions,
         deadline: Instant,
     ) -> Result<GrantedLease<ApiKey>, OperationError> {
         self.check_key_capacity(deadline).await?;
-        let (names, its_tokens) = (
+        let (names, anchor_names) = (
             ApiKey::tailnet_identifiers(TailnetPrefix::Client),
             LeaseIdentifiers::random(""),
         );
         let keyring = self.sealer.keyring_by(deadline).await?;
-        let id_of = |names: &LeaseIdentifiers| LeaseId(keyring.lease_id(names.bearer.as_bytes()));
-        let tokens = id_of(&its_tokens);
+        let lease_id = |names: &LeaseIdentifiers| LeaseId(keyring.lease_id(names.bearer.as_bytes()));
+        let tokens = lease_id(&anchor_names);
         let new = without_expiry(
             None,
             ApiKey {
                 owner,
                 description,
-                allows: KeyPermissions::Client(OauthClient { rights, tokens }),
+                allows: KeyPermissions::Client(OauthClient {
+                    rights: permissions,
+                    tokens,
+                }),
             },
         );
-        let (id, root) = (id_of(&names), NamespacePath::root());
+        let (id, root) = (lease_id(&names), NamespacePath::root());
         let issuer = issuing(caller, &new.content, &names);
         // Each step has its own audit subject.
         let call = self
             .begin_call(&issuer, Action::Grant, ApiKey::KIND, deadline)
             .await?;
         let plan = || {
-            let (_, granting) = self.granting(&call.keyring, &root, &names, &new);
+            let (_, grant) = self.granting(&call.keyring, &root, &names, &new);
             Ok(vec![
-                (Action::Grant, audit_subject::<ApiKey>(&names.handle), granting),
-                self.token_anchor_step(&call, id, &names.handle, &its_tokens),
+                (Action::Grant, audit_subject::<ApiKey>(&names.handle), grant),
+                self.token_anchor_step(&call, id, &names.handle, &anchor_names),
             ])
         };
         let (_, time_ms) = self.apply_plan(&call, plan).await?;
@@ -146,38 +149,41 @@ impl Leases {
         &self,
         caller: &Caller,
         client: &Lease<ApiKey>,
-        (description, rights): (String, TailnetPermissions),
+        (description, permissions): (String, TailnetPermissions),
         deadline: Instant,
     ) -> Result<Lease<ApiKey>, OperationError> {
-        let KeyPermissions::Client(former) = &client.content.allows else {
+        let KeyPermissions::Client(old_client) = &client.content.allows else {
             return Err(OperationError::NotFound);
         };
-        let (handle, its_tokens) = (&*client.handle, LeaseIdentifiers::random(""));
+        let (handle, anchor_names) = (&*client.handle, LeaseIdentifiers::random(""));
         // Each step has its own audit subject.
         let call = self
             .begin_call(caller, Action::Refill, ApiKey::KIND, deadline)
             .await?;
-        let tokens = LeaseId(call.keyring.lease_id(its_tokens.bearer.as_bytes()));
+        let tokens = LeaseId(call.keyring.lease_id(anchor_names.bearer.as_bytes()));
         let key = ApiKey {
             owner: client.content.owner.clone(),
             description,
-            allows: KeyPermissions::Client(OauthClient { rights, tokens }),
+            allows: KeyPermissions::Client(OauthClient {
+                rights: permissions,
+                tokens,
+            }),
         };
         let plan = || {
             let view = self.cluster.view();
-            let seen = view.lease(client.id, view.time_ms())?;
-            let seen = seen
-                .filter(|seen| seen.is_living)
+            let lease_view = view.lease(client.id, view.time_ms())?;
+            let lease_view = lease_view
+                .filter(|lease_view| lease_view.is_living)
                 .ok_or(OperationError::NotFound)?;
-            let refilling = content::replace_operation(&call.keyring, &seen, handle, &key);
-            let ending = Operation::Revoke {
-                lease: former.tokens,
+            let refill = content::replace_operation(&call.keyring, &lease_view, handle, &key);
+            let revocation = Operation::Revoke {
+                lease: old_client.tokens,
                 release: false,
             };
             Ok(vec![
-                (Action::Refill, audit_subject::<ApiKey>(handle), refilling),
-                (Action::Revoke, client_tokens_subject(handle), ending),
-                self.token_anchor_step(&call, client.id, handle, &its_tokens),
+                (Action::Refill, audit_subject::<ApiKey>(handle), refill),
+                (Action::Revoke, client_tokens_subject(handle), revocation),
+                self.token_anchor_step(&call, client.id, handle, &anchor_names),
             ])
         };
         self.apply_plan(&call, plan).await?;
@@ -195,28 +201,28 @@ impl Leases {
         &self,
         caller: &Caller,
         (client, tokens): (&str, LeaseId),
-        rights: TailnetPermissions,
+        permissions: TailnetPermissions,
         deadline: Instant,
     ) -> Result<GrantedLease<AccessToken>, OperationError> {
         self.shares_of_tokens
             .take(client, self.keys_max, AccessToken::LIFETIME)?;
-        let made = self.grant_access_token(caller, (client, tokens), rights, deadline);
-        let made = made.await;
-        if made.is_err() {
+        let token = self.grant_access_token(caller, (client, tokens), permissions, deadline);
+        let token = token.await;
+        if token.is_err() {
             self.shares_of_tokens.refund(client);
         }
-        made
+        token
     }
 
     async fn grant_access_token(
         &self,
         caller: &Caller,
         (client, tokens): (&str, LeaseId),
-        rights: TailnetPermissions,
+        permissions: TailnetPermissions,
         deadline: Instant,
     ) -> Result<GrantedLease<AccessToken>, OperationError> {
-        let most = (self.keys_max, "valid access tokens");
-        self.check_capacity::<AccessToken>(&self.room_for_tokens, most, deadline)
+        let limit = (self.keys_max, "valid access tokens");
+        self.check_capacity::<AccessToken>(&self.room_for_tokens, limit, deadline)
             .await?;
         let names = ApiKey::tailnet_identifiers(TailnetPrefix::Api);
         let root = NamespacePath::root();
@@ -226,7 +232,11 @@ impl Leases {
         let key = key.map(|key| (key.content.description.clone(), key.content.owner.clone()));
         let (description, client_owner) = key.unwrap_or_default();
         let caller = &Caller {
-            identity: Some(key_identity(&description, client_owner.as_deref(), &rights.tags)),
+            identity: Some(key_identity(
+                &description,
+                client_owner.as_deref(),
+                &permissions.tags,
+            )),
             ..caller.clone()
         };
         let lifetime_ms = AccessToken::LIFETIME.as_secs() * 1_000;
@@ -237,7 +247,7 @@ impl Leases {
             uses: None,
             content: AccessToken {
                 client: client.to_owned(),
-                rights,
+                rights: permissions,
                 description,
                 client_owner,
             },
@@ -266,23 +276,23 @@ impl Leases {
             };
             // It may have expired or been deleted since the lookup.
             let lease = lease.filter(|lease| lease.is_living).map(|lease| lease.lease);
-            let revoking = lease.map(|lease| {
+            let revocation = lease.map(|lease| {
                 let release = false;
-                let revoking = Operation::Revoke { lease, release };
-                (Action::Revoke, audit_subject::<ApiKey>(&key.id), revoking)
+                let operation = Operation::Revoke { lease, release };
+                (Action::Revoke, audit_subject::<ApiKey>(&key.id), operation)
             });
-            let traced = self
-                .mark_deleted_operations(&call.keyring, key)?
-                .into_iter()
-                .map(|operation| {
-                    let action = match operation {
-                        Operation::Refill { .. } => Action::Refill,
-                        Operation::Renew { .. } => Action::Renew,
-                        _ => Action::Grant,
-                    };
-                    (action, audit_subject::<KeyTrace>(&key.id), operation)
-                });
-            Ok(revoking.into_iter().chain(traced).collect())
+            let trace_updates =
+                self.mark_deleted_operations(&call.keyring, key)?
+                    .into_iter()
+                    .map(|operation| {
+                        let action = match operation {
+                            Operation::Refill { .. } => Action::Refill,
+                            Operation::Renew { .. } => Action::Renew,
+                            _ => Action::Grant,
+                        };
+                        (action, audit_subject::<KeyTrace>(&key.id), operation)
+                    });
+            Ok(revocation.into_iter().chain(trace_updates).collect())
         };
         self.apply_plan(&call, plan).await.map(drop)
     }
@@ -296,8 +306,8 @@ impl Leases {
         names: &LeaseIdentifiers,
     ) -> AuditedOperation {
         let anchor = without_expiry(Some(client), Anchor {});
-        let (_, granting) = self.granting(&call.keyring, &NamespacePath::root(), names, &anchor);
-        (Action::Grant, client_tokens_subject(handle), granting)
+        let (_, grant) = self.granting(&call.keyring, &NamespacePath::root(), names, &anchor);
+        (Action::Grant, client_tokens_subject(handle), grant)
     }
 
     /// Applies the planned steps atomically, and plans again after a conflict. Also returns the state time in
@@ -308,13 +318,15 @@ impl Leases {
         plan: impl Fn() -> Result<Vec<AuditedOperation>, OperationError>,
     ) -> Result<(Vec<StepResult>, u64), OperationError> {
         for _ in 0..MAX_ATTEMPTS {
-            let planned = plan()?;
-            let steps = planned.into_iter().map(|(action, what, operation)| -> Step {
-                call.step_about(Subject::Other(&what), action, operation)
-            });
-            let answer = call.propose_steps(steps.collect()).await?;
-            match answer.outcome {
-                Outcome::Done(answers) => return Ok((answers, answer.time_ms)),
+            let operations = plan()?;
+            let steps = operations
+                .into_iter()
+                .map(|(action, subject, operation)| -> Step {
+                    call.step_about(Subject::Other(&subject), action, operation)
+                });
+            let response = call.propose_steps(steps.collect()).await?;
+            match response.outcome {
+                Outcome::Done(results) => return Ok((results, response.time_ms)),
                 Outcome::Refused {
                     refusal:
                         StepRejection::Changed
@@ -347,8 +359,8 @@ fn without_expiry<T>(parent: Option<LeaseId>, content: T) -> NewLease<T> {
     }
 }
 
-fn granted_expiry_ms(answer: Option<&StepResult>) -> Result<Option<u64>, OperationError> {
-    match answer {
+fn granted_expiry_ms(step_result: Option<&StepResult>) -> Result<Option<u64>, OperationError> {
+    match step_result {
         Some(StepResult::Until { ends_ms }) => Ok(*ends_ms),
         _ => Err(unexpected_response()),
     }

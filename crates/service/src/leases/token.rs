@@ -92,7 +92,7 @@ impl PathIndexed for Token {
     fn stem(&self) -> &str {
         let segments = self.path.split('/').position(|segment| segment == "login");
         let slash = self.path.match_indices('/').nth(segments.unwrap_or(2));
-        slash.map_or(self.path.as_str(), |(at, _)| &self.path[..at])
+        slash.map_or(self.path.as_str(), |(offset, _)| &self.path[..offset])
     }
 }
 

@@ -48,9 +48,9 @@ impl Mounts {
             mount_table(draft, namespace)?.check_free(path)?;
             self.mount_at(draft, namespace, path, mount.clone())
         };
-        let what = format!("mount {path}");
+        let subject = format!("mount {path}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 
@@ -68,18 +68,18 @@ impl Mounts {
     ) -> Result<(), OperationError> {
         let change = |draft: &mut Draft<'_>| {
             let table = mount_table(draft, namespace)?;
-            let present = table.mount(path).ok_or(OperationError::NotFound)?;
-            present.mount.check_supported()?;
-            let changed = change(present)?;
-            if changed != *present.mount {
-                check_size(&changed)?;
-                draft.put(&namespace.home, path, &changed)?;
+            let located_mount = table.mount(path).ok_or(OperationError::NotFound)?;
+            located_mount.mount.check_supported()?;
+            let new_mount = change(located_mount)?;
+            if new_mount != *located_mount.mount {
+                check_size(&new_mount)?;
+                draft.put(&namespace.home, path, &new_mount)?;
             }
             Ok(())
         };
-        let what = format!("mount {path}");
+        let subject = format!("mount {path}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 
@@ -101,12 +101,12 @@ impl Mounts {
         let removed_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let change = |draft: &mut Draft<'_>| {
             let table = mount_table(draft, namespace)?;
-            let Some(found) = table.mount(path) else {
+            let Some(located_mount) = table.mount(path) else {
                 // This audits the attempt.
                 return Ok(draft.delete::<Mount>(&namespace.home, path)?);
             };
-            let mount = Mount::clone(&found.mount);
-            unmount(draft, found)?;
+            let mount = Mount::clone(&located_mount.mount);
+            unmount(draft, located_mount)?;
             self.revoke(draft, mount.anchor)?;
             RemovalRecord {
                 removed_ms,
@@ -120,9 +120,9 @@ impl Mounts {
             }
             .store(draft)
         };
-        let what = format!("mount {path}");
+        let subject = format!("mount {path}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 
@@ -139,9 +139,9 @@ impl Mounts {
         let change = |draft: &mut Draft<'_>| {
             let table = mount_table(draft, namespace)?;
             let no_mount = || invalid(format!("no matching mount at {from:?}"));
-            let found = table.mount(from).ok_or_else(no_mount)?;
-            found.mount.check_supported()?;
-            let engine = found.mount.engine;
+            let located_mount = table.mount(from).ok_or_else(no_mount)?;
+            located_mount.mount.check_supported()?;
+            let engine = located_mount.mount.engine;
             if engine.is_login() && !to.starts_with(AUTH_PREFIX) {
                 let reason = format!("cannot remount auth mount to non-auth mount {to:?}");
                 return Err(invalid(reason));
@@ -151,27 +151,27 @@ impl Mounts {
             }
             check_path_for_engine(to, engine, "remount to destination")?;
             table.check_free(to)?;
-            let mut moved = MountMove {
+            let mut mount_move = MountMove {
                 id: uuid::random(),
                 from: from.to_owned(),
                 earlier_paths: Vec::new(),
                 has_all_paths: false,
             };
             if self.cluster.state_machine_version() >= RECORDED_GAPS {
-                moved.add_history(found.mount.moved.as_ref());
+                mount_move.add_history(located_mount.mount.moved.as_ref());
             }
-            let id = moved.id.clone();
+            let id = mount_move.id.clone();
             let mount = Mount {
-                moved: Some(moved),
-                ..Mount::clone(&found.mount)
+                moved: Some(mount_move),
+                ..Mount::clone(&located_mount.mount)
             };
-            unmount(draft, found)?;
+            unmount(draft, located_mount)?;
             put(draft, namespace, to, &mount)?;
             Ok(id)
         };
-        let what = format!("mount {from} to {to}");
+        let subject = format!("mount {from} to {to}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 
@@ -243,13 +243,13 @@ impl Mounts {
 }
 
 /// Removes a mount from its path.
-fn unmount(draft: &mut Draft<'_>, mounted: &LocatedMount) -> Result<(), OperationError> {
-    mounted.mount.check_supported()?;
-    let home = &mounted.namespace.home;
-    if mounted.mount.is_setec() && mounted.path == DEFAULT_MOUNT_PATH {
+fn unmount(draft: &mut Draft<'_>, located_mount: &LocatedMount) -> Result<(), OperationError> {
+    located_mount.mount.check_supported()?;
+    let home = &located_mount.namespace.home;
+    if located_mount.mount.is_setec() && located_mount.path == DEFAULT_MOUNT_PATH {
         draft.put(home, DEFAULT_MOUNT_PATH, &DefaultMountMarker)?;
     }
-    Ok(draft.delete::<Mount>(home, &mounted.path)?)
+    Ok(draft.delete::<Mount>(home, &located_mount.path)?)
 }
 
 pub(super) fn put(
@@ -268,34 +268,36 @@ pub(super) fn put(
 impl MountTable {
     /// Fails if the path is above or below an existing mount, or inside a child namespace.
     pub(super) fn check_free(&self, path: &str) -> Result<(), OperationError> {
-        let mounts = self.mounts().map(|mounted| mounted.path.as_str());
-        let meets = |other: &str| path.starts_with(other) || other.starts_with(path);
-        if let Some(taken) = mounts.into_iter().find(|other| meets(other)) {
-            return Err(invalid(format!("path is already in use at {taken}")));
+        let mounts = self.mounts().map(|mount| mount.path.as_str());
+        let overlaps = |other: &str| path.starts_with(other) || other.starts_with(path);
+        if let Some(conflict) = mounts.into_iter().find(|other| overlaps(other)) {
+            return Err(invalid(format!("path is already in use at {conflict}")));
         }
         let mut namespaces = self.namespaces().map(|(name, _)| format!("{name}/"));
         match namespaces.find(|other| path.starts_with(other.as_str())) {
-            Some(taken) => Err(invalid(format!("existing mount at {taken}"))),
+            Some(conflict) => Err(invalid(format!("existing mount at {conflict}"))),
             None => Ok(()),
         }
     }
 }
 
 fn is_reserved(path: &str) -> bool {
-    RESERVED_PATHS.iter().any(|staying| path.starts_with(staying))
+    RESERVED_PATHS
+        .iter()
+        .any(|reserved_path| path.starts_with(reserved_path))
 }
 
 /// Checks that auth methods, and only they, are mounted below `auth/`, and that the path is not reserved.
-fn check_path_for_engine(path: &str, engine: Engine, to_do: &str) -> Result<(), OperationError> {
-    let may_be_there = if engine.is_login() {
+fn check_path_for_engine(path: &str, engine: Engine, verb: &str) -> Result<(), OperationError> {
+    let is_allowed = if engine.is_login() {
         path.starts_with(AUTH_PREFIX) && path.len() > AUTH_PREFIX.len()
     } else {
         !is_reserved(path)
     };
-    if may_be_there {
+    if is_allowed {
         Ok(())
     } else {
-        Err(invalid(format!("cannot {to_do} {path:?}")))
+        Err(invalid(format!("cannot {verb} {path:?}")))
     }
 }
 
@@ -309,7 +311,10 @@ fn check_path(path: &str) -> Result<(), OperationError> {
     if path.len() > PATH_BYTES_MAX {
         return Err(invalid(format!("path has more than {PATH_BYTES_MAX} bytes")));
     }
-    if path.chars().any(|at| at.is_control() || is_format_character(at)) {
+    if path
+        .chars()
+        .any(|character| character.is_control() || is_format_character(character))
+    {
         return Err(invalid("path cannot contain non-printable characters"));
     }
     if parts.split('/').any(|part| part.trim() != part) {

@@ -61,13 +61,16 @@ impl DeletedMount {
             store: mount.store_in(home).store_field(),
             accessor: mount.accessor.clone(),
             path: path.to_owned(),
-            former_path: mount.moved.as_ref().map(|moved| moved.from.clone()),
+            former_path: mount.moved.as_ref().map(|mount_move| mount_move.from.clone()),
             earlier_paths: mount
                 .moved
                 .iter()
-                .flat_map(|moved| moved.earlier_paths.clone())
+                .flat_map(|mount_move| mount_move.earlier_paths.clone())
                 .collect(),
-            has_all_paths: mount.moved.as_ref().is_some_and(|moved| moved.has_all_paths),
+            has_all_paths: mount
+                .moved
+                .as_ref()
+                .is_some_and(|mount_move| mount_move.has_all_paths),
             has_secrets: matches!(mount.engine, Engine::KvV1 | Engine::KvV2),
         }
     }
@@ -86,23 +89,23 @@ impl Mounts {
     /// All deleted mounts, restorable or destroyed, from this node's applied state. A mount may be listed twice. This checks
     /// no permission.
     pub async fn deleted(&self, deadline: Instant) -> Result<Vec<DeletedMount>, OperationError> {
-        let mut deleted = Vec::new();
-        for removed in self.all_in::<RemovalRecord>(REMOVED_PREFIX, deadline).await? {
-            deleted.extend(self.mounts_removed_by(&removed, deadline).await?);
+        let mut mounts = Vec::new();
+        for removal in self.all_in::<RemovalRecord>(REMOVED_PREFIX, deadline).await? {
+            mounts.extend(self.mounts_removed_by(&removal, deadline).await?);
         }
-        let destroyed = self.all_in::<DeletedMount>(DESTROYED_PREFIX, deadline).await?;
-        deleted.extend(destroyed.into_iter().map(Arc::unwrap_or_clone));
-        Ok(deleted)
+        let destroyed_mounts = self.all_in::<DeletedMount>(DESTROYED_PREFIX, deadline).await?;
+        mounts.extend(destroyed_mounts.into_iter().map(Arc::unwrap_or_clone));
+        Ok(mounts)
     }
 
     /// Stores the paths of the mounts whose data is about to be destroyed. It is idempotent.
     pub(super) async fn retain_paths(
         &self,
         caller: &Caller,
-        removed: &RemovalRecord,
+        removal: &RemovalRecord,
     ) -> Result<(), OperationError> {
         let (root, deadline) = (NamespacePath::root(), || Instant::now() + COMMAND_TIMEOUT);
-        for mount in self.mounts_removed_by(removed, deadline()).await? {
+        for mount in self.mounts_removed_by(removal, deadline()).await? {
             let name = format!("{DESTROYED_PREFIX}/{}", mount.accessor);
             self.operations
                 .change_record::<DeletedMount>(caller, &root, &name, &|_| Ok(Some(mount.clone())), deadline())
@@ -113,12 +116,12 @@ impl Mounts {
 
     async fn mounts_removed_by(
         &self,
-        removed: &RemovalRecord,
+        removal: &RemovalRecord,
         deadline: Instant,
     ) -> Result<Vec<DeletedMount>, OperationError> {
-        let home = NamespacePath::new(removed.home.as_str());
+        let home = NamespacePath::new(removal.home.as_str());
         let home = home.map_err(|error| OperationError::Damaged(error.to_string()))?;
-        let uuid = match &removed.what {
+        let uuid = match &removal.what {
             RemovedItem::Mount { path, mount } => return Ok(vec![DeletedMount::new(&home, path, mount)]),
             RemovedItem::Namespace { uuid } => uuid.clone(),
         };
@@ -147,7 +150,7 @@ impl Mounts {
         deadline: Instant,
     ) -> Result<Vec<Arc<R>>, OperationError> {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
-        let (mut all, mut after) = (Vec::new(), None::<String>);
+        let (mut records, mut after) = (Vec::new(), None::<String>);
         loop {
             let pick = |name: &str, record: Arc<R>| Some((name.to_owned(), record));
             let page = registry
@@ -155,10 +158,10 @@ impl Mounts {
                 .await?;
             for (name, record) in page.picked {
                 after = Some(name);
-                all.push(record);
+                records.push(record);
             }
             if !page.has_more {
-                return Ok(all);
+                return Ok(records);
             }
         }
     }

@@ -29,90 +29,107 @@ pub struct PathResolution<'a> {
 impl PathResolution<'_> {
     /// The KV mount whose mount path is exactly the path that was looked up.
     pub fn kv_mount(&self) -> Option<&LocatedMount> {
-        let mounted = self.mounted.as_deref()?;
-        let is_kv = matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2);
-        (is_kv && mounted.path == self.path).then_some(mounted)
+        let located_mount = self.mounted.as_deref()?;
+        let is_kv = matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2);
+        (is_kv && located_mount.path == self.path).then_some(located_mount)
     }
 }
 
 impl Mounts {
-    /// Resolves a path in the namespace `within`. The path may itself start with namespaces. `None`: the
-    /// namespace does not exist.
+    /// Resolves a path in the namespace `namespace_path`. The path may itself start with namespaces. `None`:
+    /// the namespace does not exist.
     ///
     /// A found mount may come from stale local state, which the preconditions detect. A miss is reported only
     /// after a read barrier.
     pub async fn find<'a>(
         &self,
-        within: &str,
+        namespace_path: &str,
         path: &'a str,
         deadline: Instant,
     ) -> Result<Option<PathResolution<'a>>, OperationError> {
         self.sealer.keyring_by(deadline).await?;
-        let found = self
-            .find_local(within, path, PreconditionGranularity::Namespaces, deadline)
+        let resolution = self
+            .find_local(
+                namespace_path,
+                path,
+                PreconditionGranularity::Namespaces,
+                deadline,
+            )
             .await?;
-        if found.as_ref().is_some_and(|found| found.mounted.is_some()) {
-            return Ok(found);
+        if resolution
+            .as_ref()
+            .is_some_and(|resolution| resolution.mounted.is_some())
+        {
+            return Ok(resolution);
         }
-        let waiting = self.unknown.try_acquire();
-        let _waiting = waiting.map_err(|_| OperationError::Overloaded)?;
+        let permit = self.unknown.try_acquire();
+        let _permit = permit.map_err(|_| OperationError::Overloaded)?;
         self.cluster.read_barrier(deadline).await?;
-        self.find_local(within, path, PreconditionGranularity::Namespaces, deadline)
-            .await
+        self.find_local(
+            namespace_path,
+            path,
+            PreconditionGranularity::Namespaces,
+            deadline,
+        )
+        .await
     }
 
     /// Like [`Self::find`], but only from this node's applied state.
     pub async fn find_local<'a>(
         &self,
-        within: &str,
+        namespace_path: &str,
         path: &'a str,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Option<PathResolution<'a>>, OperationError> {
-        let (mut within, mut path) = (normalize_namespace(within), path);
-        let (mut namespace, mut above, mut looked_at) = (Namespace::root(), Vec::new(), Vec::new());
+        let (mut namespace_path, mut path) = (normalize_namespace(namespace_path), path);
+        let (mut namespace, mut ancestors, mut preconditions) = (Namespace::root(), Vec::new(), Vec::new());
         loop {
             let table = self.table(&namespace, deadline).await?;
-            if by == PreconditionGranularity::Namespaces {
-                looked_at.push(table.unchanged);
+            if granularity == PreconditionGranularity::Namespaces {
+                preconditions.push(table.unchanged);
             }
-            let said = if within.is_empty() { path } else { within };
-            let (first, rest) = said.split_once('/').unwrap_or((said, ""));
-            if let Some(below) = table.namespace(first) {
-                if by == PreconditionGranularity::Records {
+            let remainder = if namespace_path.is_empty() {
+                path
+            } else {
+                namespace_path
+            };
+            let (first, rest) = remainder.split_once('/').unwrap_or((remainder, ""));
+            if let Some(child) = table.namespace(first) {
+                if granularity == PreconditionGranularity::Records {
                     let registry = self.operations.registry();
-                    let seen = registry
+                    let lookup = registry
                         .lookup::<NamespaceRecord>(&namespace.home, first, deadline)
                         .await?;
                     // The namespace was deleted after the table was read.
-                    if seen.record.is_none_or(|kept| kept.uuid != below.uuid) {
+                    if lookup.record.is_none_or(|record| record.uuid != child.uuid) {
                         return Ok(None);
                     }
-                    looked_at.push(seen.unchanged);
+                    preconditions.push(lookup.unchanged);
                 }
-                if within.is_empty() {
+                if namespace_path.is_empty() {
                     path = path.get(first.len() + 1..).unwrap_or_default();
                 } else {
-                    within = rest;
+                    namespace_path = rest;
                 }
-                above.push(std::mem::replace(&mut namespace, below.clone()));
+                ancestors.push(std::mem::replace(&mut namespace, child.clone()));
                 continue;
             }
-            if !within.is_empty() {
+            if !namespace_path.is_empty() {
                 return Ok(None);
             }
-            let mut mounted = table.mount_of(path).cloned();
-            if let (PreconditionGranularity::Records, Some(found)) = (by, &mounted) {
-                let (still, unchanged) = self.reread_mount(found, deadline).await?;
-                mounted = still;
-                looked_at.extend(unchanged);
+            let mut located_mount = table.mount_of(path).cloned();
+            if let (PreconditionGranularity::Records, Some(table_mount)) = (granularity, &located_mount) {
+                let (current_mount, mount_preconditions) = self.reread_mount(table_mount, deadline).await?;
+                located_mount = current_mount;
+                preconditions.extend(mount_preconditions);
             }
             return Ok(Some(PathResolution {
                 namespace,
-                above,
+                above: ancestors,
                 path,
-                mounted,
-                by: looked_at,
+                mounted: located_mount,
+                by: preconditions,
             }));
         }
     }
@@ -121,28 +138,30 @@ impl Mounts {
     /// record.
     async fn reread_mount(
         &self,
-        found: &Arc<LocatedMount>,
+        table_mount: &Arc<LocatedMount>,
         deadline: Instant,
     ) -> Result<(Option<Arc<LocatedMount>>, Vec<Precondition>), OperationError> {
-        let (registry, home) = (self.operations.registry(), &found.namespace.home);
-        let seen = registry.lookup::<Mount>(home, &found.path, deadline).await?;
-        let mut by = vec![seen.unchanged];
-        let mounted = match seen.record {
+        let (registry, home) = (self.operations.registry(), &table_mount.namespace.home);
+        let lookup = registry
+            .lookup::<Mount>(home, &table_mount.path, deadline)
+            .await?;
+        let mut preconditions = vec![lookup.unchanged];
+        let current_mount = match lookup.record {
             Some(mount) => Some(Arc::new(LocatedMount {
                 mount,
-                ..LocatedMount::clone(found)
+                ..LocatedMount::clone(table_mount)
             })),
-            None if found.is_built_in() => Some(found.clone()),
-            None if found.mount.is_setec() && found.path == DEFAULT_MOUNT_PATH => {
-                let away = registry
+            None if table_mount.is_built_in() => Some(table_mount.clone()),
+            None if table_mount.mount.is_setec() && table_mount.path == DEFAULT_MOUNT_PATH => {
+                let marker = registry
                     .lookup::<DefaultMountMarker>(home, DEFAULT_MOUNT_PATH, deadline)
                     .await?;
-                by.push(away.unchanged);
-                away.record.is_none().then(|| found.clone())
+                preconditions.push(marker.unchanged);
+                marker.record.is_none().then(|| table_mount.clone())
             }
             None => None,
         };
-        Ok((mounted, by))
+        Ok((current_mount, preconditions))
     }
 
     /// All mounts of a namespace in path order, from this node's applied state.
@@ -159,12 +178,14 @@ impl Mounts {
     pub async fn first_matching(
         &self,
         namespace: &Namespace,
-        is_wanted: impl Fn(&Mount) -> bool,
+        is_match: impl Fn(&Mount) -> bool,
         deadline: Instant,
     ) -> Result<Option<Arc<LocatedMount>>, OperationError> {
         let table = self.table(namespace, deadline).await?;
-        let found = table.mounts().find(|mounted| is_wanted(&mounted.mount));
-        Ok(found.cloned())
+        let located_mount = table
+            .mounts()
+            .find(|located_mount| is_match(&located_mount.mount));
+        Ok(located_mount.cloned())
     }
 
     /// The direct children of a namespace in name order, from this node's applied state.
@@ -174,7 +195,7 @@ impl Mounts {
         deadline: Instant,
     ) -> Result<Vec<Namespace>, OperationError> {
         let table = self.table(namespace, deadline).await?;
-        Ok(table.namespaces().map(|(_, below)| below.clone()).collect())
+        Ok(table.namespaces().map(|(_, child)| child.clone()).collect())
     }
 
     /// All descendants of a namespace in path order, from this node's applied state.
@@ -183,15 +204,15 @@ impl Mounts {
         namespace: &Namespace,
         deadline: Instant,
     ) -> Result<Vec<Namespace>, OperationError> {
-        let (mut all, mut to_read) = (Vec::new(), vec![namespace.clone()]);
-        while let Some(next) = to_read.pop() {
+        let (mut descendants, mut pending) = (Vec::new(), vec![namespace.clone()]);
+        while let Some(next) = pending.pop() {
             let table = self.table(&next, deadline).await?;
-            let below: Vec<_> = table.namespaces().map(|(_, below)| below.clone()).collect();
-            to_read.extend_from_slice(&below);
-            all.extend(below);
+            let children: Vec<_> = table.namespaces().map(|(_, child)| child.clone()).collect();
+            pending.extend_from_slice(&children);
+            descendants.extend(children);
         }
-        all.sort_unstable_by(|a, b| a.path.cmp(&b.path));
-        Ok(all)
+        descendants.sort_unstable_by(|a, b| a.path.cmp(&b.path));
+        Ok(descendants)
     }
 
     async fn table(
@@ -208,20 +229,20 @@ impl Mounts {
     #[deprecated(note = "renamed to `find_local`")]
     pub async fn look<'a>(
         &self,
-        within: &str,
+        namespace_path: &str,
         path: &'a str,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Option<PathResolution<'a>>, OperationError> {
-        self.find_local(within, path, by, deadline).await
+        self.find_local(namespace_path, path, granularity, deadline).await
     }
 }
 
 /// Normalizes a namespace from a request. Surrounding slashes are optional, and `root` names the root
 /// namespace.
-fn normalize_namespace(said: &str) -> &str {
-    match said.trim_matches('/') {
+fn normalize_namespace(path: &str) -> &str {
+    match path.trim_matches('/') {
         "root" => "",
-        said => said,
+        path => path,
     }
 }

@@ -39,16 +39,21 @@ impl Mounts {
         mount: &MountPath,
         deadline: Instant,
     ) -> Result<Option<StorePath>, OperationError> {
-        let found = self.find_local(
+        let resolution = self.find_local(
             mount.namespace.as_str(),
             &mount.path,
             PreconditionGranularity::Namespaces,
             deadline,
         );
-        let mounted = found.await?.and_then(|found| found.mounted).filter(|mounted| {
-            is_kv(mounted) && mounted.path == mount.path && mounted.namespace.path == mount.namespace
-        });
-        Ok(mounted.map(|mounted| mounted.store()))
+        let located_mount = resolution
+            .await?
+            .and_then(|resolution| resolution.mounted)
+            .filter(|located_mount| {
+                is_kv(located_mount)
+                    && located_mount.path == mount.path
+                    && located_mount.namespace.path == mount.namespace
+            });
+        Ok(located_mount.map(|located_mount| located_mount.store()))
     }
 
     /// Whether a rule with this scope applies to any store.
@@ -65,22 +70,27 @@ impl Mounts {
         if rule.namespace == NamespacePath::root() && BUILT_IN_STORES.contains(&rule.store.as_str()) {
             return Ok(true);
         }
-        let is_named = |mounted: &Arc<LocatedMount>| {
-            let store = mounted.store();
-            is_kv(mounted) && names_store(rule, &store.namespace, &store.store)
+        let is_named = |located_mount: &Arc<LocatedMount>| {
+            let store = located_mount.store();
+            is_kv(located_mount) && names_store(rule, &store.namespace, &store.store)
         };
         let paths = [
             Some(rule.namespace.as_str()),
             path_of_stored_namespace(&rule.namespace),
         ];
         for path in paths.into_iter().flatten() {
-            let Some(found) = self
+            let Some(resolution) = self
                 .find_local(path, "", PreconditionGranularity::Namespaces, deadline)
                 .await?
             else {
                 continue;
             };
-            if self.all(&found.namespace, deadline).await?.iter().any(is_named) {
+            if self
+                .all(&resolution.namespace, deadline)
+                .await?
+                .iter()
+                .any(is_named)
+            {
                 return Ok(true);
             }
         }
@@ -88,6 +98,6 @@ impl Mounts {
     }
 }
 
-fn is_kv(mounted: &LocatedMount) -> bool {
-    matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2)
+fn is_kv(located_mount: &LocatedMount) -> bool {
+    matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2)
 }

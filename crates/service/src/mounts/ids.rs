@@ -74,10 +74,10 @@ impl Mounts {
         let Some(path) = self.path_by_id(id, deadline).await? else {
             return Ok(None);
         };
-        let found = self
+        let resolution = self
             .find_local(path.as_str(), "", PreconditionGranularity::Namespaces, deadline)
             .await?;
-        let namespace = found.map(|found| found.namespace);
+        let namespace = resolution.map(|resolution| resolution.namespace);
         Ok(namespace.filter(|namespace| namespace.id() == id))
     }
 

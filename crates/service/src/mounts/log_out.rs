@@ -11,26 +11,26 @@ impl Mounts {
     pub async fn log_out(
         &self,
         caller: &Caller,
-        mounted: &LocatedMount,
+        located_mount: &LocatedMount,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let (namespace, path) = (&mounted.namespace, mounted.path.as_str());
+        let (namespace, path) = (&located_mount.namespace, located_mount.path.as_str());
         let change = |draft: &mut Draft<'_>| {
             let table = mount_table(draft, namespace)?;
             // If the mount is gone, its tokens are already revoked.
-            let Some(present) = table.mount(path) else {
+            let Some(current_mount) = table.mount(path) else {
                 return Ok(());
             };
-            self.revoke(draft, present.mount.logins)?;
+            self.revoke(draft, current_mount.mount.logins)?;
             let mount = Mount {
-                logins: Some(self.grant_anchor(draft, namespace, present.mount.anchor)?),
-                ..Mount::clone(&present.mount)
+                logins: Some(self.grant_anchor(draft, namespace, current_mount.mount.anchor)?),
+                ..Mount::clone(&current_mount.mount)
             };
             put(draft, namespace, path, &mount)
         };
-        let what = format!("all who logged in at {path}");
+        let subject = format!("all who logged in at {path}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 }

@@ -235,19 +235,16 @@ impl EngineType {
             is_valid && !Self::RESERVED_NAMES.contains(&name),
             "{name:?} cannot name a mount type"
         );
-        let mut registered = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
-        match registered.iter().copied().find(|other| other.name == name) {
+        let mut engines = REGISTERED.write().unwrap_or_else(PoisonError::into_inner);
+        match engines.iter().copied().find(|other| other.name == name) {
             Some(other) => assert!(ptr::eq(other, self), "two mount types are named {name:?}"),
-            None => registered.push(self),
+            None => engines.push(self),
         }
     }
 
     fn from_name(name: &str) -> Option<&'static Self> {
-        let registered = REGISTERED.read().unwrap_or_else(PoisonError::into_inner);
-        registered
-            .iter()
-            .copied()
-            .find(|registered| registered.name == name)
+        let engines = REGISTERED.read().unwrap_or_else(PoisonError::into_inner);
+        engines.iter().copied().find(|engine| engine.name == name)
     }
 }
 
@@ -388,9 +385,9 @@ impl Mount {
 
     /// One of the built-in mounts that every namespace has.
     pub(super) fn new_built_in(engine: Engine, namespace: &Namespace) -> Self {
-        let in_its_namespace = &namespace.uuid[..namespace.uuid.len() - 2];
+        let uuid_prefix = &namespace.uuid[..namespace.uuid.len() - 2];
         Self {
-            uuid: format!("{in_its_namespace}{:02x}", engine.built_in_number()),
+            uuid: format!("{uuid_prefix}{:02x}", engine.built_in_number()),
             accessor: accessor(engine, &namespace.uuid),
             engine,
             anchor: None,
@@ -436,8 +433,8 @@ impl Mount {
     /// Its type in Vault's API. For an unsupported engine, the stored name.
     pub fn type_name(&self) -> &str {
         let record = self.unsupported_record.as_ref();
-        let stored = record.and_then(|record| record["engine"].as_str());
-        stored.unwrap_or(self.engine.name())
+        let stored_name = record.and_then(|record| record["engine"].as_str());
+        stored_name.unwrap_or(self.engine.name())
     }
 
     /// Fails if the engine is unsupported. This node must neither use nor change such a mount.

@@ -88,14 +88,14 @@ impl Namespace {
     }
 
     /// Builds a child namespace from its record.
-    pub(super) fn child(&self, name: &str, kept: &NamespaceRecord) -> Result<Self, NameError> {
+    pub(super) fn child(&self, name: &str, record: &NamespaceRecord) -> Result<Self, NameError> {
         let path = self.path_of(name);
         Ok(Self {
-            home: NamespacePath::new(format!("{path}~{}", kept.uuid))?,
+            home: NamespacePath::new(format!("{path}~{}", record.uuid))?,
             path: NamespacePath::new(path)?,
-            uuid: kept.uuid.clone(),
-            anchor: kept.anchor,
-            metadata: Arc::new(kept.metadata.clone()),
+            uuid: record.uuid.clone(),
+            anchor: record.anchor,
+            metadata: Arc::new(record.metadata.clone()),
         })
     }
 }

@@ -46,42 +46,42 @@ impl Mounts {
         let new_uuid = self.unused_uuid(deadline).await?;
         let change = |draft: &mut Draft<'_>| {
             let table = mount_table(draft, parent)?;
-            let present = draft.get::<NamespaceRecord>(&parent.home, name)?;
-            let metadata = change(present.as_ref().map(|kept| &kept.metadata))?;
+            let stored_record = draft.get::<NamespaceRecord>(&parent.home, name)?;
+            let metadata = change(stored_record.as_ref().map(|record| &record.metadata))?;
             let size: usize = metadata.iter().map(|(key, value)| key.len() + value.len()).sum();
             if size > METADATA_BYTES_MAX {
                 let reason = format!("custom_metadata has more than {METADATA_BYTES_MAX} bytes");
                 return Err(invalid(reason));
             }
-            let mut kept = match &present {
-                Some(present) => NamespaceRecord::clone(present),
+            let mut record = match &stored_record {
+                Some(stored_record) => NamespaceRecord::clone(stored_record),
                 None => NamespaceRecord {
                     uuid: new_uuid.clone(),
                     anchor: None,
                     metadata: Metadata::new(),
                 },
             };
-            kept.metadata = metadata;
-            let child = |kept: &NamespaceRecord| {
-                let child = parent.child(name, kept);
+            record.metadata = metadata;
+            let child = |record: &NamespaceRecord| {
+                let child = parent.child(name, record);
                 child.map_err(|error| invalid(error.to_string()))
             };
-            if present.is_none() {
+            if stored_record.is_none() {
                 table.check_namespace_allowed(parent, name)?;
-                let (new, root) = (child(&kept)?, NamespacePath::root());
+                let (new, root) = (child(&record)?, NamespacePath::root());
                 if draft.get::<NamespaceId>(&root, new.id())?.is_some() {
                     return Err(OperationError::Changing);
                 }
                 let path = new.path.clone();
                 draft.put(&root, new.id(), &NamespaceId { path })?;
-                kept.anchor = Some(self.grant_anchor(draft, &new, parent.anchor)?);
+                record.anchor = Some(self.grant_anchor(draft, &new, parent.anchor)?);
             }
-            draft.put(&parent.home, name, &kept)?;
-            child(&kept)
+            draft.put(&parent.home, name, &record)?;
+            child(&record)
         };
-        let what = format!("namespace {name}");
+        let subject = format!("namespace {name}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 
@@ -119,7 +119,7 @@ impl Mounts {
             draft.delete::<NamespaceRecord>(&parent.home, name)?;
             draft.delete::<NamespaceId>(&NamespacePath::root(), namespace.id())?;
             self.revoke(draft, namespace.anchor)?;
-            let removed = RemovalRecord {
+            let removal = RemovalRecord {
                 removed_ms,
                 namespace: namespace.path.as_str().to_owned(),
                 home: namespace.home.as_str().to_owned(),
@@ -128,12 +128,12 @@ impl Mounts {
                 },
                 is_doomed: false,
             };
-            removed.store(draft)?;
+            removal.store(draft)?;
             Ok(true)
         };
-        let what = format!("namespace {name}");
+        let subject = format!("namespace {name}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 }
@@ -161,7 +161,7 @@ fn check_name(name: &str) -> Result<(), OperationError> {
     if name.contains(['+', '*']) {
         return refuse("contains wildcard characters that cannot be used in a namespace name");
     }
-    if name.contains(|at: char| at.is_control() || is_format_character(at)) {
+    if name.contains(|character: char| character.is_control() || is_format_character(character)) {
         return refuse("contains unicode characters that cannot be used in a namespace name");
     }
     Ok(())
@@ -170,10 +170,10 @@ fn check_name(name: &str) -> Result<(), OperationError> {
 impl super::table::MountTable {
     fn check_namespace_allowed(&self, parent: &Namespace, name: &str) -> Result<(), OperationError> {
         let path = format!("{name}/");
-        let mut mounts = self.mounts().map(|mounted| mounted.path.as_str());
-        if let Some(taken) = mounts.find(|mount| mount.starts_with(&path)) {
+        let mut mounts = self.mounts().map(|mount| mount.path.as_str());
+        if let Some(conflict) = mounts.find(|mount| mount.starts_with(&path)) {
             return Err(invalid(format!(
-                "new namespace conflicts with existing mount: {taken}"
+                "new namespace conflicts with existing mount: {conflict}"
             )));
         }
         let depth = parent

@@ -8,12 +8,12 @@ use std::io;
 
 /// All namespaces, including the root.
 pub fn stored_namespaces(view: &StateView, keyring: &Keyring) -> io::Result<Vec<Namespace>> {
-    let (mut found, mut unvisited) = (Vec::new(), vec![Namespace::root()]);
-    while let Some(parent) = unvisited.pop() {
-        for (name, kept) in stored_records::<NamespaceRecord>(view, keyring, &parent.home)? {
-            unvisited.push(parent.child(&name, &kept).map_err(io::Error::other)?);
+    let (mut namespaces, mut pending) = (Vec::new(), vec![Namespace::root()]);
+    while let Some(parent) = pending.pop() {
+        for (name, record) in stored_records::<NamespaceRecord>(view, keyring, &parent.home)? {
+            pending.push(parent.child(&name, &record).map_err(io::Error::other)?);
         }
-        found.push(parent);
+        namespaces.push(parent);
     }
-    Ok(found)
+    Ok(namespaces)
 }

@@ -138,11 +138,11 @@ impl Mounts {
             .look_at_records(caller, "removed mounts", deadline)
             .await?;
         let (root, founded_ms) = (NamespacePath::root(), self.last_restore_ms()?);
-        let (mut found, mut after) = (Vec::<RestorableMount>::new(), None::<String>);
+        let (mut mounts, mut after) = (Vec::<RestorableMount>::new(), None::<String>);
         loop {
             let path = path.map(str::to_owned);
-            let pick = move |_: &str, removed: Arc<RemovalRecord>| {
-                let restorable = RemovalRecord::clone(&removed).into_restorable(founded_ms)?;
+            let pick = move |_: &str, removal: Arc<RemovalRecord>| {
+                let restorable = RemovalRecord::clone(&removal).into_restorable(founded_ms)?;
                 let is_meant = path.as_ref().is_none_or(|path| restorable.full_path() == *path);
                 is_meant.then_some(restorable)
             };
@@ -159,11 +159,11 @@ impl Mounts {
                 .await?;
             after = page.picked.last().map(|last| record_name(&last.mount.accessor));
             // Records are stored in no meaningful order.
-            found.extend(page.picked);
-            found.sort_unstable_by_key(|removed| std::cmp::Reverse(removed.removed_ms));
-            found.truncate(Self::LISTED_MAX);
+            mounts.extend(page.picked);
+            mounts.sort_unstable_by_key(|mount| std::cmp::Reverse(mount.removed_ms));
+            mounts.truncate(Self::LISTED_MAX);
             if !page.has_more {
-                return Ok(found);
+                return Ok(mounts);
             }
         }
     }
@@ -171,8 +171,10 @@ impl Mounts {
     /// The time of the last restore or recovery of this cluster, in milliseconds since 1970. 0: there was
     /// none.
     pub(super) fn last_restore_ms(&self) -> io::Result<u64> {
-        let foundings = self.cluster.view().restore_points()?;
-        Ok(foundings.last().map_or(0, |founded| founded.time_us / 1_000))
+        let restore_points = self.cluster.view().restore_points()?;
+        Ok(restore_points
+            .last()
+            .map_or(0, |restore_point| restore_point.time_us / 1_000))
     }
 
     /// Restores the mount with this accessor at its old path, with all its data. Its tokens stay revoked.
@@ -187,28 +189,28 @@ impl Mounts {
     ) -> Result<RestorableMount, OperationError> {
         let (root, founded_ms) = (NamespacePath::root(), self.last_restore_ms()?);
         let change = |draft: &mut Draft<'_>| {
-            let removed = draft
+            let removal = draft
                 .get::<RemovalRecord>(&root, &record_name(accessor))?
                 .ok_or(OperationError::NotFound)?;
-            let restorable = RemovalRecord::clone(&removed).into_restorable(founded_ms);
+            let restorable = RemovalRecord::clone(&removal).into_restorable(founded_ms);
             let restorable = restorable.ok_or(OperationError::NotFound)?;
             let namespace = self.namespace_in(draft, &restorable.namespace)?;
-            let namespace = namespace.filter(|namespace| namespace.home.as_str() == removed.home);
-            let gone = || {
+            let namespace = namespace.filter(|namespace| namespace.home.as_str() == removal.home);
+            let no_namespace = || {
                 invalid(format!(
                     "the mount cannot be restored because its namespace {:?} was deleted",
                     restorable.namespace
                 ))
             };
-            let namespace = namespace.ok_or_else(gone)?;
+            let namespace = namespace.ok_or_else(no_namespace)?;
             mount_table(draft, &namespace)?.check_free(&restorable.path)?;
             self.mount_at(draft, &namespace, &restorable.path, restorable.mount.clone())?;
             draft.delete::<RemovalRecord>(&root, &record_name(accessor))?;
             Ok(restorable)
         };
-        let what = format!("mount restore {accessor}");
+        let subject = format!("mount restore {accessor}");
         self.operations
-            .change_records(caller, &what, change, deadline)
+            .change_records(caller, &subject, change, deadline)
             .await
     }
 

@@ -57,21 +57,21 @@ impl Record for RoleCertificates {
     const ARE_MANY: bool = true;
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
-        let named = self.0.values();
-        let named: Vec<_> = named.map(|named| (&*named.certificate, named.times)).collect();
-        Zeroizing::new(codec::encode(&(FORMAT, named)))
+        let entries = self.0.values();
+        let entries: Vec<_> = entries.map(|entry| (&*entry.certificate, entry.times)).collect();
+        Zeroizing::new(codec::encode(&(FORMAT, entries)))
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
-        let (format, named) = codec::decode::<(u8, Vec<(Vec<u8>, u32)>)>(bytes).ok()?;
-        let named = named.into_iter().map(|(certificate, times)| {
+        let (format, entries) = codec::decode::<(u8, Vec<(Vec<u8>, u32)>)>(bytes).ok()?;
+        let entries = entries.into_iter().map(|(certificate, times)| {
             let certificate = CertificateDer::from(certificate);
             (
                 Fingerprint::of(&certificate),
                 TrustedCertificate { certificate, times },
             )
         });
-        (format == FORMAT).then(|| Self(named.collect()))
+        (format == FORMAT).then(|| Self(entries.collect()))
     }
 }
 
@@ -107,31 +107,32 @@ impl RoleCertificates {
             .chain(now)
             .map(|certificate| subject_of(certificate));
         for subject in subjects.collect::<BTreeSet<_>>() {
-            let (own, shared) = (format!("{accessor}/{subject}"), format!("{subject}/{accessor}"));
+            let (mount_key, handshake_key) =
+                (format!("{accessor}/{subject}"), format!("{subject}/{accessor}"));
             let is_its = |certificate: &&CertificateDer<'static>| subject_of(certificate) == subject;
-            let present = ignore_corrupt(draft.get::<Self>(home, &own))?.unwrap_or_default();
-            let next = present.after_change(before.iter().filter(is_its), now.iter().filter(is_its));
+            let stored_record = ignore_corrupt(draft.get::<Self>(home, &mount_key))?.unwrap_or_default();
+            let next = stored_record.after_change(before.iter().filter(is_its), now.iter().filter(is_its));
             if next.0.is_empty() {
-                draft.delete::<Self>(home, &own)?;
-                draft.delete::<HandshakeCertificates>(&root, &shared)?;
+                draft.delete::<Self>(home, &mount_key)?;
+                draft.delete::<HandshakeCertificates>(&root, &handshake_key)?;
                 continue;
             }
-            let written = next.write();
-            if written != present.write() {
-                if written.len() > BYTES_MAX && next.0.len() > present.0.len() {
+            let bytes = next.write();
+            if bytes != stored_record.write() {
+                if bytes.len() > BYTES_MAX && next.0.len() > stored_record.0.len() {
                     return Err(invalid(format!(
                         "certificate: this mount's roles trust more than {BYTES_MAX} bytes of certificates \
                          with the same subject; trust the CA that signs them instead"
                     )));
                 }
-                draft.put(home, &own, &next)?;
+                draft.put(home, &mount_key, &next)?;
             }
-            let vouching =
-                HandshakeCertificates(next.0.into_values().map(|named| named.certificate).collect());
-            let is_same = ignore_corrupt(draft.get::<HandshakeCertificates>(&root, &shared))?
-                .is_some_and(|now| *now == vouching);
+            let handshake_record =
+                HandshakeCertificates(next.0.into_values().map(|entry| entry.certificate).collect());
+            let is_same = ignore_corrupt(draft.get::<HandshakeCertificates>(&root, &handshake_key))?
+                .is_some_and(|now| *now == handshake_record);
             if !is_same {
-                draft.put(&root, &shared, &vouching)?;
+                draft.put(&root, &handshake_key, &handshake_record)?;
             }
         }
         Ok(())
@@ -144,60 +145,57 @@ impl RoleCertificates {
         now: impl Iterator<Item = &'a CertificateDer<'static>>,
     ) -> Self {
         let mut next = self.clone();
-        let by_fingerprint =
+        let with_fingerprint =
             |certificate: &'a CertificateDer<'static>| (Fingerprint::of(certificate), certificate);
-        let before: BTreeMap<_, _> = before.map(by_fingerprint).collect();
-        let now: BTreeMap<_, _> = now.map(by_fingerprint).collect();
+        let before: BTreeMap<_, _> = before.map(with_fingerprint).collect();
+        let now: BTreeMap<_, _> = now.map(with_fingerprint).collect();
         for (fingerprint, &certificate) in &now {
-            let named = next.0.entry(*fingerprint).or_insert_with(|| TrustedCertificate {
+            let entry = next.0.entry(*fingerprint).or_insert_with(|| TrustedCertificate {
                 certificate: certificate.clone(),
                 times: 0,
             });
             // If the role already trusted the certificate but it has no count, the record was lost: count it
             // again.
-            if named.times == 0 || !before.contains_key(fingerprint) {
-                named.times = named.times.saturating_add(1);
+            if entry.times == 0 || !before.contains_key(fingerprint) {
+                entry.times = entry.times.saturating_add(1);
             }
         }
         for fingerprint in before
             .keys()
             .filter(|fingerprint| !now.contains_key(*fingerprint))
         {
-            if let Some(named) = next.0.get_mut(fingerprint) {
-                named.times = named.times.saturating_sub(1);
+            if let Some(entry) = next.0.get_mut(fingerprint) {
+                entry.times = entry.times.saturating_sub(1);
             }
         }
-        next.0.retain(|_, named| named.times > 0);
+        next.0.retain(|_, entry| entry.times > 0);
         next
     }
 }
 
 /// Treats a corrupt record as missing. It admits no client, and is rewritten.
-fn ignore_corrupt<R>(found: Result<Option<R>, RegistryError>) -> Result<Option<R>, RegistryError> {
-    match found {
+fn ignore_corrupt<R>(lookup: Result<Option<R>, RegistryError>) -> Result<Option<R>, RegistryError> {
+    match lookup {
         Err(RegistryError::Damaged(_)) => Ok(None),
-        found => found,
+        lookup => lookup,
     }
 }
 
 /// The index key of a certificate's subject.
 fn subject_of(certificate: &[u8]) -> String {
-    let parsed = X509Certificate::from_der(certificate);
-    parsed.map_or_else(
-        |_| String::new(),
-        |(_, parsed)| index_key(parsed.subject().as_raw()),
-    )
+    let x509 = X509Certificate::from_der(certificate);
+    x509.map_or_else(|_| String::new(), |(_, x509)| index_key(x509.subject().as_raw()))
 }
 
 /// The index keys of all certificates that could match this chain: the client's own subject, and every
 /// issuer.
 fn subjects_for(chain: &[CertificateDer<'_>]) -> BTreeSet<String> {
-    let issuers = chain.iter().filter_map(|shown| {
-        let (_, shown) = X509Certificate::from_der(shown).ok()?;
-        Some(index_key(shown.issuer().as_raw()))
+    let issuers = chain.iter().filter_map(|der| {
+        let (_, x509) = X509Certificate::from_der(der).ok()?;
+        Some(index_key(x509.issuer().as_raw()))
     });
-    let own = chain.first().map(|own| subject_of(own));
-    issuers.chain(own).collect()
+    let leaf_subject = chain.first().map(|leaf| subject_of(leaf));
+    issuers.chain(leaf_subject).collect()
 }
 
 fn index_key(name: &[u8]) -> String {
@@ -211,7 +209,7 @@ impl Mounts {
         caller: &Caller,
         home: &NamespacePath,
         accessor: &str,
-        what: &str,
+        audit_subject: &str,
     ) -> Result<(), OperationError> {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
         let mut after = None::<String>;
@@ -228,7 +226,9 @@ impl Mounts {
                 Ok(())
             };
             if !page.picked.is_empty() {
-                self.operations.change_records(caller, what, forget, due).await?;
+                self.operations
+                    .change_records(caller, audit_subject, forget, due)
+                    .await?;
             }
             if !page.has_more {
                 return Ok(());
@@ -240,21 +240,21 @@ impl Mounts {
     /// Whether some role may trust this chain, in this node's applied state.
     fn has_role_for(&self, chain: &[CertificateDer<'_>]) -> Result<bool, RegistryError> {
         let (root, registry) = (NamespacePath::root(), self.operations.registry());
-        let mut found = Vec::new();
+        let mut records = Vec::new();
         for subject in subjects_for(chain) {
             let first = registry.first::<HandshakeCertificates>(&root, &subject)?;
             if first.has_more {
                 return Ok(true);
             }
-            found.extend(first.picked);
+            records.extend(first.picked);
         }
-        if found.iter().map(|vouching| vouching.0.len()).sum::<usize>() > CHECKED_MAX {
+        if records.iter().map(|record| record.0.len()).sum::<usize>() > CHECKED_MAX {
             return Ok(true);
         }
         let now = UnixTime::now();
         // Check each mount separately, so that one mount's certificates cannot hide another's.
-        let mut each = found.iter().map(|vouching| RoleTrustStore::new(&vouching.0));
-        Ok(each.any(|vouchers| vouchers.verify_chain(chain, now).is_ok()))
+        let mut trust_stores = records.iter().map(|record| RoleTrustStore::new(&record.0));
+        Ok(trust_stores.any(|trust_store| trust_store.verify_chain(chain, now).is_ok()))
     }
 }
 
@@ -264,10 +264,10 @@ impl CertRoleLookup for Mounts {
         if self.has_role_for(chain).ok()? {
             return Some(true);
         }
-        let _waiting = self.strangers.try_acquire().ok()?;
-        let asking = self.cluster.read_barrier(Instant::now() + TIMEOUT);
+        let _permit = self.strangers.try_acquire().ok()?;
+        let barrier = self.cluster.read_barrier(Instant::now() + TIMEOUT);
         // The TLS verifier is synchronous. The runtime moves this thread's other tasks to another thread.
-        block_in_place(|| Handle::current().block_on(asking)).ok()?;
+        block_in_place(|| Handle::current().block_on(barrier)).ok()?;
         self.has_role_for(chain).ok()
     }
 }
@@ -291,8 +291,8 @@ mod tests {
         let client = CertificateParams::default()
             .signed_by(&KeyPair::generate().unwrap(), &ours)
             .unwrap();
-        let found = subjects_for(std::slice::from_ref(client.der()));
-        let is_found = |named: &[u8]| found.contains(&subject_of(named));
+        let subjects = subjects_for(std::slice::from_ref(client.der()));
+        let is_found = |named: &[u8]| subjects.contains(&subject_of(named));
         assert!(is_found(ours.der()) && is_found(client.der()) && !is_found(others.der()));
         assert!(subjects_for(&[]).is_empty());
     }

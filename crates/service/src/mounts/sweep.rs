@@ -68,11 +68,11 @@ impl Mounts {
         let root = NamespacePath::root();
         let now_ms = self.cluster.read_barrier(command_deadline()).await?.now_ms();
         let founded_ms = self.last_restore_ms()?;
-        let (mut after, mut failed) = (None::<String>, None);
+        let (mut after, mut last_error) = (None::<String>, None);
         loop {
-            let is_due = move |id: &str, removed: Arc<RemovalRecord>| {
-                let until_ms = removed.restorable_until_ms(restorable, founded_ms)?;
-                (until_ms <= now_ms).then(|| (id.to_owned(), removed))
+            let is_due = move |id: &str, removal: Arc<RemovalRecord>| {
+                let until_ms = removal.restorable_until_ms(restorable, founded_ms)?;
+                (until_ms <= now_ms).then(|| (id.to_owned(), removal))
             };
             let registry = self.operations.registry();
             let page = registry
@@ -85,15 +85,15 @@ impl Mounts {
                     command_deadline(),
                 )
                 .await?;
-            for (id, removed) in page.picked {
+            for (id, removal) in page.picked {
                 // One failure must not block the others.
-                if let Err(error) = self.destroy(caller, &id, &removed).await {
-                    failed = Some(error);
+                if let Err(error) = self.destroy(caller, &id, &removal).await {
+                    last_error = Some(error);
                 }
                 after = Some(id);
             }
             if !page.has_more {
-                return failed.map_or(Ok(()), Err);
+                return last_error.map_or(Ok(()), Err);
             }
         }
     }
@@ -102,13 +102,13 @@ impl Mounts {
         &self,
         caller: &Caller,
         id: &str,
-        removed: &RemovalRecord,
+        removal: &RemovalRecord,
     ) -> Result<(), OperationError> {
-        if !self.mark_final(caller, id, removed).await? {
+        if !self.mark_final(caller, id, removal).await? {
             return Ok(());
         }
-        self.retain_paths(caller, removed).await?;
-        self.destroy_stored(caller, removed).await?;
+        self.retain_paths(caller, removal).await?;
+        self.destroy_stored(caller, removal).await?;
         let root = NamespacePath::root();
         let forget = self.operations.change_record::<RemovalRecord>(
             caller,
@@ -126,19 +126,19 @@ impl Mounts {
         &self,
         caller: &Caller,
         id: &str,
-        removed: &RemovalRecord,
+        removal: &RemovalRecord,
     ) -> Result<bool, OperationError> {
         let root = NamespacePath::root();
         let mark_final = |draft: &mut Draft<'_>| {
-            let present = draft.get::<RemovalRecord>(&root, id)?;
-            if present.is_none_or(|present| present.removed_ms != removed.removed_ms) {
+            let stored_removal = draft.get::<RemovalRecord>(&root, id)?;
+            if stored_removal.is_none_or(|stored_removal| stored_removal.removed_ms != removal.removed_ms) {
                 return Ok(false);
             }
-            let doomed = RemovalRecord {
+            let final_removal = RemovalRecord {
                 is_doomed: true,
-                ..removed.clone()
+                ..removal.clone()
             };
-            draft.put(&root, id, &doomed)?;
+            draft.put(&root, id, &final_removal)?;
             Ok(true)
         };
         self.operations
@@ -146,10 +146,10 @@ impl Mounts {
             .await
     }
 
-    async fn destroy_stored(&self, caller: &Caller, removed: &RemovalRecord) -> Result<(), OperationError> {
-        let home = NamespacePath::new(removed.home.as_str());
+    async fn destroy_stored(&self, caller: &Caller, removal: &RemovalRecord) -> Result<(), OperationError> {
+        let home = NamespacePath::new(removal.home.as_str());
         let home = home.map_err(|error| OperationError::Damaged(error.to_string()))?;
-        let uuid = match &removed.what {
+        let uuid = match &removal.what {
             RemovedItem::Mount { mount, .. } => {
                 if let Some(others) = self.others.get().filter(|_| mount.engine.is_login()) {
                     others(caller.clone(), home.clone(), mount.accessor.clone()).await?;
@@ -168,8 +168,8 @@ impl Mounts {
                 self.destroy_mount(caller, &home, &mount).await?;
             }
         }
-        for folder in NAMESPACE_PREFIXES {
-            self.delete_records(caller, &home, Some(folder)).await?;
+        for prefix in NAMESPACE_PREFIXES {
+            self.delete_records(caller, &home, Some(prefix)).await?;
         }
         let namespace = Namespace {
             uuid: uuid.clone(),
@@ -206,11 +206,11 @@ impl Mounts {
         &self,
         caller: &Caller,
         home: &NamespacePath,
-        folder: Option<&str>,
+        prefix: Option<&str>,
     ) -> Result<(), OperationError> {
         let mut after = None;
         loop {
-            let sweep = |draft: &mut Draft<'_>| Ok(draft.sweep(home, folder, after)?);
+            let sweep = |draft: &mut Draft<'_>| Ok(draft.sweep(home, prefix, after)?);
             after = self
                 .operations
                 .change_records(caller, AUDIT_SUBJECT, sweep, command_deadline())
@@ -232,35 +232,35 @@ impl Mounts {
         let NameKey { namespace, store, .. } = self.sealer.keyring()?.store_name_key(store);
         let mut after = None;
         loop {
-            let places =
-                self.cluster
-                    .view()
-                    .list_name_keys_after(namespace, store, &[], after, BATCH_SIZE)?;
-            let Some((last, _)) = places.last() else {
+            let page = self
+                .cluster
+                .view()
+                .list_name_keys_after(namespace, store, &[], after, BATCH_SIZE)?;
+            let Some((last, _)) = page.last() else {
                 return Ok(());
             };
             after = Some(*last);
-            let lying = places.iter().filter(|(_, at)| at.secret.is_some());
-            let lying: Vec<NameHmac> = lying.map(|(name, _)| *name).collect();
-            if lying.is_empty() {
+            let occupied_names = page.iter().filter(|(_, record)| record.secret.is_some());
+            let occupied_names: Vec<NameHmac> = occupied_names.map(|(name, _)| *name).collect();
+            if occupied_names.is_empty() {
                 // Many name keys may hold only tombstones.
                 tokio::task::yield_now().await;
                 continue;
             }
             let destroy = |draft: &mut Draft<'_>| {
                 let view = self.cluster.view();
-                for name in &lying {
-                    let place = NameKey {
+                for name in &occupied_names {
+                    let name_key = NameKey {
                         namespace,
                         store,
                         name: *name,
                     };
                     // Another node may be destroying the same secret.
-                    let Some(secret) = view.secret_at(&place)? else {
+                    let Some(secret) = view.secret_at(&name_key)? else {
                         continue;
                     };
-                    let at = SecretRef::At(place);
-                    let planned = |action, operation| DraftStep {
+                    let secret_ref = SecretRef::At(name_key);
+                    let step = |action, operation| DraftStep {
                         action,
                         what: AUDIT_SUBJECT.to_owned(),
                         operation,
@@ -274,18 +274,18 @@ impl Mounts {
                             protected: false,
                             ..settings
                         };
-                        let unprotecting = Operation::Configure {
-                            at,
+                        let unprotect = Operation::Configure {
+                            at: secret_ref,
                             metadata: None,
                             settings: Some(settings),
                         };
-                        draft.add_step(planned(Action::Configure, unprotecting));
+                        draft.add_step(step(Action::Configure, unprotect));
                     }
-                    let deleting = Operation::Delete {
-                        at,
+                    let deletion = Operation::Delete {
+                        at: secret_ref,
                         recoverable_ms: None,
                     };
-                    draft.add_step(planned(Action::Delete, deleting));
+                    draft.add_step(step(Action::Delete, deletion));
                 }
                 Ok(())
             };

@@ -62,12 +62,12 @@ impl MountTable {
     fn build(records: &Records, namespace: &Namespace) -> Result<Self, CorruptRecordError> {
         let mut mounts = BTreeMap::new();
         let mut lay = |path: &str, mount: Arc<Mount>| {
-            let mounted = LocatedMount {
+            let located_mount = LocatedMount {
                 namespace: namespace.clone(),
                 path: path.to_owned(),
                 mount,
             };
-            mounts.insert(path.to_owned(), Arc::new(mounted));
+            mounts.insert(path.to_owned(), Arc::new(located_mount));
         };
         for (path, engine) in BUILT_IN_MOUNTS {
             lay(path, Mount::new_built_in(engine, namespace).into());
@@ -82,10 +82,10 @@ impl MountTable {
         }
         let mut namespaces = BTreeMap::new();
         for name in records.names::<NamespaceRecord>() {
-            let kept = records.get::<NamespaceRecord>(&name)?;
+            let record = records.get::<NamespaceRecord>(&name)?;
             // A namespace whose path is too long cannot have been created.
-            if let Some(Ok(below)) = kept.map(|kept| namespace.child(&name, &kept)) {
-                namespaces.insert(name, below);
+            if let Some(Ok(child)) = record.map(|record| namespace.child(&name, &record)) {
+                namespaces.insert(name, child);
             }
         }
         Ok(Self {
@@ -102,8 +102,8 @@ impl MountTable {
 
     /// All child namespaces in name order.
     pub(super) fn namespaces(&self) -> impl Iterator<Item = (&str, &Namespace)> {
-        let all = self.namespaces.iter();
-        all.map(|(name, namespace)| (name.as_str(), namespace))
+        let entries = self.namespaces.iter();
+        entries.map(|(name, namespace)| (name.as_str(), namespace))
     }
 
     /// The mount at exactly this path.
@@ -121,9 +121,9 @@ impl MountTable {
         // Mounts do not nest, so only the last one that sorts before the path can contain it.
         let until = (Bound::Unbounded, Bound::Included(path));
         let before = self.mounts.range::<str, _>(until).next_back();
-        let above = before.filter(|(mount, _)| path.starts_with(mount.as_str()));
-        match above {
-            Some((_, mounted)) => Some(mounted),
+        let enclosing_mount = before.filter(|(mount, _)| path.starts_with(mount.as_str()));
+        match enclosing_mount {
+            Some((_, located_mount)) => Some(located_mount),
             None => self.mounts.get(&format!("{path}/")),
         }
     }
@@ -170,8 +170,8 @@ mod tests {
             ("", None),
             ("zz", None),
         ] {
-            let found = table.mount_of(path).map(|mounted| mounted.path.as_str());
-            assert_eq!(found, mount, "{path}");
+            let mount_path = table.mount_of(path).map(|mounted| mounted.path.as_str());
+            assert_eq!(mount_path, mount, "{path}");
         }
     }
 }

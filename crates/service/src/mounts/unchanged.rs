@@ -18,8 +18,8 @@ pub trait ResolvedPath: Send + Sync {
     /// The path of the namespace, and the path within it.
     fn path(&self) -> (&NamespacePath, &str);
 
-    /// Whether the request may treat `found` as what it was routed to.
-    fn is_same(&self, found: &PathResolution<'_>) -> bool;
+    /// Whether the request may treat `resolution` as what it was routed to.
+    fn is_same(&self, resolution: &PathResolution<'_>) -> bool;
 
     /// Called when the path resolves to something else. `None` denies the request.
     fn error_on_change(&self) -> Option<OperationError> {
@@ -34,15 +34,21 @@ pub struct MountUnchanged {
 }
 
 impl MountUnchanged {
-    /// Adds the check to a caller. `by` are the preconditions under which the path was resolved.
+    /// Adds the check to a caller. The path was resolved under `preconditions`.
     pub fn require(
         mounts: &Arc<Mounts>,
-        resolved: Arc<dyn ResolvedPath>,
-        by: Vec<Precondition>,
+        resolved_path: Arc<dyn ResolvedPath>,
+        preconditions: Vec<Precondition>,
         mut caller: Caller,
     ) -> Caller {
         let mounts = mounts.clone();
-        caller.basis = caller.basis.and(Arc::new(Self { mounts, resolved }), by);
+        caller.basis = caller.basis.and(
+            Arc::new(Self {
+                mounts,
+                resolved: resolved_path,
+            }),
+            preconditions,
+        );
         caller
     }
 }
@@ -50,12 +56,15 @@ impl MountUnchanged {
 impl Authorizer for MountUnchanged {
     fn judge(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             self.mounts.cluster.read_barrier(deadline).await?;
-            let preconditions = self.mounts.recheck(&*self.resolved, by, deadline).await?;
+            let preconditions = self
+                .mounts
+                .recheck(&*self.resolved, granularity, deadline)
+                .await?;
             Ok(AuthzDecision {
                 is_allowed: preconditions.is_some(),
                 by: preconditions.unwrap_or_default(),
@@ -69,18 +78,20 @@ impl Mounts {
     /// the same. `None`: it has changed.
     pub async fn recheck(
         &self,
-        resolved: &dyn ResolvedPath,
-        by: PreconditionGranularity,
+        resolved_path: &dyn ResolvedPath,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<Option<Vec<Precondition>>, OperationError> {
-        let (namespace, path) = resolved.path();
-        let found = self.find_local(namespace.as_str(), path, by, deadline).await?;
-        let Some(found) = found.filter(|found| resolved.is_same(found)) else {
-            return resolved.error_on_change().map_or(Ok(None), Err);
+        let (namespace, path) = resolved_path.path();
+        let resolution = self
+            .find_local(namespace.as_str(), path, granularity, deadline)
+            .await?;
+        let Some(resolution) = resolution.filter(|resolution| resolved_path.is_same(resolution)) else {
+            return resolved_path.error_on_change().map_or(Ok(None), Err);
         };
         // Older state machine versions do not know these preconditions, and no mount can change under them.
         let are_known = self.cluster.view().meta().rules_version >= FETCH;
-        Ok(Some(if are_known { found.by } else { Vec::new() }))
+        Ok(Some(if are_known { resolution.by } else { Vec::new() }))
     }
 }
 
@@ -97,12 +108,12 @@ pub struct KvMountPath {
 
 impl KvMountPath {
     /// Records what a mount path resolved to.
-    pub fn from_resolution(found: &PathResolution<'_>) -> Self {
+    pub fn from_resolution(resolution: &PathResolution<'_>) -> Self {
         Self {
-            namespace: found.namespace.path.clone(),
-            home: found.namespace.home.clone(),
-            path: found.path.to_owned(),
-            store: found.kv_mount().map(LocatedMount::store),
+            namespace: resolution.namespace.path.clone(),
+            home: resolution.namespace.home.clone(),
+            path: resolution.path.to_owned(),
+            store: resolution.kv_mount().map(LocatedMount::store),
         }
     }
 }
@@ -112,8 +123,8 @@ impl ResolvedPath for KvMountPath {
         (&self.namespace, &self.path)
     }
 
-    fn is_same(&self, found: &PathResolution<'_>) -> bool {
-        found.namespace.home == self.home && found.kv_mount().map(LocatedMount::store) == self.store
+    fn is_same(&self, resolution: &PathResolution<'_>) -> bool {
+        resolution.namespace.home == self.home && resolution.kv_mount().map(LocatedMount::store) == self.store
     }
 }
 

@@ -56,16 +56,16 @@ enum AggregateKind {
 }
 
 impl AggregatedEntries {
-    /// `own_refusal_records` is the burst of denials per caller and action that get their own entries.
-    pub(super) fn new(own_refusal_records: u32) -> Self {
+    /// `individual_denials_max` is the burst of denials per caller and action that get their own entries.
+    pub(super) fn new(individual_denials_max: u32) -> Self {
         Self {
-            refusals: Arc::new(Mutex::new(EntryAggregator::new(own_refusal_records))),
+            refusals: Arc::new(Mutex::new(EntryAggregator::new(individual_denials_max))),
             over_rate: Arc::new(Mutex::new(EntryAggregator::new(0))),
             looks: Arc::new(Mutex::new(EntryAggregator::new(0))),
             equal_looks: Arc::default(),
             writing_denials: Arc::default(),
             anonymous_budget: Arc::new(Mutex::new(AnonymousBudget::new(
-                own_refusal_records,
+                individual_denials_max,
                 Instant::now(),
             ))),
         }
@@ -78,12 +78,12 @@ impl AggregatedEntries {
         action: Action,
         subject: Subject<'_>,
     ) -> AggregationDecision {
-        let (mut refusals, now) = (self.entries_of_kind(AggregateKind::Refusals), Instant::now());
+        let (mut denials, now) = (self.entries_of_kind(AggregateKind::Refusals), Instant::now());
         if AnonymousBudget::applies_to(caller) {
             self.anonymous_budget()
-                .count(&mut refusals, caller, action, subject, now)
+                .count(&mut denials, caller, action, subject, now)
         } else {
-            refusals.count(caller, action, subject, now)
+            denials.count(caller, action, subject, now)
         }
     }
 
@@ -125,13 +125,13 @@ impl AggregatedEntries {
 
     /// The number of requests that are counted but not yet audited.
     pub(super) fn pending_requests(&self) -> u64 {
-        let counted = [
+        let counts = [
             AggregateKind::Refusals,
             AggregateKind::OverRate,
             AggregateKind::Looks,
         ]
         .map(|kind| self.entries_of_kind(kind).attempts());
-        counted.iter().sum::<u64>() + self.identical_reads().attempts()
+        counts.iter().sum::<u64>() + self.identical_reads().attempts()
     }
 
     /// Counts a request in an aggregated entry. Returns false if too many callers are counted already.
@@ -158,12 +158,12 @@ impl AggregatedEntries {
         take: &dyn Fn(&mut EntryAggregator) -> Vec<AggregatedEntry>,
     ) -> Vec<AggregatedEntry> {
         let mut counts = self.entries_of_kind(kind);
-        let taken = take(&mut counts);
+        let entries = take(&mut counts);
         if kind != AggregateKind::Looks {
             self.writing_denials()
-                .extend(taken.iter().map(|entry| entry.action));
+                .extend(entries.iter().map(|entry| entry.action));
         }
-        taken
+        entries
     }
 
     fn anonymous_budget(&self) -> MutexGuard<'_, AnonymousBudget> {
@@ -198,7 +198,7 @@ pub(super) async fn write_periodically(operations: Weak<Operations>) {
             .write_aggregated(deadline, |counts| counts.take_ended(Instant::now()))
             .await;
         operations
-            .write_identical_reads(deadline, |looks| looks.take_ended(Instant::now()))
+            .write_identical_reads(deadline, |reads| reads.take_ended(Instant::now()))
             .await;
     }
 }
@@ -235,11 +235,11 @@ impl Operations {
             AggregateKind::OverRate,
             AggregateKind::Looks,
         ] {
-            let taken = self.shared.take_for_writing(kind, &take);
-            for shared in taken {
-                if let Err(error) = self.write_aggregated_entry(kind, &shared, deadline).await {
-                    tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = shared.attempts, "failed to write an aggregated audit entry; will retry");
-                    self.shared.entries_of_kind(kind).put_back(shared, Instant::now());
+            let entries = self.shared.take_for_writing(kind, &take);
+            for entry in entries {
+                if let Err(error) = self.write_aggregated_entry(kind, &entry, deadline).await {
+                    tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = entry.attempts, "failed to write an aggregated audit entry; will retry");
+                    self.shared.entries_of_kind(kind).put_back(entry, Instant::now());
                 }
             }
             self.shared.writing_denials().clear();
@@ -252,11 +252,11 @@ impl Operations {
         deadline: Instant,
         take: impl Fn(&mut ReadAggregator) -> Vec<AggregatedRead>,
     ) {
-        let taken = take(&mut self.shared.identical_reads());
-        for look in taken {
-            if let Err(error) = self.write_aggregated_read(&look, deadline).await {
-                tracing::warn!(target: LOG_TARGET, %error, attempts = look.record.attempts, "failed to audit aggregated metadata reads; will retry");
-                self.shared.identical_reads().put_back(look, Instant::now());
+        let reads = take(&mut self.shared.identical_reads());
+        for read in reads {
+            if let Err(error) = self.write_aggregated_read(&read, deadline).await {
+                tracing::warn!(target: LOG_TARGET, %error, attempts = read.record.attempts, "failed to audit aggregated metadata reads; will retry");
+                self.shared.identical_reads().put_back(read, Instant::now());
             }
         }
     }
@@ -264,11 +264,11 @@ impl Operations {
     async fn write_aggregated_entry(
         &self,
         kind: AggregateKind,
-        shared: &AggregatedEntry,
+        entry: &AggregatedEntry,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let keyring = self.sealer.keyring()?;
-        let subject = shared.subject.subject();
+        let subject = entry.subject.subject();
         let name: Option<&FullName> = match subject {
             Subject::Secret(name) => Some(name),
             Subject::Store(_) | Subject::Other(_) | Subject::Several => None,
@@ -277,66 +277,62 @@ impl Operations {
             AggregateKind::Refusals | AggregateKind::OverRate => Operation::Refuse(AuditedDenial {
                 place: name.map(|name| keyring.name_key(name)),
                 version: None,
-                attempts: shared.attempts,
+                attempts: entry.attempts,
             }),
             AggregateKind::Looks => Operation::Look(MetadataRead::Several {
-                looks: shared.attempts,
+                looks: entry.attempts,
             }),
         };
-        let mut record = PlainRecord::new(&shared.caller, &self.node_name, subject);
+        let mut record = PlainRecord::new(&entry.caller, &self.node_name, subject);
         if subject == Subject::Several
             && kind != AggregateKind::Looks
             && self.cluster.state_machine_version() >= RECORDED_GAPS
         {
-            record.subjects = Some(Box::new(shared.subjects.clone()));
+            record.subjects = Some(Box::new(entry.subjects.clone()));
         }
-        self.propose_aggregated(shared, record, operation, deadline).await
+        self.propose_aggregated(entry, record, operation, deadline).await
     }
 
     /// Writes the entry under the name key that was read, like the reads that it stands for. The count is in
     /// the encrypted part, because this operation has no unencrypted count.
     async fn write_aggregated_read(
         &self,
-        AggregatedRead {
-            place,
-            record: shared,
-        }: &AggregatedRead,
+        AggregatedRead { place, record: entry }: &AggregatedRead,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let subject = shared.subject.subject();
-        let look = match subject {
+        let subject = entry.subject.subject();
+        let read = match subject {
             Subject::Store(_) => MetadataRead::Store(*place),
             Subject::Secret(_) | Subject::Other(_) | Subject::Several => {
                 MetadataRead::Secret(by_name_key(*place))
             }
         };
-        let record =
-            PlainRecord::new(&shared.caller, &self.node_name, subject).with_attempts(shared.attempts);
+        let record = PlainRecord::new(&entry.caller, &self.node_name, subject).with_attempts(entry.attempts);
         match self
-            .propose_aggregated(shared, record, Operation::Look(look), deadline)
+            .propose_aggregated(entry, record, Operation::Look(read), deadline)
             .await
         {
             // A lookup of a missing secret is audited too.
             Err(OperationError::NotFound) => Ok(()),
-            recorded => recorded,
+            result => result,
         }
     }
 
     async fn propose_aggregated(
         &self,
-        shared: &AggregatedEntry,
+        entry: &AggregatedEntry,
         record: NewRecord<'_>,
         operation: Operation,
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let keyring = self.sealer.keyring()?;
-        let step = record.step_for(&self.cluster, &keyring, &shared.caller, shared.action, operation);
+        let step = record.step_for(&self.cluster, &keyring, &entry.caller, entry.action, operation);
         let command = Command {
             guards: Vec::new(),
             steps: vec![step],
         };
-        let answer = propose(&self.cluster, command, deadline).await?;
-        single_step_result(answer.outcome)??;
+        let response = propose(&self.cluster, command, deadline).await?;
+        single_step_result(response.outcome)??;
         Ok(())
     }
 }

@@ -57,15 +57,15 @@ impl Operations {
         let start_ms = self.cluster.view().time_ms();
         self.audit_export_of_each(&call, &secrets).await?;
         let (checkpoint, view) = self.save_roots(&call).await?;
-        let signed = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
+        let signed_checkpoint = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
         // Only the view at the checkpoint has its map of name keys.
-        let at_checkpoint = view.clone();
+        let checkpoint_view = view.clone();
         let proofs = self.read_audit(caller, deadline, move |_, keyring| {
-            prove_secrets(&at_checkpoint, keyring, secrets, start_ms)
+            prove_secrets(&checkpoint_view, keyring, secrets, start_ms)
         });
-        let (signed, proofs) = futures::future::try_join(signed, proofs).await?;
+        let (signed_checkpoint, proofs) = futures::future::try_join(signed_checkpoint, proofs).await?;
         // An entry is missing if the log rejected it, or is so small that it was already pruned.
-        Ok((signed, proofs.ok_or(OperationError::AuditFull)?))
+        Ok((signed_checkpoint, proofs.ok_or(OperationError::AuditFull)?))
     }
 
     /// Returns the entries with these keys, with their proofs in the tree of `size` leaves.
@@ -118,11 +118,12 @@ impl Operations {
         detail: Option<String>,
     ) -> Result<(), OperationError> {
         let (action, subject) = (Action::AuditRead, Subject::Secret(name));
-        let mut look = Call::begin(self, call.caller, action, subject, call.deadline).await?;
-        look.detail = detail;
-        let secret = by_name_key(look.keyring.name_key(name));
+        let mut export_call = Call::begin(self, call.caller, action, subject, call.deadline).await?;
+        export_call.detail = detail;
+        let secret = by_name_key(export_call.keyring.name_key(name));
         // The entry is written even if the secret no longer exists.
-        look.propose(Operation::Look(MetadataRead::Secret(secret)))
+        export_call
+            .propose(Operation::Look(MetadataRead::Secret(secret)))
             .await?;
         Ok(())
     }
@@ -135,14 +136,14 @@ fn prove_secrets(
     secrets: Vec<ExportedSecret>,
     start_ms: u64,
 ) -> io::Result<Option<Vec<SecretProofs>>> {
-    let places: Vec<_> = secrets
+    let name_keys: Vec<_> = secrets
         .iter()
         .map(|secret| keyring.name_key(&secret.name))
         .collect();
-    let place_proofs = view.prove_name_keys(&places)?;
+    let place_proofs = view.prove_name_keys(&name_keys)?;
     let mut proofs = Vec::with_capacity(secrets.len());
-    for ((secret, place), place_proof) in secrets.into_iter().zip(places).zip(place_proofs) {
-        let Some(receipts) = find_receipts(view, keyring, place, secret.receipts, start_ms)? else {
+    for ((secret, name_key), place_proof) in secrets.into_iter().zip(name_keys).zip(place_proofs) {
+        let Some(receipts) = find_receipts(view, keyring, name_key, secret.receipts, start_ms)? else {
             return Ok(None);
         };
         proofs.push(SecretProofs {
@@ -157,28 +158,31 @@ fn prove_secrets(
 fn find_receipts(
     view: &StateView,
     keyring: &Keyring,
-    place: NameKey,
+    name_key: NameKey,
     mut missing: Vec<String>,
     start_ms: u64,
 ) -> io::Result<Option<Vec<AuditKey>>> {
     let filter = AuditFilter {
-        place: Some(place),
+        place: Some(name_key),
         // Without this bound, the query would probe every segment for a secret with few entries.
         since_ms: Some(start_ms),
         ..AuditFilter::default()
     };
-    let (mut found, mut cursor) = (Vec::new(), None);
+    let (mut audit_keys, mut cursor) = (Vec::new(), None);
     while !missing.is_empty() {
         let page = view.audit(&filter, cursor, RECEIPT_PAGE_ENTRIES, true)?;
         for (key, record) in &page.records {
             if record.action != Action::AuditRead {
                 continue;
             }
-            let plain = PlainRecord::open(keyring, &record.sealed, &record.commitment);
-            let detail = plain.ok().and_then(|plain| plain.detail);
-            if let Some(position) = missing.iter().position(|wanted| Some(wanted) == detail.as_ref()) {
+            let plain_record = PlainRecord::open(keyring, &record.sealed, &record.commitment);
+            let detail = plain_record.ok().and_then(|plain_record| plain_record.detail);
+            if let Some(position) = missing
+                .iter()
+                .position(|receipt| Some(receipt) == detail.as_ref())
+            {
                 missing.swap_remove(position);
-                found.push(*key);
+                audit_keys.push(*key);
             }
         }
         cursor = page.next;
@@ -186,5 +190,5 @@ fn find_receipts(
             break;
         }
     }
-    Ok(missing.is_empty().then_some(found))
+    Ok(missing.is_empty().then_some(audit_keys))
 }

@@ -39,28 +39,30 @@ impl Operations {
     pub async fn audit_checkpoint(
         &self,
         caller: &Caller,
-        about: Option<&FullName>,
+        secret_name: Option<&FullName>,
         previous_size: Option<u64>,
         deadline: Instant,
     ) -> Result<NewCheckpoint, OperationError> {
         let subject = Subject::Other("audit checkpoint");
         let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
         call.require(Right::Audit, None).await?;
-        if let Some(name) = about {
+        if let Some(name) = secret_name {
             self.audit_history_read(&call, name).await?;
         }
         let (checkpoint, view) = self.save_roots(&call).await?;
-        let signed = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
-        let Some(place) = about.map(|name| call.keyring.name_key(name)) else {
-            return signed.await;
+        let signed_checkpoint = self.sign_checkpoint(&call, &checkpoint, &view, previous_size);
+        let Some(name_key) = secret_name.map(|name| call.keyring.name_key(name)) else {
+            return signed_checkpoint.await;
         };
         // Only the view at the checkpoint has its map of name keys.
-        let at_checkpoint = view.clone();
-        let proof = self.read_audit(caller, deadline, move |_, _| at_checkpoint.prove_name_key(&place));
-        let (signed, proof) = futures::future::try_join(signed, proof).await?;
+        let checkpoint_view = view.clone();
+        let proof = self.read_audit(caller, deadline, move |_, _| {
+            checkpoint_view.prove_name_key(&name_key)
+        });
+        let (signed_checkpoint, proof) = futures::future::try_join(signed_checkpoint, proof).await?;
         Ok(NewCheckpoint {
             place_proof: Some(proof),
-            ..signed
+            ..signed_checkpoint
         })
     }
 
@@ -86,11 +88,11 @@ impl Operations {
             }
             None => None,
         };
-        let cosigned =
+        let signatures =
             CheckpointSignatures::collect(&self.cluster, &call.keyring, checkpoint, call.deadline).await?;
         Ok(NewCheckpoint {
-            note: cosigned.note(&call.keyring, checkpoint),
-            unsigned_by: cosigned.unsigned_by,
+            note: signatures.note(&call.keyring, checkpoint),
+            unsigned_by: signatures.unsigned_by,
             size,
             place_proof: None,
             consistency,
@@ -99,9 +101,9 @@ impl Operations {
 
     /// Audits a read of a secret's audit history. Fails with `NotFound` if it has none.
     async fn audit_history_read(&self, call: &Call<'_>, name: &FullName) -> Result<(), OperationError> {
-        let place = call.keyring.name_key(name);
+        let name_key = call.keyring.name_key(name);
         self.cluster.read_barrier(call.deadline).await?;
-        let has_entries = move |view: &StateView, _: &Keyring| view.has_audit_entries(&place);
+        let has_entries = move |view: &StateView, _: &Keyring| view.has_audit_entries(&name_key);
         if !self.read_audit(call.caller, call.deadline, has_entries).await? {
             call.audit_read(MetadataRead::Other).await?;
             return Err(OperationError::NotFound);
@@ -113,21 +115,21 @@ impl Operations {
     pub async fn audit_export(
         &self,
         caller: &Caller,
-        about: Option<&FullName>,
+        secret_name: Option<&FullName>,
         mut export: AuditExport,
         deadline: Instant,
     ) -> Result<ExportPage, OperationError> {
-        let mut what = audit_details::AUDIT_EXPORT.to_owned();
+        let mut description = audit_details::AUDIT_EXPORT.to_owned();
         for (word, time_ms) in [("from", export.since_ms), ("before", export.until_ms)] {
             if let Some(time_ms) = time_ms {
-                what += &format!(" {word} {}", format_time_ms(time_ms));
+                description += &format!(" {word} {}", format_time_ms(time_ms));
             }
         }
-        let subject = Subject::Other(&what);
+        let subject = Subject::Other(&description);
         let call = Call::begin(self, caller, Action::AuditRead, subject, deadline).await?;
         call.require(Right::Audit, None).await?;
         call.audit_read(MetadataRead::Other).await?;
-        export.place = about.map(|name| call.keyring.name_key(name));
+        export.place = secret_name.map(|name| call.keyring.name_key(name));
         self.read_audit(caller, deadline, move |view, keyring| export.run(view, keyring))
             .await
     }
@@ -140,8 +142,15 @@ impl Operations {
         records: u64,
         deadline: Instant,
     ) -> Result<u64, OperationError> {
-        let what = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
-        let call = Call::begin(self, caller, Action::AuditRead, Subject::Other(&what), deadline).await?;
+        let description = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
+        let call = Call::begin(
+            self,
+            caller,
+            Action::AuditRead,
+            Subject::Other(&description),
+            deadline,
+        )
+        .await?;
         call.require(Right::Operate, None).await?;
         // Another node may have signed the checkpoint that the archive covers.
         self.cluster.read_barrier(deadline).await?;
@@ -155,8 +164,8 @@ impl Operations {
         self.wait_until_supported(&operation, deadline).await?;
         let (_, index) = call.execute(operation).await?;
         call.wait_applied(index).await?;
-        let keeping = self.cluster.view().audit_retention_state()?;
-        Ok(keeping.unwrap_or_default().archived)
+        let retention_state = self.cluster.view().audit_retention_state()?;
+        Ok(retention_state.unwrap_or_default().archived)
     }
 
     /// A tile of the audit log's Merkle tree. `None`: its entries were pruned or do not exist yet. A mirror
@@ -177,12 +186,12 @@ impl Operations {
         self.shared.aggregate_read(caller, call.action, subject)?;
         let read = move |view: &StateView, _: &Keyring| -> io::Result<Option<Vec<u8>>> {
             let hashes = view.audit_tree()?.tile(tile.level(), tile.level_index())?;
-            let wanted = ..tile.width() as usize * HASH_BYTES;
-            Ok(hashes.and_then(|hashes| hashes.get(wanted).map(<[u8]>::to_vec)))
+            let byte_range = ..tile.width() as usize * HASH_BYTES;
+            Ok(hashes.and_then(|hashes| hashes.get(byte_range).map(<[u8]>::to_vec)))
         };
-        let found = self.read_audit(caller, deadline, read).await?;
-        if found.is_some() {
-            return Ok(found);
+        let tile_bytes = self.read_audit(caller, deadline, read).await?;
+        if tile_bytes.is_some() {
+            return Ok(tile_bytes);
         }
         // Another node may have signed the checkpoint, and this one may lag behind it.
         self.cluster.read_barrier(deadline).await?;

@@ -27,9 +27,9 @@ impl Operations {
         )
         .await?;
         call.require(Right::Operate, None).await?;
-        let turn = self.backups.clone().try_acquire_owned();
-        let turn = turn.map_err(|_| OperationError::Overloaded)?;
-        let (backup, _) = self.begin_backup(&call, Some(turn), String::new()).await?;
+        let permit = self.backups.clone().try_acquire_owned();
+        let permit = permit.map_err(|_| OperationError::Overloaded)?;
+        let (backup, _) = self.begin_backup(&call, Some(permit), String::new()).await?;
         Ok(backup)
     }
 
@@ -54,7 +54,7 @@ impl Operations {
     async fn begin_backup(
         &self,
         call: &Call<'_>,
-        turn: Option<OwnedSemaphorePermit>,
+        permit: Option<OwnedSemaphorePermit>,
         lines: String,
     ) -> Result<(Backup, String), OperationError> {
         let (checkpoint, view) = self.save_roots(call).await?;
@@ -63,7 +63,7 @@ impl Operations {
         let statement = move |sha256| key.note_with(&checkpoint.of_backup(sha256), &lines);
         let backup = Backup {
             parts: self.cluster.backup(view, statement)?,
-            _turn: turn,
+            _turn: permit,
         };
         Ok((backup, verifier_key))
     }

@@ -62,15 +62,15 @@ impl Operations {
         bytes_max: usize,
         deadline: Instant,
     ) -> Result<Vec<Option<SecretValue>>, BatchError> {
-        let of_batch = |error: OperationError| BatchError {
+        let batch_error = |error: OperationError| BatchError {
             position: None,
             error,
             is_disabled: false,
         };
         let _permit = match reads {
             [first, _, ..] => {
-                let acquiring = self.batch_reads.acquire(first.caller.account(), deadline);
-                Some(acquiring.await.map_err(of_batch)?)
+                let permit = self.batch_reads.acquire(first.caller.account(), deadline);
+                Some(permit.await.map_err(batch_error)?)
             }
             _ => None,
         };
@@ -91,9 +91,9 @@ impl Operations {
             let mut results = stream::iter(phase).buffered(CONCURRENT_READS_MAX).boxed();
             while let Some(result) = results.next().await {
                 let (position, value) = result?;
-                size_bytes += value.as_ref().map_or(0, |found| found.value.len());
+                size_bytes += value.as_ref().map_or(0, |secret| secret.value.len());
                 if size_bytes > bytes_max && reads.len() > 1 {
-                    return Err(of_batch(OperationError::TooLarge {
+                    return Err(batch_error(OperationError::TooLarge {
                         size_bytes,
                         limit_bytes: bytes_max,
                     }));
@@ -137,8 +137,8 @@ impl Operations {
                     .await
                     .map(Some),
                 WantedVersion::ActiveUnless(version) => {
-                    let polled = self.poll(caller, name, version, deadline).await;
-                    polled.map(|polled| match polled {
+                    let poll_result = self.poll(caller, name, version, deadline).await;
+                    poll_result.map(|poll_result| match poll_result {
                         PollResult::NotModified => None,
                         PollResult::Changed(value) => Some(value),
                     })

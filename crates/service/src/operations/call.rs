@@ -62,10 +62,10 @@ pub struct LogPosition {
 }
 
 impl From<&CommandResponse> for LogPosition {
-    fn from(answer: &CommandResponse) -> Self {
+    fn from(response: &CommandResponse) -> Self {
         Self {
-            index: answer.index,
-            time_ms: answer.time_ms,
+            index: response.index,
+            time_ms: response.time_ms,
         }
     }
 }
@@ -85,8 +85,8 @@ impl<'a> Call<'a> {
             .is_err_and(|reason| reason.is_awaited())
         {
             // Boxed to keep the future small: this path is rare.
-            let awaited = Box::pin(operations.sealer.keyring_by(deadline)).await;
-            if awaited.is_err_and(|reason| reason.is_awaited()) {
+            let keyring = Box::pin(operations.sealer.keyring_by(deadline)).await;
+            if keyring.is_err_and(|reason| reason.is_awaited()) {
                 return Err(OperationError::NoMajority);
             }
         }
@@ -122,12 +122,19 @@ impl<'a> Call<'a> {
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
-        aim: &'a ResolvedTarget<'_>,
+        target: &'a ResolvedTarget<'_>,
         deadline: Instant,
     ) -> Result<Self, OperationError> {
-        let call = Self::begin(operations, caller, action, Subject::Secret(&aim.name), deadline).await?;
+        let call = Self::begin(
+            operations,
+            caller,
+            action,
+            Subject::Secret(&target.name),
+            deadline,
+        )
+        .await?;
         Ok(Self {
-            found: aim.found,
+            found: target.found,
             ..call
         })
     }
@@ -169,10 +176,10 @@ impl<'a> Call<'a> {
 
     /// Whether the caller has a permission on the call's subject.
     pub(super) fn has_permission(&self, right: grants::Action) -> bool {
-        let rights = self.caller.current_grants();
+        let grants = self.caller.current_grants();
         match self.name() {
-            Some(name) => rights.allows(right, name),
-            None => rights.allows_cluster(right),
+            Some(name) => grants.allows(right, name),
+            None => grants.allows_cluster(right),
         }
     }
 
@@ -189,21 +196,21 @@ impl<'a> Call<'a> {
 
     /// Audits a denial, individually or aggregated, and fails with `Denied`.
     pub(super) async fn deny(&self, version: Option<Version>) -> Result<(), OperationError> {
-        let verdict = self
+        let decision = self
             .operations
             .shared
             .count_denial(self.caller, self.action, self.subject);
-        if verdict == AggregationDecision::Record {
-            let place = self.name().map(|name| self.keyring.name_key(name));
-            let refusing = Operation::Refuse(AuditedDenial {
-                place,
+        if decision == AggregationDecision::Record {
+            let name_key = self.name().map(|name| self.keyring.name_key(name));
+            let denial = Operation::Refuse(AuditedDenial {
+                place: name_key,
                 version,
                 attempts: 1,
             });
-            let answer = self.propose(refusing).await?;
+            let response = self.propose(denial).await?;
             // The audit log is full. The denial is aggregated and written when there is space again.
-            if let Err(refusal) = single_step_result(answer.outcome)? {
-                tracing::warn!(target: LOG_TARGET, %refusal, "failed to audit a denial; will retry in an aggregated entry");
+            if let Err(rejection) = single_step_result(response.outcome)? {
+                tracing::warn!(target: LOG_TARGET, refusal = %rejection, "failed to audit a denial; will retry in an aggregated entry");
                 self.operations
                     .shared
                     .aggregate_denial(self.caller, self.action, self.subject);
@@ -218,63 +225,64 @@ impl<'a> Call<'a> {
     /// an audit entry of its own (rule 5). The deadline ends the repetitions.
     pub async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
         loop {
-            let answer = self.propose_steps(vec![self.step(operation.clone())]).await?;
+            let response = self.propose_steps(vec![self.step(operation.clone())]).await?;
             let is_superseded = matches!(
-                answer.outcome,
+                response.outcome,
                 Outcome::Refused {
                     refusal: StepRejection::ReadSuperseded,
                     ..
                 }
             );
             if !is_superseded {
-                return Ok(answer);
+                return Ok(response);
             }
         }
     }
 
     /// Like [`Self::propose`], for several steps that apply atomically.
     pub async fn propose_steps(&self, mut steps: Vec<Step>) -> Result<CommandResponse, OperationError> {
-        let is_refusal = |step: &Step| matches!(step.operation, Operation::Refuse(_));
-        let refuses = steps.iter().all(is_refusal);
+        let is_denial = |step: &Step| matches!(step.operation, Operation::Refuse(_));
+        let has_only_denials = steps.iter().all(is_denial);
         // Denials have their own limit. `operate` is exempt, so that an operator can always intervene.
         let is_audited = steps.iter().any(|step| step.audit.is_some());
-        let is_counted = self.action != Action::Operate && !refuses && is_audited;
+        let is_counted = self.action != Action::Operate && !has_only_denials && is_audited;
         if is_counted {
             self.operations.charge_audit_entry(self.caller, self.action)?;
         }
-        let still_there = self.found.as_ref().map(SecretById::unchanged_precondition);
-        let conditions: Vec<Precondition> = still_there.into_iter().chain(self.based_on).collect();
-        let added = if refuses { 0 } else { conditions.len() };
-        if added > 0
+        let target_unchanged = self.found.as_ref().map(SecretById::unchanged_precondition);
+        let conditions: Vec<Precondition> = target_unchanged.into_iter().chain(self.based_on).collect();
+        let added_count = if has_only_denials { 0 } else { conditions.len() };
+        if added_count > 0
             && let Some(first) = steps.first_mut()
         {
             first.preconditions.splice(0..0, conditions);
         }
         // Boxed to keep the future of a poll small, which rarely gets here.
-        let answer = if refuses || self.caller.basis.is_empty() {
+        let response = if has_only_denials || self.caller.basis.is_empty() {
             Box::pin(self.propose_unchecked(steps)).await
         } else {
             Box::pin(self.propose_authorized(steps)).await
         };
         // Nothing was proposed, so nothing was audited.
-        let left_none = matches!(&answer, Err(error) if !matches!(error, OperationError::OutcomeUnknown));
-        if is_counted && left_none {
+        let was_not_audited =
+            matches!(&response, Err(error) if !matches!(error, OperationError::OutcomeUnknown));
+        if is_counted && was_not_audited {
             self.operations.refund_audit_entry(self.caller);
         }
-        let mut answer = answer?;
-        if let Outcome::Refused { step, refusal } = &mut answer.outcome
-            && added > 0
+        let mut response = response?;
+        if let Outcome::Refused { step, refusal } = &mut response.outcome
+            && added_count > 0
         {
             match refusal {
                 StepRejection::Changed => return Err(OperationError::Changing),
                 // Renumber: the operation knows only its own preconditions, which follow the added ones.
                 StepRejection::Precondition { number } if *step == 0 => {
-                    *number = number.saturating_sub(u16::try_from(added).unwrap_or(u16::MAX));
+                    *number = number.saturating_sub(u16::try_from(added_count).unwrap_or(u16::MAX));
                 }
                 _ => {}
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 
     pub(super) async fn propose_unchecked(
@@ -332,57 +340,57 @@ impl<'a> Call<'a> {
 
     /// As [`Self::propose`], but a rejected command is an error. Also returns the log index.
     pub async fn execute(&self, operation: Operation) -> Result<(StepResult, u64), OperationError> {
-        let answer = self.propose(operation).await?;
-        let index = answer.index;
-        Ok((single_step_result(answer.outcome)??, index))
+        let response = self.propose(operation).await?;
+        let index = response.index;
+        Ok((single_step_result(response.outcome)??, index))
     }
 
     /// Audits a metadata read of a name key, individually or aggregated with identical reads. The result says
     /// from which state to respond.
     pub async fn audit_metadata_read(
         &self,
-        place: NameKey,
-        look: MetadataRead,
+        name_key: NameKey,
+        read: MetadataRead,
     ) -> Result<AuditedRead, OperationError> {
-        let shared = &self.operations.shared;
-        let subject = (self.subject, place);
-        let verdict = shared
+        let aggregates = &self.operations.shared;
+        let subject = (self.subject, name_key);
+        let decision = aggregates
             .identical_reads()
             .count(self.caller, self.action, subject, Instant::now());
-        if verdict == AggregationDecision::Counted {
+        if decision == AggregationDecision::Counted {
             return Ok(AuditedRead::Again(self.read_barrier().await?));
         }
-        let answer = self.propose(Operation::Look(look)).await?;
-        let applied = LogPosition::from(&answer);
-        let looked = single_step_result(answer.outcome)?;
-        if matches!(looked, Ok(_) | Err(StepRejection::NotFound)) {
-            shared
+        let response = self.propose(Operation::Look(read)).await?;
+        let applied = LogPosition::from(&response);
+        let step_result = single_step_result(response.outcome)?;
+        if matches!(step_result, Ok(_) | Err(StepRejection::NotFound)) {
+            aggregates
                 .identical_reads()
-                .note_recorded(self.caller, place, Instant::now());
+                .note_recorded(self.caller, name_key, Instant::now());
         }
-        Ok(AuditedRead::Recorded(looked?, applied))
+        Ok(AuditedRead::Recorded(step_result?, applied))
     }
 
     /// Audits a request that fails because of the secret's state, since the error reveals that state. Returns
     /// `reason`, or the error that prevented auditing.
-    pub async fn audit_failure(&self, place: NameKey, reason: OperationError) -> OperationError {
+    pub async fn audit_failure(&self, name_key: NameKey, reason: OperationError) -> OperationError {
         let expected = self
             .found
             .as_ref()
-            .map_or(by_name_key(place), SecretById::secret_ref);
-        let look = self.step_as(Action::Info, Operation::Look(MetadataRead::Secret(expected)));
-        let looked = async { single_step_result(self.propose_steps(vec![look]).await?.outcome) };
-        match looked.await {
+            .map_or(by_name_key(name_key), SecretById::secret_ref);
+        let read_step = self.step_as(Action::Info, Operation::Look(MetadataRead::Secret(expected)));
+        let step_result = async { single_step_result(self.propose_steps(vec![read_step]).await?.outcome) };
+        match step_result.await {
             // A lookup of a missing secret is audited too.
             Ok(Ok(_) | Err(StepRejection::NotFound)) => reason,
-            Ok(Err(refusal)) => refusal.into(),
+            Ok(Err(rejection)) => rejection.into(),
             Err(error) => error,
         }
     }
 
     /// Audits a read of something other than a secret, and waits until this node has applied the entry.
-    pub async fn audit_read(&self, look: MetadataRead) -> Result<(), OperationError> {
-        let (_, index) = self.execute(Operation::Look(look)).await?;
+    pub async fn audit_read(&self, read: MetadataRead) -> Result<(), OperationError> {
+        let (_, index) = self.execute(Operation::Look(read)).await?;
         self.wait_applied(index).await
     }
 
@@ -399,7 +407,7 @@ impl<'a> Call<'a> {
 /// The result of a command with one step.
 pub fn single_step_result(outcome: Outcome) -> Result<Result<StepResult, StepRejection>, OperationError> {
     match outcome {
-        Outcome::Done(mut answers) if answers.len() == 1 => Ok(Ok(answers.remove(0))),
+        Outcome::Done(mut results) if results.len() == 1 => Ok(Ok(results.remove(0))),
         Outcome::Done(_) => Err(unexpected_response()),
         Outcome::Refused { refusal, .. } => Ok(Err(refusal)),
     }
@@ -411,6 +419,6 @@ pub fn unexpected_response() -> OperationError {
 }
 
 /// Refers to whichever secret has this name key.
-pub fn by_name_key(place: NameKey) -> SecretRef {
-    SecretRef::At(place)
+pub fn by_name_key(name_key: NameKey) -> SecretRef {
+    SecretRef::At(name_key)
 }

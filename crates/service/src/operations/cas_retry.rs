@@ -28,30 +28,30 @@ impl StripedLocks {
     /// Locks a name key.
     pub(super) async fn lock_name_key(
         &self,
-        place: &NameKey,
+        name_key: &NameKey,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
         // The key is an HMAC, so its first byte is uniformly distributed.
-        self.lock_stripe(usize::from(place.name.0[0]), deadline).await
+        self.lock_stripe(usize::from(name_key.name.0[0]), deadline).await
     }
 
     /// Locks any other subject, identified by a string.
     pub(super) async fn lock_subject(
         &self,
-        what: &str,
+        subject: &str,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
-        self.lock_stripe(Self::stripe_for(what), deadline).await
+        self.lock_stripe(Self::stripe_for(subject), deadline).await
     }
 
     /// Like [`Self::lock_subject`], but returns `None` instead of waiting.
-    pub(super) fn try_lock_subject(&self, what: &str) -> Option<MutexGuard<'_, ()>> {
-        self.0[Self::stripe_for(what) % self.0.len()].try_lock().ok()
+    pub(super) fn try_lock_subject(&self, subject: &str) -> Option<MutexGuard<'_, ()>> {
+        self.0[Self::stripe_for(subject) % self.0.len()].try_lock().ok()
     }
 
-    fn stripe_for(what: &str) -> usize {
+    fn stripe_for(subject: &str) -> usize {
         let mut hasher = DefaultHasher::new();
-        what.hash(&mut hasher);
+        subject.hash(&mut hasher);
         hasher.finish() as usize
     }
 
@@ -60,9 +60,9 @@ impl StripedLocks {
         number: usize,
         deadline: Instant,
     ) -> Result<MutexGuard<'_, ()>, OperationError> {
-        let turn = &self.0[number % self.0.len()];
-        let taken = timeout_at(deadline, turn.lock()).await;
-        taken.map_err(|_| OperationError::Overloaded)
+        let stripe = &self.0[number % self.0.len()];
+        let guard = timeout_at(deadline, stripe.lock()).await;
+        guard.map_err(|_| OperationError::Overloaded)
     }
 }
 

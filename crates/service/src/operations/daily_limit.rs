@@ -48,19 +48,19 @@ impl DailyEntryLimiter {
     /// The caller is over its limit. The error is the time until the next entry is allowed.
     pub(super) fn take(&self, caller: &Principal, now: Instant) -> Result<(), Duration> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(spent) = callers.get_mut(caller) {
-            let records = self.unrefilled(spent, now);
+        if let Some(usage) = callers.get_mut(caller) {
+            let records = self.unrefilled(usage, now);
             let excess = records + 1.0 - self.at_once;
             if excess > 0.0 {
                 return Err(Self::DAY.mul_f64(excess / self.per_day));
             }
-            *spent = Usage {
+            *usage = Usage {
                 records: records + 1.0,
                 as_of: now,
             };
             return Ok(());
         }
-        if callers.make_room(caller, |spent| self.unrefilled(spent, now) <= 0.0) {
+        if callers.make_room(caller, |usage| self.unrefilled(usage, now) <= 0.0) {
             callers.get_or_grow(caller, || Usage {
                 records: 1.0,
                 as_of: now,
@@ -72,17 +72,17 @@ impl DailyEntryLimiter {
     /// Refunds an entry that was counted but not written.
     pub(super) fn refund(&self, caller: &Principal, now: Instant) {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(spent) = callers.get_mut(caller) {
-            *spent = Usage {
-                records: (self.unrefilled(spent, now) - 1.0).max(0.0),
+        if let Some(usage) = callers.get_mut(caller) {
+            *usage = Usage {
+                records: (self.unrefilled(usage, now) - 1.0).max(0.0),
                 as_of: now,
             };
         }
     }
 
-    fn unrefilled(&self, spent: &Usage, now: Instant) -> f64 {
-        let days = now.saturating_duration_since(spent.as_of).as_secs_f64() / Self::DAY.as_secs_f64();
-        (spent.records - days * self.per_day).max(0.0)
+    fn unrefilled(&self, usage: &Usage, now: Instant) -> f64 {
+        let days = now.saturating_duration_since(usage.as_of).as_secs_f64() / Self::DAY.as_secs_f64();
+        (usage.records - days * self.per_day).max(0.0)
     }
 }
 
@@ -103,10 +103,10 @@ mod tests {
         // Run far longer than the burst lasts.
         for second in 0..3 * 60 * 60 {
             let now = began + Duration::from_secs(second);
-            let taken = (0..PER_S)
+            let allowed_count = (0..PER_S)
                 .take_while(|_| records.take(&service, now).is_ok())
                 .count();
-            assert_eq!(taken, PER_S, "after {second} s");
+            assert_eq!(allowed_count, PER_S, "after {second} s");
         }
     }
 
@@ -117,19 +117,19 @@ mod tests {
         let minute = |number: u64| began + Duration::from_secs(60 * number);
         let minutes_of_two_days = 2 * 24 * 60;
         // Every minute, take as many as possible.
-        let taken: Vec<usize> = (0..minutes_of_two_days)
+        let allowed_counts: Vec<usize> = (0..minutes_of_two_days)
             .map(|number| {
                 (0..2_000)
                     .take_while(|_| records.take(&alice, minute(number)).is_ok())
                     .count()
             })
             .collect();
-        assert_eq!(taken[0], 100, "the burst is a tenth of the limit");
-        for day in taken.windows(24 * 60) {
+        assert_eq!(allowed_counts[0], 100, "the burst is a tenth of the limit");
+        for day in allowed_counts.windows(24 * 60) {
             assert!(day.iter().sum::<usize>() <= 1_100);
         }
         assert!(
-            taken.iter().sum::<usize>() >= 2_090,
+            allowed_counts.iter().sum::<usize>() >= 2_090,
             "the full allowance is available"
         );
 

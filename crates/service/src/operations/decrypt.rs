@@ -18,13 +18,13 @@ impl Call<'_> {
     pub async fn decrypt_value(
         &self,
         name: &FullName,
-        disclosed: &SecretRead,
+        secret_read: &SecretRead,
         index: u64,
     ) -> Result<Plaintext, OperationError> {
-        self.check_name(name, disclosed.secret, &disclosed.name, index)
+        self.check_name(name, secret_read.secret, &secret_read.name, index)
             .await?;
         self.with_keys(index, |keyring| {
-            keyring.decrypt_value(disclosed.secret, &disclosed.value, &disclosed.digest)
+            keyring.decrypt_value(secret_read.secret, &secret_read.value, &secret_read.digest)
         })
         .await
     }
@@ -34,15 +34,15 @@ impl Call<'_> {
         &self,
         name: &FullName,
         secret: SecretId,
-        sealed: Option<&Ciphertext>,
+        ciphertext: Option<&Ciphertext>,
         index: u64,
     ) -> Result<SecretMetadata, OperationError> {
         let may_see = self.caller.current_grants().allows(grants::Action::Info, name);
-        let sealed = sealed.filter(|_| may_see);
-        match self.decrypt_metadata(secret, sealed, index).await? {
+        let ciphertext = ciphertext.filter(|_| may_see);
+        match self.decrypt_metadata(secret, ciphertext, index).await? {
             // Metadata in a newer format must not stop an older node from serving the value.
             Err(MetadataError::Later(_)) => Ok(SecretMetadata::default()),
-            opened => Ok(opened?),
+            metadata => Ok(metadata?),
         }
     }
 
@@ -50,14 +50,14 @@ impl Call<'_> {
     pub async fn decrypt_metadata(
         &self,
         secret: SecretId,
-        sealed: Option<&Ciphertext>,
+        ciphertext: Option<&Ciphertext>,
         index: u64,
     ) -> Result<Result<SecretMetadata, MetadataError>, OperationError> {
-        match sealed {
+        match ciphertext {
             // Most secrets have no metadata.
             None => Ok(Ok(SecretMetadata::default())),
-            Some(sealed) => {
-                let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, sealed);
+            Some(ciphertext) => {
+                let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, ciphertext);
                 Ok(SecretMetadata::read(&self.with_keys(index, open).await?))
             }
         }
@@ -74,9 +74,9 @@ impl Call<'_> {
         for version in &view.versions {
             versions.push(self.version_facts(name, view.secret, version, applied).await?);
         }
-        let sealed = view.metadata.as_ref();
+        let ciphertext = view.metadata.as_ref();
         let metadata = self
-            .visible_metadata(name, view.secret, sealed, applied.index)
+            .visible_metadata(name, view.secret, ciphertext, applied.index)
             .await?;
         Ok(SecretDetails {
             secret: SecretFacts::new(name, view, metadata),
@@ -93,9 +93,9 @@ impl Call<'_> {
         view: &VersionView,
         applied: LogPosition,
     ) -> Result<VersionFacts, OperationError> {
-        let sealed = view.metadata.as_ref();
+        let ciphertext = view.metadata.as_ref();
         let metadata = self
-            .visible_version_metadata(name, secret, sealed, applied.index)
+            .visible_version_metadata(name, secret, ciphertext, applied.index)
             .await?;
         Ok(VersionFacts::new(view, metadata, applied.time_ms))
     }
@@ -105,15 +105,15 @@ impl Call<'_> {
         &self,
         name: &FullName,
         secret: SecretId,
-        sealed: Option<&Ciphertext>,
+        ciphertext: Option<&Ciphertext>,
         index: u64,
     ) -> Result<VersionMetadata, OperationError> {
         let may_see = || self.caller.current_grants().allows(grants::Action::Info, name);
-        let sealed = sealed.filter(|_| may_see());
-        match self.decrypt_version_metadata(secret, sealed, index).await? {
+        let ciphertext = ciphertext.filter(|_| may_see());
+        match self.decrypt_version_metadata(secret, ciphertext, index).await? {
             // Metadata in a newer format must not stop an older node from serving the value.
             Err(MetadataError::Later(_)) => Ok(VersionMetadata::default()),
-            opened => Ok(opened?),
+            metadata => Ok(metadata?),
         }
     }
 
@@ -121,13 +121,13 @@ impl Call<'_> {
     pub(super) async fn decrypt_version_metadata(
         &self,
         secret: SecretId,
-        sealed: Option<&Ciphertext>,
+        ciphertext: Option<&Ciphertext>,
         index: u64,
     ) -> Result<Result<VersionMetadata, MetadataError>, OperationError> {
-        let Some(sealed) = sealed else {
+        let Some(ciphertext) = ciphertext else {
             return Ok(Ok(VersionMetadata::default()));
         };
-        let open = |keyring: &Keyring| VersionMetadata::open(keyring, secret, sealed);
+        let open = |keyring: &Keyring| VersionMetadata::open(keyring, secret, ciphertext);
         Ok(VersionMetadata::read(&self.with_keys(index, open).await?))
     }
 
@@ -136,13 +136,13 @@ impl Call<'_> {
         &self,
         name: &FullName,
         secret: SecretId,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
         index: u64,
     ) -> Result<(), OperationError> {
-        let stored = self
-            .with_keys(index, |keyring| keyring.decrypt_name(secret, sealed))
+        let stored_name = self
+            .with_keys(index, |keyring| keyring.decrypt_name(secret, ciphertext))
             .await?;
-        if stored == *name {
+        if stored_name == *name {
             Ok(())
         } else {
             Err(OperationError::Damaged(
@@ -171,10 +171,10 @@ impl Operations {
         deadline: Instant,
         open: impl Fn(&Keyring) -> Result<T, DecryptError>,
     ) -> Result<T, OperationError> {
-        let opened = match open(keyring) {
+        let plaintext = match open(keyring) {
             Err(DecryptError::UnknownTerm(_)) => open(&*self.sealer.keyring_as_of(index, deadline).await?),
-            opened => opened,
+            plaintext => plaintext,
         };
-        opened.map_err(|error| OperationError::Damaged(error.to_string()))
+        plaintext.map_err(|error| OperationError::Damaged(error.to_string()))
     }
 }

@@ -141,8 +141,8 @@ impl From<ProposeError> for OperationError {
 }
 
 impl From<StepRejection> for OperationError {
-    fn from(refusal: StepRejection) -> Self {
-        match refusal {
+    fn from(rejection: StepRejection) -> Self {
+        match rejection {
             // A lease that has ended is reported as missing.
             StepRejection::NotFound | StepRejection::LeaseEnded { .. } => Self::NotFound,
             StepRejection::VersionNotFound => Self::VersionNotFound,
@@ -161,7 +161,7 @@ impl From<StepRejection> for OperationError {
             StepRejection::AuditFull => Self::AuditFull,
             StepRejection::TooLate | StepRejection::ReadSuperseded => Self::OutcomeUnknown,
             StepRejection::TooManyVersions { .. } | StepRejection::AnswerTooLarge => {
-                Self::Invalid(refusal.to_string())
+                Self::Invalid(rejection.to_string())
             }
             StepRejection::Malformed(reason) => Self::Damaged(format!(
                 "the state machine rejected a malformed command: {reason}"
@@ -170,7 +170,7 @@ impl From<StepRejection> for OperationError {
             StepRejection::NumbersOverlap => Self::NumbersOverlap,
             StepRejection::NotRestorable => Self::NotRestorable,
             StepRejection::OtherSecret { .. } | StepRejection::Precondition { .. } => {
-                Self::PreconditionFailed(refusal.to_string())
+                Self::PreconditionFailed(rejection.to_string())
             }
             StepRejection::Changed => Self::JudgedAnew,
         }
@@ -219,7 +219,7 @@ impl From<AuthzError> for OperationError {
             AuthzError::Sealed(reason) => reason.into(),
             AuthzError::Propose(error) => error.into(),
             AuthzError::Changed => Self::JudgedAnew,
-            AuthzError::Damaged(what) => Self::Damaged(what),
+            AuthzError::Damaged(message) => Self::Damaged(message),
         }
     }
 }

@@ -29,10 +29,10 @@ pub struct FairPermit {
 
 impl FairSemaphore {
     /// Creates a semaphore with this many permits.
-    pub fn new(turns: usize) -> Self {
+    pub fn new(permits: usize) -> Self {
         Self {
-            all: Arc::new(Semaphore::new(turns)),
-            share: (turns / 2).max(1),
+            all: Arc::new(Semaphore::new(permits)),
+            share: (permits / 2).max(1),
             callers: Mutex::default(),
         }
     }
@@ -41,19 +41,19 @@ impl FairSemaphore {
     pub async fn acquire(&self, caller: &Principal, deadline: Instant) -> Result<FairPermit, OperationError> {
         // Take the caller's permit first, so that a caller at its limit neither holds nor queues for a shared
         // one.
-        let own = self.semaphore_for(caller);
-        let of_caller = wait(own, deadline).await?;
-        let of_all = wait(self.all.clone(), deadline).await?;
+        let caller_semaphore = self.semaphore_for(caller);
+        let caller_permit = wait(caller_semaphore, deadline).await?;
+        let global_permit = wait(self.all.clone(), deadline).await?;
         Ok(FairPermit {
-            _of_all: of_all,
-            _of_caller: of_caller,
+            _of_all: global_permit,
+            _of_caller: caller_permit,
         })
     }
 
     fn semaphore_for(&self, caller: &Principal) -> Arc<Semaphore> {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(present) = callers.get(caller).and_then(Weak::upgrade) {
-            return present;
+        if let Some(semaphore) = callers.get(caller).and_then(Weak::upgrade) {
+            return semaphore;
         }
         callers.retain(|_, share| share.strong_count() > 0);
         let new = Arc::new(Semaphore::new(self.share));
@@ -62,8 +62,8 @@ impl FairSemaphore {
     }
 }
 
-async fn wait(turns: Arc<Semaphore>, deadline: Instant) -> Result<OwnedSemaphorePermit, OperationError> {
-    timeout_at(deadline, turns.acquire_owned())
+async fn wait(semaphore: Arc<Semaphore>, deadline: Instant) -> Result<OwnedSemaphorePermit, OperationError> {
+    timeout_at(deadline, semaphore.acquire_owned())
         .await
         .map_err(|_| OperationError::Overloaded)?
         .map_err(|_| OperationError::Stopping)
@@ -79,16 +79,17 @@ mod tests {
         let turns = FairSemaphore::new(4);
         let soon = || Instant::now() + Duration::from_secs(1);
         let (greedy, other) = ("cn:greedy".parse().unwrap(), "cn:other".parse().unwrap());
-        let mut held = Vec::new();
+        let mut permits = Vec::new();
         while let Ok(turn) = turns.acquire(&greedy, soon()).await {
-            held.push(turn);
+            permits.push(turn);
         }
-        assert_eq!(held.len(), 2);
+        assert_eq!(permits.len(), 2);
         // Its waiting requests do not block others either.
-        let (waiting, taken) = tokio::join!(turns.acquire(&greedy, soon()), turns.acquire(&other, soon()));
+        let (waiting, other_permit) =
+            tokio::join!(turns.acquire(&greedy, soon()), turns.acquire(&other, soon()));
         assert!(matches!(waiting, Err(OperationError::Overloaded)));
-        assert!(taken.is_ok());
-        drop((held, taken));
+        assert!(other_permit.is_ok());
+        drop((permits, other_permit));
         assert!(turns.acquire(&greedy, soon()).await.is_ok());
         assert_eq!(
             turns.callers.lock().unwrap().len(),

@@ -72,10 +72,7 @@ impl Admission {
 
     /// Admits one request, until the permit is dropped.
     pub fn admit(self: &Arc<Self>, principal: &Principal, now: Instant) -> Result<Permit, OperationError> {
-        let mut principals = self
-            .principals
-            .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner());
+        let mut principals = self.principals.lock().unwrap_or_else(|error| error.into_inner());
         // The bucket is full again after one second.
         principals.make_room(principal, |allowance| {
             allowance.in_flight == 0 && now.duration_since(allowance.filled) >= Duration::from_secs(1)
@@ -116,7 +113,7 @@ impl Drop for Permit {
             .admission
             .principals
             .lock()
-            .unwrap_or_else(|poisoned| poisoned.into_inner());
+            .unwrap_or_else(|error| error.into_inner());
         if let Some(allowance) = principals.get_mut(&self.principal) {
             allowance.in_flight -= 1;
         }

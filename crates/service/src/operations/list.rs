@@ -66,12 +66,15 @@ impl Operations {
         store: &StorePath,
         deadline: Instant,
     ) -> Result<Listing, OperationError> {
-        let asked = store.clone();
+        let owned_store = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.list(&asked, |name| grants.lists_with_metadata(name), now_ms)
+            index.list(&owned_store, |name| grants.lists_with_metadata(name), now_ms)
         };
-        let (secrets, _turn) = self.read_names(caller, store, deadline, read).await?;
-        Ok(Listing { secrets, _turn })
+        let (secrets, _permit) = self.read_names(caller, store, deadline, read).await?;
+        Ok(Listing {
+            secrets,
+            _turn: _permit,
+        })
     }
 
     /// Lists one page of a store's names. It needs the same permissions as [`Self::list`].
@@ -82,24 +85,24 @@ impl Operations {
         query: PageQuery,
         deadline: Instant,
     ) -> Result<NamePage, OperationError> {
-        let asked = store.clone();
+        let owned_store = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            let is_shown = |name: &FullName| grants.allows(Right::Info, name);
+            let is_visible = |name: &FullName| grants.allows(Right::Info, name);
             match &query {
-                PageQuery::Section(section) => index.page(&asked, section, is_shown),
+                PageQuery::Section(section) => index.page(&owned_store, section, is_visible),
                 PageQuery::SectionWithoutDeleted(section) => {
-                    index.page_without_deleted(&asked, section, is_shown, now_ms)
+                    index.page_without_deleted(&owned_store, section, is_visible, now_ms)
                 }
-                PageQuery::Search(search) => index.search(&asked, search, is_shown),
-                PageQuery::SearchInFolder(search) => index.search_folder(&asked, search, is_shown),
+                PageQuery::Search(search) => index.search(&owned_store, search, is_visible),
+                PageQuery::SearchInFolder(search) => index.search_folder(&owned_store, search, is_visible),
             }
         };
-        let (ListingPage { entries, has_more }, _turn) =
+        let (ListingPage { entries, has_more }, _permit) =
             self.read_names(caller, store, deadline, read).await?;
         Ok(NamePage {
             entries,
             has_more,
-            _turn,
+            _turn: _permit,
         })
     }
 
@@ -135,12 +138,24 @@ impl Operations {
         search: SearchQuery,
         deadline: Instant,
     ) -> Result<(Listing, Option<String>), OperationError> {
-        let asked = store.clone();
+        let owned_store = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.search_with_versions(&asked, &search, |name| grants.allows(Right::Info, name), now_ms)
+            index.search_with_versions(
+                &owned_store,
+                &search,
+                |name| grants.allows(Right::Info, name),
+                now_ms,
+            )
         };
-        let (VersionedPage { secrets, next }, _turn) = self.read_names(caller, store, deadline, read).await?;
-        Ok((Listing { secrets, _turn }, next))
+        let (VersionedPage { secrets, next }, _permit) =
+            self.read_names(caller, store, deadline, read).await?;
+        Ok((
+            Listing {
+                secrets,
+                _turn: _permit,
+            },
+            next,
+        ))
     }
 
     /// Like [`Self::search_with_versions`], but by the caller's list rules, which can show a name without `info`. The API
@@ -169,10 +184,10 @@ impl Operations {
         section: FolderQuery,
         deadline: Instant,
     ) -> Result<DirectoryListing, OperationError> {
-        let asked = store.clone();
+        let owned_store = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            let is_shown = |name: &FullName| grants.walk(name, section.folder.len()).shows_anything;
-            index.directory(&asked, &section, is_shown, now_ms)
+            let is_visible = |name: &FullName| grants.walk(name, section.folder.len()).shows_anything;
+            index.directory(&owned_store, &section, is_visible, now_ms)
         };
         let (listing, _) = self.read_names(caller, store, deadline, read).await?;
         Ok(listing)
@@ -187,13 +202,13 @@ impl Operations {
         selection: Selection,
         deadline: Instant,
     ) -> Result<SelectionPage, OperationError> {
-        let asked = store.clone();
+        let owned_store = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.select(&asked, &selection, grants, now_ms)
+            index.select(&owned_store, &selection, grants, now_ms)
         };
         // The result is only one page, so release the permit now: a slow client must not block others.
-        let (selected, _) = self.read_names(caller, store, deadline, read).await?;
-        Ok(selected)
+        let (page, _) = self.read_names(caller, store, deadline, read).await?;
+        Ok(page)
     }
 
     /// As [`Self::select`], for the direct contents of a directory. A subdirectory is listed if it contains a
@@ -206,9 +221,9 @@ impl Operations {
         selection: Selection,
         deadline: Instant,
     ) -> Result<FolderPage, OperationError> {
-        let asked = store.clone();
+        let owned_store = store.clone();
         let read = move |index: &NameIndex, grants: &Grants, now_ms| {
-            index.browse(&asked, &folder, &selection, grants, now_ms)
+            index.browse(&owned_store, &folder, &selection, grants, now_ms)
         };
         let (level, _) = self.read_names(caller, store, deadline, read).await?;
         Ok(level)
@@ -221,8 +236,8 @@ impl Operations {
         store: &StorePath,
         deadline: Instant,
     ) -> Result<Vec<String>, OperationError> {
-        let asked = store.clone();
-        let read = move |index: &NameIndex, grants: &Grants, _| index.tags(&asked, grants);
+        let owned_store = store.clone();
+        let read = move |index: &NameIndex, grants: &Grants, _| index.tags(&owned_store, grants);
         let (tags, _) = self.read_names(caller, store, deadline, read).await?;
         Ok(tags)
     }
@@ -244,7 +259,7 @@ impl Operations {
             call.require_any_grant().await?;
         }
         call.audit_read(MetadataRead::Other).await?;
-        let (applied, now_ms) = {
+        let (applied_index, now_ms) = {
             let view = self.cluster.view();
             (view.applied_index().unwrap_or(0), view.time_ms())
         };
@@ -258,7 +273,7 @@ impl Operations {
             )
         };
         let (page, _) = self
-            .read_whole_index(caller, (applied, now_ms), deadline, read)
+            .read_whole_index(caller, (applied_index, now_ms), deadline, read)
             .await?;
         Ok(page)
     }
@@ -274,9 +289,9 @@ impl Operations {
     ) -> Result<(T, FairPermit), OperationError> {
         let call = Call::begin(self, caller, Action::List, Subject::Store(store), deadline).await?;
         call.require_any_grant().await?;
-        let place = call.keyring.store_name_key(store);
+        let name_key = call.keyring.store_name_key(store);
         let (index, now_ms) = match call
-            .audit_metadata_read(place, MetadataRead::Store(place))
+            .audit_metadata_read(name_key, MetadataRead::Store(name_key))
             .await?
         {
             AuditedRead::Recorded(_, applied) => {
@@ -297,15 +312,15 @@ impl Operations {
         deadline: Instant,
         read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Clone + Send + 'static,
     ) -> Result<(T, FairPermit), OperationError> {
-        let (found, turn) = self.read_index(caller, now_ms, deadline, read.clone()).await?;
-        if found.is_complete {
-            return Ok((found.found, turn));
+        let (query_result, permit) = self.read_index(caller, now_ms, deadline, read.clone()).await?;
+        if query_result.is_complete {
+            return Ok((query_result.found, permit));
         }
-        drop((found, turn));
+        drop((query_result, permit));
         // Some names may be encrypted with a data key that this node has not loaded yet.
         self.sealer.keyring_as_of(index, deadline).await?;
-        let (found, turn) = self.read_index(caller, now_ms, deadline, read).await?;
-        Ok((found.found, turn))
+        let (query_result, permit) = self.read_index(caller, now_ms, deadline, read).await?;
+        Ok((query_result.found, permit))
     }
 
     async fn read_index<T: Send + 'static>(
@@ -315,12 +330,12 @@ impl Operations {
         deadline: Instant,
         read: impl FnOnce(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Send + 'static,
     ) -> Result<(QueryResult<T>, FairPermit), OperationError> {
-        let turn = self.listings.acquire(caller.account(), deadline).await?;
+        let permit = self.listings.acquire(caller.account(), deadline).await?;
         let (index, grants) = (self.index.clone(), caller.current_grants());
-        let reading = tokio::task::spawn_blocking(in_current_span(move || {
-            Ok((read(&index, &grants, now_ms)?, turn))
+        let task = tokio::task::spawn_blocking(in_current_span(move || {
+            Ok((read(&index, &grants, now_ms)?, permit))
         }));
-        match timeout_at(deadline, reading).await {
+        match timeout_at(deadline, task).await {
             Err(_) => Err(OperationError::Overloaded),
             Ok(Err(_)) => Err(OperationError::Damaged("the listing was interrupted".to_owned())),
             Ok(Ok(read)) => read.map_err(|error: IndexError| error.into()),

@@ -159,8 +159,8 @@ impl Operations {
             node_name,
             limits,
         });
-        let keeper: Weak<Self> = Arc::downgrade(&operations);
-        operations.sealer.register_cache(keeper);
+        let cache: Weak<Self> = Arc::downgrade(&operations);
+        operations.sealer.register_cache(cache);
         tokio::spawn(aggregated::write_periodically(Arc::downgrade(&operations)));
         tokio::spawn(restore_audit::audit_restore(Arc::downgrade(&operations)));
         tokio::spawn(sweep::sweep(Arc::downgrade(&operations)));
@@ -170,8 +170,8 @@ impl Operations {
     /// Admits one request within the caller's limits. Hold the permit until the response is sent or
     /// abandoned. Rejected requests are audited in one aggregated entry per caller and action.
     pub fn admit(&self, caller: &Caller, action: Action) -> Result<Permit, OperationError> {
-        let admitted = self.admission.admit(caller.account(), Instant::now());
-        admitted.inspect_err(|_| {
+        let permit = self.admission.admit(caller.account(), Instant::now());
+        permit.inspect_err(|_| {
             self.shared
                 .aggregate_rate_limited(caller, action, "over the rate")
         })
@@ -193,8 +193,8 @@ impl Operations {
         let Some(daily_records) = &self.daily_records else {
             return Ok(());
         };
-        let taken = daily_records.take(caller.account(), Instant::now());
-        taken.map_err(|retry_after| {
+        let charge = daily_records.take(caller.account(), Instant::now());
+        charge.map_err(|retry_after| {
             self.shared
                 .aggregate_rate_limited(caller, action, "over the records of a day");
             OperationError::TooManyRecords { retry_after }
@@ -214,11 +214,11 @@ impl Operations {
         self.write_aggregated(deadline, EntryAggregator::take_all).await;
         self.write_identical_reads(deadline, ReadAggregator::take_all)
             .await;
-        let dropped = self.shared.pending_requests();
-        if dropped > 0 {
+        let dropped_requests = self.shared.pending_requests();
+        if dropped_requests > 0 {
             tracing::error!(
                 target: LOG_TARGET,
-                attempts = dropped,
+                attempts = dropped_requests,
                 "the node is stopping with denials and reads that were not audited"
             );
         }

@@ -55,15 +55,22 @@ impl Operations {
         self.read_audit(caller, deadline, read).await
     }
 
-    /// Checks `audit` and audits its use as `what`. Once this returns, this node has applied everything that
-    /// was committed before.
+    /// Checks `audit` and audits its use as `description`. Once this returns, this node has applied
+    /// everything that was committed before.
     pub async fn authorize_audit_read(
         &self,
         caller: &Caller,
-        what: &str,
+        description: &str,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let call = Call::begin(self, caller, Action::AuditRead, Subject::Other(what), deadline).await?;
+        let call = Call::begin(
+            self,
+            caller,
+            Action::AuditRead,
+            Subject::Other(description),
+            deadline,
+        )
+        .await?;
         call.require(Right::Audit, None).await?;
         call.audit_read(MetadataRead::Other).await
     }
@@ -78,12 +85,12 @@ impl Operations {
         let cluster = self.cluster.clone();
         // Fetch the keyring again: recent entries may use a data key that was loaded during the call.
         let keyring = self.sealer.keyring()?;
-        let turn = self.audit_readings.acquire(&caller.principal, deadline).await?;
-        let reading = tokio::task::spawn_blocking(in_current_span(move || {
-            let _turn = turn;
+        let permit = self.audit_readings.acquire(&caller.principal, deadline).await?;
+        let task = tokio::task::spawn_blocking(in_current_span(move || {
+            let _permit = permit;
             read(&cluster.view(), &keyring)
         }));
-        match timeout_at(deadline, reading).await {
+        match timeout_at(deadline, task).await {
             Err(_) => Err(OperationError::Overloaded),
             Ok(Err(_)) => Err(OperationError::Damaged("the query was interrupted".to_owned())),
             Ok(Ok(read)) => Ok(read?),
@@ -96,67 +103,77 @@ impl Operations {
         &self,
         caller: &Caller,
         limit_bytes: Option<u64>,
-        at_limit: Option<AuditLimitAction>,
+        limit_action: Option<AuditLimitAction>,
         keep_days: Option<u32>,
         deadline: Instant,
     ) -> Result<(AuditRetention, u32), OperationError> {
         // Include a change that was just made through another node.
         self.cluster.read_barrier(deadline).await?;
-        let (present, present_days) = {
+        let (old_retention, present_days) = {
             let view = self.cluster.view();
-            let keeping = view.audit_retention_state()?.unwrap_or_default();
-            (view.meta().retention, conclave_config::keep_days(keeping.keep_ms))
+            let retention_state = view.audit_retention_state()?.unwrap_or_default();
+            (
+                view.meta().retention,
+                conclave_config::keep_days(retention_state.keep_ms),
+            )
         };
-        let wanted = AuditRetention {
-            limit_bytes: limit_bytes.unwrap_or(present.limit_bytes),
-            at_limit: at_limit.unwrap_or(present.at_limit),
+        let new_retention = AuditRetention {
+            limit_bytes: limit_bytes.unwrap_or(old_retention.limit_bytes),
+            at_limit: limit_action.unwrap_or(old_retention.at_limit),
         };
-        if wanted.limit_bytes < AUDIT_LIMIT_BYTES_MIN {
+        if new_retention.limit_bytes < AUDIT_LIMIT_BYTES_MIN {
             return Err(OperationError::Invalid(format!(
                 "limit_bytes: at least {AUDIT_LIMIT_BYTES_MIN}"
             )));
         }
         let mut changes = Vec::new();
-        if wanted != present || keep_days.is_none() {
-            let at_limit = conclave_audit_retention::AuditLimitAction::from(wanted.at_limit);
-            let what = format!("audit limit {} {at_limit}", wanted.limit_bytes);
-            changes.push((what, Operation::SetAuditRetention(wanted)));
+        if new_retention != old_retention || keep_days.is_none() {
+            let limit_action = conclave_audit_retention::AuditLimitAction::from(new_retention.at_limit);
+            let description = format!("audit limit {} {limit_action}", new_retention.limit_bytes);
+            changes.push((description, Operation::SetAuditRetention(new_retention)));
         }
         if let Some(days) = keep_days {
             let keep_ms = conclave_config::keep_ms(days);
             changes.push((format!("audit days {days}"), Operation::SetAuditAge { keep_ms }));
         }
-        for (what, operation) in changes {
-            let call = Call::begin(self, caller, Action::Operate, Subject::Other(&what), deadline).await?;
+        for (description, operation) in changes {
+            let call = Call::begin(
+                self,
+                caller,
+                Action::Operate,
+                Subject::Other(&description),
+                deadline,
+            )
+            .await?;
             call.require(Right::Operate, None).await?;
             self.wait_until_supported(&operation, deadline).await?;
             call.execute(operation).await?;
         }
-        Ok((wanted, keep_days.unwrap_or(present_days)))
+        Ok((new_retention, keep_days.unwrap_or(present_days)))
     }
 
-    /// Checks `operate` and audits its use. APIs call it before they act on the cluster or the seal. `what`
-    /// describes the action in the encrypted audit entry, and names no secret.
+    /// Checks `operate` and audits its use. APIs call it before they act on the cluster or the seal.
+    /// `description` describes the action in the encrypted audit entry, and names no secret.
     pub async fn record_operate(
         &self,
         caller: &Caller,
-        what: &str,
-        recording: AuditMode,
+        description: &str,
+        mode: AuditMode,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let (action, subject) = (Action::Operate, Subject::Other(what));
-        let begun = match recording {
+        let (action, subject) = (Action::Operate, Subject::Other(description));
+        let call = match mode {
             AuditMode::Required => Call::begin(self, caller, action, subject, deadline).await,
             AuditMode::WhenPossible => Call::begin_now(self, caller, action, subject, deadline),
         };
-        let call = match begun {
-            Err(sealed @ OperationError::Sealed { .. }) => {
-                return self.operate_while_sealed(caller, what, recording, sealed);
+        let call = match call {
+            Err(sealed_error @ OperationError::Sealed { .. }) => {
+                return self.operate_while_sealed(caller, description, mode, sealed_error);
             }
-            begun => begun?,
+            call => call?,
         };
         call.require(Right::Operate, None).await?;
-        match recording {
+        match mode {
             AuditMode::WhenPossible if caller.basis.is_empty() => self.audit_in_background(&call),
             AuditMode::Required | AuditMode::WhenPossible => {
                 call.execute(Operation::Look(MetadataRead::Other)).await.map(drop)
@@ -169,14 +186,22 @@ impl Operations {
     pub async fn record_change(
         &self,
         caller: &Caller,
-        what: &str,
+        description: &str,
         deadline: Instant,
     ) -> Result<AuditKey, OperationError> {
-        let call = match Call::begin(self, caller, Action::Operate, Subject::Other(what), deadline).await {
-            Err(sealed @ OperationError::Sealed { .. }) => {
-                return Err(self.reject_while_sealed(caller, what, sealed));
+        let call = match Call::begin(
+            self,
+            caller,
+            Action::Operate,
+            Subject::Other(description),
+            deadline,
+        )
+        .await
+        {
+            Err(sealed_error @ OperationError::Sealed { .. }) => {
+                return Err(self.reject_while_sealed(caller, description, sealed_error));
             }
-            begun => begun?,
+            call => call?,
         };
         call.require(Right::Operate, None).await?;
         // The leader expects the entry at the first step, so a use of the caller's token is spent last.
@@ -185,20 +210,20 @@ impl Operations {
             ..call
         };
         loop {
-            let answer = call.propose(Operation::Look(MetadataRead::Other)).await?;
-            single_step_result(answer.outcome.clone())??;
-            call.wait_applied(answer.index).await?;
+            let response = call.propose(Operation::Look(MetadataRead::Other)).await?;
+            single_step_result(response.outcome.clone())??;
+            call.wait_applied(response.index).await?;
             // There is no entry if the outcome came from an earlier attempt. Then propose again.
-            if let Some(record) = self.cluster.record_of(&answer)? {
+            if let Some(record) = self.cluster.record_of(&response)? {
                 return Ok(record);
             }
         }
     }
 
     /// Adds a denial to an aggregated audit entry, which is written when this node is unsealed.
-    pub fn note_refused(&self, caller: &Caller, what: &str) {
+    pub fn note_refused(&self, caller: &Caller, description: &str) {
         self.shared
-            .aggregate_denial(caller, Action::Operate, Subject::Other(what));
+            .aggregate_denial(caller, Action::Operate, Subject::Other(description));
     }
 
     /// Builds an audited step with an explicit keyring, for the command that stores that keyring.
@@ -214,26 +239,31 @@ impl Operations {
     }
 
     /// Audits, in the background, an action that this node took on its own. `caller` is the node itself.
-    pub fn record_own(&self, caller: &Caller, what: &str) {
-        let (action, subject) = (Action::Operate, Subject::Other(what));
-        let recorded =
+    pub fn record_own(&self, caller: &Caller, description: &str) {
+        let (action, subject) = (Action::Operate, Subject::Other(description));
+        let audit_result =
             match Call::begin_now(self, caller, action, subject, Instant::now() + OWN_ENTRY_TIMEOUT) {
                 Ok(call) => self.audit_in_background(&call),
                 // The node is sealed.
                 Err(_) => self.shared.aggregate_read(caller, action, subject),
             };
-        if let Err(error) = recorded {
-            tracing::error!(target: LOG_TARGET, %error, what, "failed to audit an action of this node");
+        if let Err(error) = audit_result {
+            tracing::error!(target: LOG_TARGET, %error, what = description, "failed to audit an action of this node");
         }
     }
 
     /// A sealed node cannot audit. A caller with `operate` is told that it is sealed, and others are denied.
-    fn reject_while_sealed(&self, caller: &Caller, what: &str, sealed: OperationError) -> OperationError {
+    fn reject_while_sealed(
+        &self,
+        caller: &Caller,
+        description: &str,
+        sealed_error: OperationError,
+    ) -> OperationError {
         if caller.grants.allows_cluster(Right::Operate) {
-            return sealed;
+            return sealed_error;
         }
         self.shared
-            .aggregate_denial(caller, Action::Operate, Subject::Other(what));
+            .aggregate_denial(caller, Action::Operate, Subject::Other(description));
         OperationError::Denied
     }
 
@@ -241,17 +271,17 @@ impl Operations {
     fn operate_while_sealed(
         &self,
         caller: &Caller,
-        what: &str,
-        recording: AuditMode,
-        sealed: OperationError,
+        description: &str,
+        mode: AuditMode,
+        sealed_error: OperationError,
     ) -> Result<(), OperationError> {
-        match recording {
+        match mode {
             AuditMode::WhenPossible if caller.grants.allows_cluster(Right::Operate) => {
-                tracing::info!(target: LOG_TARGET, what, api = %caller.api, "served an operator request while sealed; it will be audited after unsealing");
+                tracing::info!(target: LOG_TARGET, what = description, api = %caller.api, "served an operator request while sealed; it will be audited after unsealing");
                 self.shared
-                    .aggregate_read(caller, Action::Operate, Subject::Other(what))
+                    .aggregate_read(caller, Action::Operate, Subject::Other(description))
             }
-            _ => Err(self.reject_while_sealed(caller, what, sealed)),
+            _ => Err(self.reject_while_sealed(caller, description, sealed_error)),
         }
     }
 
@@ -265,27 +295,27 @@ impl Operations {
             return self.shared.aggregate_read(call.caller, call.action, call.subject);
         };
         let step = call.step(Operation::Look(MetadataRead::Other));
-        let (cluster, deadline, shared) = (self.cluster.clone(), call.deadline, self.shared.clone());
+        let (cluster, deadline, aggregates) = (self.cluster.clone(), call.deadline, self.shared.clone());
         let (caller, action, subject) = (call.caller.clone(), call.action, OwnedSubject::from(call.subject));
-        let recording = async move {
+        let task = async move {
             let _permit = permit;
             let command = Command {
                 guards: Vec::new(),
                 steps: vec![step],
             };
-            let recorded: Result<_, OperationError> = async {
+            let audit_result: Result<_, OperationError> = async {
                 single_step_result(propose(&cluster, command, deadline).await?.outcome)??;
                 Ok(())
             }
             .await;
-            if let Err(error) = recorded {
+            if let Err(error) = audit_result {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to audit a status read; will retry in an aggregated entry");
-                if let Err(error) = shared.aggregate_read(&caller, action, subject.subject()) {
+                if let Err(error) = aggregates.aggregate_read(&caller, action, subject.subject()) {
                     tracing::error!(target: LOG_TARGET, %error, "failed to audit a status read");
                 }
             }
         };
-        tokio::spawn(recording.in_current_span());
+        tokio::spawn(task.in_current_span());
         Ok(())
     }
 }

@@ -44,13 +44,13 @@ impl Operations {
         let Some(record) = view.secret(&secret)? else {
             return Ok(None);
         };
-        let Some(sealed) = &record.metadata else {
+        let Some(ciphertext) = &record.metadata else {
             return Ok(Some(SecretMetadata::default()));
         };
         let keyring = self.sealer.keyring_by(deadline).await?;
-        let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, sealed);
-        let opened = self.decrypt_with(&keyring, index, deadline, open).await?;
-        Ok(Some(SecretMetadata::read(&opened)?))
+        let open = |keyring: &Keyring| SecretMetadata::open(keyring, secret, ciphertext);
+        let plaintext = self.decrypt_with(&keyring, index, deadline, open).await?;
+        Ok(Some(SecretMetadata::read(&plaintext)?))
     }
 
     /// A precondition that the name keeps referring to the same secret, or to none. Use it with decisions
@@ -61,8 +61,11 @@ impl Operations {
         deadline: Instant,
     ) -> Result<Precondition, OperationError> {
         self.cluster.read_barrier(deadline).await?;
-        let (place, _, secret) = self.current_secret(name, deadline).await?;
-        Ok(Precondition::StillThere { place, secret })
+        let (name_key, _, secret) = self.current_secret(name, deadline).await?;
+        Ok(Precondition::StillThere {
+            place: name_key,
+            secret,
+        })
     }
 
     /// The secret's version numbers, for writes that depend on them. Empty if the secret does not exist.
@@ -73,21 +76,24 @@ impl Operations {
     ) -> Result<VersionNumbers, OperationError> {
         self.cluster.read_barrier(deadline).await?;
         let (_, view, secret) = self.current_secret(name, deadline).await?;
-        let seen = secret.map(|secret| view.secret_view_at(&secret, view.time_ms()));
-        let numbers = seen.transpose()?.flatten().map(|seen| VersionNumbers {
-            with_value: seen
-                .versions
-                .iter()
-                .filter(|version| version.state != VersionState::Destroyed)
-                .map(|version| version.version)
-                .collect(),
-            active: seen.active,
-            states: seen
-                .versions
-                .iter()
-                .map(|version| (version.version, version.state))
-                .collect(),
-        });
+        let secret_view = secret.map(|secret| view.secret_view_at(&secret, view.time_ms()));
+        let numbers = secret_view
+            .transpose()?
+            .flatten()
+            .map(|secret_view| VersionNumbers {
+                with_value: secret_view
+                    .versions
+                    .iter()
+                    .filter(|version| version.state != VersionState::Destroyed)
+                    .map(|version| version.version)
+                    .collect(),
+                active: secret_view.active,
+                states: secret_view
+                    .versions
+                    .iter()
+                    .map(|version| (version.version, version.state))
+                    .collect(),
+            });
         Ok(numbers.unwrap_or_default())
     }
 
@@ -96,10 +102,10 @@ impl Operations {
         name: &FullName,
         deadline: Instant,
     ) -> Result<(NameKey, Arc<StateView>, Option<SecretId>), OperationError> {
-        let place = self.sealer.keyring_by(deadline).await?.name_key(name);
+        let name_key = self.sealer.keyring_by(deadline).await?.name_key(name);
         let view = self.cluster.view();
-        let secret = view.secret_at(&place)?;
-        Ok((place, view, secret))
+        let secret = view.secret_at(&name_key)?;
+        Ok((name_key, view, secret))
     }
 
     #[doc(hidden)]

@@ -26,27 +26,27 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        which: VersionRef,
+        version_ref: VersionRef,
         deadline: Instant,
     ) -> Result<SecretValue, OperationError> {
         let call = Call::begin(self, caller, Action::Get, Subject::Secret(name), deadline).await?;
-        call.require(Right::Get, version_number(which)).await?;
+        call.require(Right::Get, version_number(version_ref)).await?;
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("old-leader-gets") && self.believes_it_is_leader() {
-            let (disclosed, index) = self.read_value_local(&call, name, which)?;
-            return secret_value(&call, name, &disclosed, index).await;
+            let (secret_read, index) = self.read_value_local(&call, name, version_ref)?;
+            return secret_value(&call, name, &secret_read, index).await;
         }
         let operation = Operation::Disclose {
             at: by_name_key(call.keyring.name_key(name)),
-            which,
+            which: version_ref,
             unless_active_is: None,
         };
-        let answer = call.propose(operation).await?;
-        let applied = LogPosition::from(&answer);
-        match single_step_result(answer.outcome)?? {
-            StepResult::Disclosed(disclosed) => {
-                self.record_read(caller, disclosed.secret, disclosed.version, applied.time_ms);
-                secret_value(&call, name, &disclosed, applied.index).await
+        let response = call.propose(operation).await?;
+        let applied = LogPosition::from(&response);
+        match single_step_result(response.outcome)?? {
+            StepResult::Disclosed(secret_read) => {
+                self.record_read(caller, secret_read.secret, secret_read.version, applied.time_ms);
+                secret_value(&call, name, &secret_read, applied.index).await
             }
             _ => Err(unexpected_response()),
         }
@@ -62,15 +62,15 @@ impl Operations {
         &self,
         caller: &Caller,
         target: impl Into<Target<'t>>,
-        which: VersionRef,
+        version_ref: VersionRef,
         deadline: Instant,
     ) -> Result<FetchedVersion, OperationError> {
-        let mut aiming = TargetResolver::new(self, caller, target.into(), deadline);
+        let mut resolver = TargetResolver::new(self, caller, target.into(), deadline);
         loop {
-            let aim = aiming.next().await?;
-            let fetched = self.fetch_once(caller, &aim, which, deadline).await;
-            if !TargetResolver::must_retry(&fetched) {
-                return fetched;
+            let target = resolver.next().await?;
+            let result = self.fetch_once(caller, &target, version_ref, deadline).await;
+            if !TargetResolver::must_retry(&result) {
+                return result;
             }
         }
     }
@@ -78,46 +78,46 @@ impl Operations {
     async fn fetch_once(
         &self,
         caller: &Caller,
-        aim: &ResolvedTarget<'_>,
-        which: VersionRef,
+        target: &ResolvedTarget<'_>,
+        version_ref: VersionRef,
         deadline: Instant,
     ) -> Result<FetchedVersion, OperationError> {
-        let name = &*aim.name;
-        let call = Call::begin_for_target(self, caller, Action::Get, aim, deadline).await?;
-        call.require(Right::Get, version_number(which)).await?;
+        let name = &*target.name;
+        let call = Call::begin_for_target(self, caller, Action::Get, target, deadline).await?;
+        call.require(Right::Get, version_number(version_ref)).await?;
         let operation = Operation::Fetch {
             at: call.secret_ref(name),
-            which,
+            which: version_ref,
         };
         #[cfg(feature = "planted-faults")]
-        let read_before = self.read_value_uncounted(&call, name, which);
-        let answer = call.propose(operation).await?;
-        let applied = LogPosition::from(&answer);
-        let fetched = match single_step_result(answer.outcome)? {
-            Ok(StepResult::Fetched(fetched)) => fetched,
+        let read_before = self.read_value_uncounted(&call, name, version_ref);
+        let response = call.propose(operation).await?;
+        let applied = LogPosition::from(&response);
+        let fetch_result = match single_step_result(response.outcome)? {
+            Ok(StepResult::Fetched(fetch_result)) => fetch_result,
             Ok(_) => return Err(unexpected_response()),
             Err(StepRejection::NotFound) if call.targets_deleted_secret() => {
                 return Err(OperationError::Deleted);
             }
-            Err(refusal) => return Err(refusal.into()),
+            Err(rejection) => return Err(rejection.into()),
         };
         #[cfg(feature = "planted-faults")]
-        let fetched = Box::new(conclave_cluster::command::Fetched {
-            value: fetched.value.clone().or(read_before),
-            ..*fetched
+        let fetch_result = Box::new(conclave_cluster::command::Fetched {
+            value: fetch_result.value.clone().or(read_before),
+            ..*fetch_result
         });
-        let secret = fetched.secret;
-        call.check_name(name, secret, &fetched.name, applied.index)
+        let secret = fetch_result.secret;
+        call.check_name(name, secret, &fetch_result.name, applied.index)
             .await?;
-        let value = match &fetched.value {
+        let value = match &fetch_result.value {
             None => None,
             Some(value) => {
-                self.record_read(caller, secret, fetched.version.version, applied.time_ms);
+                self.record_read(caller, secret, fetch_result.version.version, applied.time_ms);
                 let open = |keyring: &Keyring| keyring.decrypt_value(secret, &value.sealed, &value.digest);
                 Some(call.with_keys(applied.index, open).await?)
             }
         };
-        let metadata = fetched.metadata.as_ref();
+        let metadata = fetch_result.metadata.as_ref();
         let metadata = call
             .visible_metadata(name, secret, metadata, applied.index)
             .await?;
@@ -125,17 +125,17 @@ impl Operations {
             secret: SecretFacts {
                 secret,
                 name: name.clone(),
-                active: fetched.active,
-                highest: fetched.highest,
-                made_ms: fetched.made_ms,
-                changed_ms: fetched.changed_ms,
-                revision: fetched.revision,
+                active: fetch_result.active,
+                highest: fetch_result.highest,
+                made_ms: fetch_result.made_ms,
+                changed_ms: fetch_result.changed_ms,
+                revision: fetch_result.revision,
                 deletion: None,
-                settings: fetched.settings,
+                settings: fetch_result.settings,
                 metadata,
             },
             version: call
-                .version_facts(name, secret, &fetched.version, applied)
+                .version_facts(name, secret, &fetch_result.version, applied)
                 .await?,
             value,
         })
@@ -160,9 +160,9 @@ impl Operations {
             which: VersionRef::Active,
             unless_active_is: Some(have),
         };
-        let answer = call.propose(operation).await?;
-        let applied = LogPosition::from(&answer);
-        match single_step_result(answer.outcome)?? {
+        let response = call.propose(operation).await?;
+        let applied = LogPosition::from(&response);
+        match single_step_result(response.outcome)?? {
             StepResult::NotModified { version } => {
                 if let Some(usage) = self.usage() {
                     // A follower can get the outcome before it has applied the secret's creation.
@@ -172,9 +172,9 @@ impl Operations {
                 }
                 Ok(PollResult::NotModified)
             }
-            StepResult::Disclosed(disclosed) => {
-                self.record_read(caller, disclosed.secret, disclosed.version, applied.time_ms);
-                let value = secret_value(&call, name, &disclosed, applied.index).await?;
+            StepResult::Disclosed(secret_read) => {
+                self.record_read(caller, secret_read.secret, secret_read.version, applied.time_ms);
+                let value = secret_value(&call, name, &secret_read, applied.index).await?;
                 Ok(PollResult::Changed(value))
             }
             _ => Err(unexpected_response()),
@@ -212,12 +212,12 @@ impl Operations {
         target: impl Into<Target<'t>>,
         deadline: Instant,
     ) -> Result<SecretDetails, OperationError> {
-        let mut aiming = TargetResolver::new(self, caller, target.into(), deadline);
+        let mut resolver = TargetResolver::new(self, caller, target.into(), deadline);
         loop {
-            let aim = aiming.next().await?;
-            let seen = self.describe_once(caller, &aim, deadline).await;
-            if !TargetResolver::must_retry(&seen) {
-                return seen;
+            let target = resolver.next().await?;
+            let details = self.describe_once(caller, &target, deadline).await;
+            if !TargetResolver::must_retry(&details) {
+                return details;
             }
         }
     }
@@ -225,13 +225,13 @@ impl Operations {
     async fn describe_once(
         &self,
         caller: &Caller,
-        aim: &ResolvedTarget<'_>,
+        target: &ResolvedTarget<'_>,
         deadline: Instant,
     ) -> Result<SecretDetails, OperationError> {
-        let call = Call::begin_for_target(self, caller, Action::Info, aim, deadline).await?;
+        let call = Call::begin_for_target(self, caller, Action::Info, target, deadline).await?;
         call.require(Right::Info, None).await?;
-        let (view, applied) = self.read_secret_audited(&call, &aim.name).await?;
-        call.secret_details(&aim.name, &view, applied).await
+        let (view, applied) = self.read_secret_audited(&call, &target.name).await?;
+        call.secret_details(&target.name, &view, applied).await
     }
 
     /// Audits a metadata read, and returns the secret with the log position that it was read at.
@@ -240,12 +240,12 @@ impl Operations {
         call: &Call<'_>,
         name: &FullName,
     ) -> Result<(SecretView, LogPosition), OperationError> {
-        let place = call.keyring.name_key(name);
-        let look = MetadataRead::Secret(call.secret_ref(name));
-        let (view, applied) = match call.audit_metadata_read(place, look).await? {
+        let name_key = call.keyring.name_key(name);
+        let read = MetadataRead::Secret(call.secret_ref(name));
+        let (view, applied) = match call.audit_metadata_read(name_key, read).await? {
             AuditedRead::Recorded(StepResult::Secret(view), applied) => (*view, applied),
             AuditedRead::Recorded(..) => return Err(unexpected_response()),
-            AuditedRead::Again(freshness) => self.read_secret_local(call, place, freshness)?,
+            AuditedRead::Again(freshness) => self.read_secret_local(call, name_key, freshness)?,
         };
         if view.place.is_none() && !call.targets_deleted_secret() {
             // The secret existed when the read was audited, but was gone when the result was replayed for a
@@ -261,23 +261,23 @@ impl Operations {
     fn read_secret_local(
         &self,
         call: &Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
         freshness: Freshness,
     ) -> Result<(SecretView, LogPosition), OperationError> {
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
         let secret = match &call.found {
-            Some(found) if found.is_unchanged(&view)? => Some(found.secret()),
+            Some(secret_by_id) if secret_by_id.is_unchanged(&view)? => Some(secret_by_id.secret()),
             Some(_) => return Err(OperationError::Changing),
-            None => view.secret_at(&place)?,
+            None => view.secret_at(&name_key)?,
         };
         let secret = secret.ok_or(OperationError::NotFound)?;
-        let seen = view.secret_view_at(&secret, now_ms)?;
+        let secret_view = view.secret_view_at(&secret, now_ms)?;
         let applied = LogPosition {
             index: view.applied_index().unwrap_or(0),
             time_ms: now_ms,
         };
-        Ok((seen.ok_or(OperationError::NotFound)?, applied))
+        Ok((secret_view.ok_or(OperationError::NotFound)?, applied))
     }
 
     /// Whether this node believes that it is the leader.
@@ -292,7 +292,7 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        which: VersionRef,
+        version_ref: VersionRef,
     ) -> Result<(SecretRead, u64), OperationError> {
         let view = self.cluster.view();
         let missing = || OperationError::NotFound;
@@ -300,10 +300,12 @@ impl Operations {
             .secret_at(&call.keyring.name_key(name))?
             .ok_or_else(missing)?;
         let record = view.secret(&secret)?.ok_or_else(missing)?;
-        let number = version_number(which).or(record.active).ok_or_else(missing)?;
+        let number = version_number(version_ref)
+            .or(record.active)
+            .ok_or_else(missing)?;
         let version = view.version(&secret, number)?.ok_or_else(missing)?;
         let value = view.encrypted_value(&secret, number)?.ok_or_else(missing)?;
-        let disclosed = SecretRead {
+        let secret_read = SecretRead {
             secret,
             name: record.name,
             version: number,
@@ -316,7 +318,7 @@ impl Operations {
             metadata: version.metadata,
             sealed_revision: version.sealed_revision,
         };
-        Ok((disclosed, view.applied_index().unwrap_or(0)))
+        Ok((secret_read, view.applied_index().unwrap_or(0)))
     }
 
     /// A planted fault: reads a value with reads left from local state, before the read is counted.
@@ -325,15 +327,15 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        which: VersionRef,
+        version_ref: VersionRef,
     ) -> Option<conclave_cluster::command::FetchedValue> {
         let is_planted = conclave_raft::planted::is_planted("accesses-counted-afterwards");
-        let (disclosed, _) = is_planted.then(|| self.read_value_local(call, name, which).ok())??;
-        let is_left = disclosed.disclosures_left != Some(0);
+        let (secret_read, _) = is_planted.then(|| self.read_value_local(call, name, version_ref).ok())??;
+        let is_left = secret_read.disclosures_left != Some(0);
         is_left.then_some(conclave_cluster::command::FetchedValue {
-            sealed: disclosed.value,
-            digest: disclosed.digest,
-            sealed_revision: disclosed.sealed_revision,
+            sealed: secret_read.value,
+            digest: secret_read.digest,
+            sealed_revision: secret_read.sealed_revision,
         })
     }
 
@@ -343,8 +345,8 @@ impl Operations {
         let view = self.cluster.view();
         let secret = view.secret_at(&call.keyring.name_key(name))?;
         let secret = secret.ok_or(OperationError::NotFound)?;
-        let seen = view.secret_view(&secret)?.ok_or(OperationError::NotFound)?;
-        Ok(SecretInfo::new(name.clone(), seen))
+        let secret_view = view.secret_view(&secret)?.ok_or(OperationError::NotFound)?;
+        Ok(SecretInfo::new(name.clone(), secret_view))
     }
 
     /// Whether the caller's version is active and available, as of a state that a quorum confirmed
@@ -395,21 +397,21 @@ impl Operations {
 async fn secret_value(
     call: &Call<'_>,
     name: &FullName,
-    disclosed: &SecretRead,
+    secret_read: &SecretRead,
     index: u64,
 ) -> Result<SecretValue, OperationError> {
     Ok(SecretValue {
-        version: disclosed.version,
-        active: disclosed.active,
-        made_ms: disclosed.made_ms,
-        expires_ms: disclosed.expires_ms,
-        value: call.decrypt_value(name, disclosed, index).await?,
+        version: secret_read.version,
+        active: secret_read.active,
+        made_ms: secret_read.made_ms,
+        expires_ms: secret_read.expires_ms,
+        value: call.decrypt_value(name, secret_read, index).await?,
     })
 }
 
 /// The version number, if the request names one.
-pub(super) fn version_number(which: VersionRef) -> Option<Version> {
-    match which {
+pub(super) fn version_number(version_ref: VersionRef) -> Option<Version> {
+    match version_ref {
         VersionRef::Number(version) => Some(version),
         VersionRef::Active | VersionRef::Latest | VersionRef::LatestEnabled | VersionRef::Highest => None,
     }

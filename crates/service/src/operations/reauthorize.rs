@@ -59,11 +59,11 @@ impl Operations {
         subject: Subject<'_>,
         deadline: Instant,
     ) -> OperationError {
-        let denied = async {
+        let denial = async {
             let call = Call::begin(self, caller, action, subject, deadline).await?;
             call.deny(None).await
         };
-        denied.await.err().unwrap_or(OperationError::Denied)
+        denial.await.err().unwrap_or(OperationError::Denied)
     }
 
     #[doc(hidden)]
@@ -79,7 +79,7 @@ fn preconditions_hold(caller: &Caller, view: &StateView, now_ms: u64) -> io::Res
         return Ok(true);
     }
     for precondition in &*caller.basis.preconditions() {
-        let holds = match *precondition {
+        let is_satisfied = match *precondition {
             Precondition::Living { lease } => view.lease(lease, now_ms)?.is_some_and(|lease| lease.is_living),
             Precondition::Unchanged { secret, revision } => view
                 .secret(&secret)?
@@ -88,7 +88,7 @@ fn preconditions_hold(caller: &Caller, view: &StateView, now_ms: u64) -> io::Res
             // Authorization uses no other kinds of precondition.
             _ => false,
         };
-        if !holds {
+        if !is_satisfied {
             return Ok(false);
         }
     }
@@ -100,7 +100,7 @@ impl From<OperationError> for AuthzError {
     fn from(error: OperationError) -> Self {
         match error {
             OperationError::Sealed { reason } => reason.into(),
-            OperationError::Damaged(what) => Self::Damaged(what),
+            OperationError::Damaged(message) => Self::Damaged(message),
             OperationError::JudgedAnew => Self::Changed,
             _ => ProposeError::NoLeader.into(),
         }
@@ -111,8 +111,8 @@ impl From<OperationError> for AuthzError {
 /// only the steps.
 fn take_guard_result(outcome: &mut Outcome) -> bool {
     match outcome {
-        Outcome::Done(answers) => {
-            answers.remove(0);
+        Outcome::Done(results) => {
+            results.remove(0);
             true
         }
         Outcome::Refused { step: 0, .. } => false,
@@ -132,46 +132,46 @@ impl Call<'_> {
         steps: Vec<Step>,
     ) -> Result<CommandResponse, OperationError> {
         let basis = &self.caller.basis;
-        for tried in 1..=MAX_ATTEMPTS {
-            let (by, to_spend) = (basis.preconditions(), basis.to_spend());
+        for attempt in 1..=MAX_ATTEMPTS {
+            let (preconditions, limited_lease) = (basis.preconditions(), basis.to_spend());
             #[cfg(feature = "planted-faults")]
-            let (by, to_spend) = self.with_planted_faults(by, to_spend);
+            let (preconditions, limited_lease) = self.with_planted_faults(preconditions, limited_lease);
             let mut command = Command {
                 guards: Vec::new(),
                 steps: steps.clone(),
             };
-            let spending = to_spend.map(|lease| self.spend_use_step(lease));
+            let spend_step = limited_lease.map(|lease| self.spend_use_step(lease));
             if self.spends_last {
-                command.steps.extend(spending);
+                command.steps.extend(spend_step);
             } else {
-                command.guards.extend(spending);
+                command.guards.extend(spend_step);
             }
             let first = command.guards.iter_mut().chain(&mut command.steps).next();
             if let Some(first) = first {
-                first.preconditions.splice(0..0, by.iter().copied());
+                first.preconditions.splice(0..0, preconditions.iter().copied());
             }
-            let mut answer = propose(&self.operations.cluster, command, self.deadline).await?;
-            let is_spent = match &mut answer.outcome {
-                _ if to_spend.is_none() => false,
-                Outcome::Done(answers) if self.spends_last => answers.pop().is_some(),
+            let mut response = propose(&self.operations.cluster, command, self.deadline).await?;
+            let is_spent = match &mut response.outcome {
+                _ if limited_lease.is_none() => false,
+                Outcome::Done(results) if self.spends_last => results.pop().is_some(),
                 outcome => !self.spends_last && take_guard_result(outcome),
             };
             if is_spent {
                 basis.note_use_spent();
-                return Ok(answer);
+                return Ok(response);
             }
             if let Outcome::Refused {
                 step: 0,
                 refusal: StepRejection::Precondition { number },
-            } = &mut answer.outcome
+            } = &mut response.outcome
             {
                 // Renumber: the operation knows only its own preconditions, which follow the added ones.
-                *number = number.saturating_sub(u16::try_from(by.len()).unwrap_or(u16::MAX));
+                *number = number.saturating_sub(u16::try_from(preconditions.len()).unwrap_or(u16::MAX));
             }
-            if !self.is_outdated(&answer, &by).await? {
-                return Ok(answer);
+            if !self.is_outdated(&response, &preconditions).await? {
+                return Ok(response);
             }
-            self.reauthorize(tried).await?;
+            self.reauthorize(attempt).await?;
         }
         Err(OperationError::JudgedAnew)
     }
@@ -179,18 +179,18 @@ impl Call<'_> {
     /// Spends a use of the caller's lease in a command of its own. Returns the uses left.
     async fn spend_use(&self) -> Result<Option<u32>, OperationError> {
         let basis = &self.caller.basis;
-        for tried in 1..=MAX_ATTEMPTS {
+        for attempt in 1..=MAX_ATTEMPTS {
             let Some(lease) = basis.to_spend() else {
                 return Ok(None);
             };
-            let (by, mut step) = (basis.preconditions(), self.spend_use_step(lease));
-            step.preconditions = by.to_vec();
-            let answer = self.propose_unchecked(vec![step]).await?;
-            if self.is_outdated(&answer, &by).await? {
-                self.reauthorize(tried).await?;
+            let (preconditions, mut step) = (basis.preconditions(), self.spend_use_step(lease));
+            step.preconditions = preconditions.to_vec();
+            let response = self.propose_unchecked(vec![step]).await?;
+            if self.is_outdated(&response, &preconditions).await? {
+                self.reauthorize(attempt).await?;
                 continue;
             }
-            return match single_step_result(answer.outcome)?? {
+            return match single_step_result(response.outcome)?? {
                 StepResult::Redeemed { uses_left } => {
                     basis.note_use_spent();
                     Ok(uses_left)
@@ -205,13 +205,17 @@ impl Call<'_> {
     #[cfg(feature = "planted-faults")]
     fn with_planted_faults(
         &self,
-        by: Arc<[Precondition]>,
-        to_spend: Option<LeaseId>,
+        preconditions: Arc<[Precondition]>,
+        limited_lease: Option<LeaseId>,
     ) -> (Arc<[Precondition]>, Option<LeaseId>) {
         let is_counted = !is_planted("uncounted-uses") || self.operations.believes_it_is_leader();
         let is_looked_at = !is_planted("remembered-tokens");
-        let by = if is_looked_at { by } else { Arc::default() };
-        (by, to_spend.filter(|_| is_counted))
+        let preconditions = if is_looked_at {
+            preconditions
+        } else {
+            Arc::default()
+        };
+        (preconditions, limited_lease.filter(|_| is_counted))
     }
 
     fn spend_use_step(&self, lease: LeaseId) -> Step {
@@ -222,18 +226,20 @@ impl Call<'_> {
     /// Whether a command was rejected because the request's authorization is out of date.
     async fn is_outdated(
         &self,
-        answer: &CommandResponse,
-        by: &[Precondition],
+        response: &CommandResponse,
+        preconditions: &[Precondition],
     ) -> Result<bool, OperationError> {
-        let Outcome::Refused { refusal, .. } = &answer.outcome else {
+        let Outcome::Refused { refusal, .. } = &response.outcome else {
             return Ok(false);
         };
         Ok(match refusal {
-            StepRejection::LeaseEnded { lease } => by.contains(&Precondition::Living { lease: *lease }),
+            StepRejection::LeaseEnded { lease } => {
+                preconditions.contains(&Precondition::Living { lease: *lease })
+            }
             // `Changed` has other causes too, such as data that was encrypted for another revision.
             StepRejection::Changed => {
-                self.wait_applied(answer.index).await?;
-                !self.preconditions_hold(&self.operations.cluster.view(), answer.time_ms)?
+                self.wait_applied(response.index).await?;
+                !self.preconditions_hold(&self.operations.cluster.view(), response.time_ms)?
             }
             _ => false,
         })
@@ -245,12 +251,12 @@ impl Call<'_> {
             // Boxed to keep the future small: few leases have limited uses.
             Box::pin(self.spend_use()).await?;
         }
-        for tried in 1..=MAX_ATTEMPTS {
+        for attempt in 1..=MAX_ATTEMPTS {
             let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
             if self.preconditions_hold(&self.operations.cluster.view(), freshness.now_ms())? {
                 return Ok(freshness);
             }
-            self.reauthorize(tried).await?;
+            self.reauthorize(attempt).await?;
         }
         Err(OperationError::JudgedAnew)
     }
@@ -263,11 +269,11 @@ impl Call<'_> {
         }
         let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
         if !self.preconditions_hold(&self.operations.cluster.view(), freshness.now_ms())? {
-            let judging = self
+            let reauthorization = self
                 .caller
                 .basis
                 .reauthorize(PreconditionGranularity::Records, self.deadline);
-            judging.await?;
+            reauthorization.await?;
         }
         Ok(())
     }
@@ -294,13 +300,13 @@ impl Call<'_> {
         self.required.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn reauthorize(&self, tried: usize) -> Result<(), OperationError> {
-        let by = if tried < FIRST_ATTEMPT_BY_RECORDS {
+    async fn reauthorize(&self, attempt: usize) -> Result<(), OperationError> {
+        let granularity = if attempt < FIRST_ATTEMPT_BY_RECORDS {
             PreconditionGranularity::Namespaces
         } else {
             PreconditionGranularity::Records
         };
-        let is_allowed = self.caller.basis.reauthorize(by, self.deadline).await?;
+        let is_allowed = self.caller.basis.reauthorize(granularity, self.deadline).await?;
         if is_allowed && self.has_all_required() {
             Ok(())
         } else {

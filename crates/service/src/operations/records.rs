@@ -36,15 +36,15 @@ impl Operations {
         &self.registry
     }
 
-    /// Audits a read of the records described by `what`, and waits until this node has applied the entry.
+    /// Audits a read of the records described by `subject`, and waits until this node has applied the entry.
     /// Requires `operate`.
     pub async fn look_at_records(
         &self,
         caller: &Caller,
-        what: &str,
+        subject: &str,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let call = Call::begin(self, caller, Action::Info, Subject::Other(what), deadline).await?;
+        let call = Call::begin(self, caller, Action::Info, Subject::Other(subject), deadline).await?;
         call.require(Right::Operate, None).await?;
         call.audit_read(MetadataRead::Other).await
     }
@@ -54,10 +54,10 @@ impl Operations {
         &self,
         caller: &Caller,
         namespace: &NamespacePath,
-        what: &str,
+        subject: &str,
         deadline: Instant,
     ) -> Result<Arc<Records>, OperationError> {
-        self.look_at_records(caller, what, deadline).await?;
+        self.look_at_records(caller, subject, deadline).await?;
         Ok(self.registry.records(namespace, deadline).await?)
     }
 
@@ -70,45 +70,45 @@ impl Operations {
         change: &ChangeRecordFn<'_, R>,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let drafted = |draft: &mut Draft<'_>| {
-            let present = match draft.get::<R>(namespace, name) {
-                Err(RegistryError::Damaged(damaged)) => Err(damaged),
-                present => Ok(present?),
+        let edit = |draft: &mut Draft<'_>| {
+            let stored_record = match draft.get::<R>(namespace, name) {
+                Err(RegistryError::Damaged(corruption)) => Err(corruption),
+                stored_record => Ok(stored_record?),
             };
-            match change(present)? {
+            match change(stored_record)? {
                 Some(record) => draft.put(namespace, name, &record)?,
                 None => draft.delete::<R>(namespace, name)?,
             }
             Ok(())
         };
-        let what = audit_description::<R>(namespace, name);
-        self.change_records(caller, &what, drafted, deadline).await
+        let subject = audit_description::<R>(namespace, name);
+        self.change_records(caller, &subject, edit, deadline).await
     }
 
     /// Changes records atomically. `change` reads the current records and drafts the new ones, and is called
-    /// again after a conflict. Requires `operate`; `what` is the audit subject of a denial. The change
+    /// again after a conflict. Requires `operate`; `subject` is the audit subject of a denial. The change
     /// applies to every later request on every node.
     pub async fn change_records<T: Send>(
         &self,
         caller: &Caller,
-        what: &str,
+        subject: &str,
         change: impl Fn(&mut Draft<'_>) -> Result<T, OperationError> + Send + Sync,
         deadline: Instant,
     ) -> Result<T, OperationError> {
-        let mut call = Call::begin(self, caller, Action::Put, Subject::Other(what), deadline).await?;
+        let mut call = Call::begin(self, caller, Action::Put, Subject::Other(subject), deadline).await?;
         call.require(Right::Operate, None).await?;
         self.wait_briefly_for_version(FETCH, deadline).await?;
-        let _turn = self.changes.lock_subject(what, deadline).await?;
+        let _guard = self.changes.lock_subject(subject, deadline).await?;
         let mut tries = Backoff::default();
-        let mut namespace_turn = None;
+        let mut namespace_guard = None;
         loop {
             let index = self.cluster.read_barrier(deadline).await?.index;
             let view = self.cluster.view();
             call.wait_applied(view.applied_index().unwrap_or(index)).await?;
-            let (mut drafted, lacks_keys) = self.draft(&view, &call.keyring, &change);
+            let (mut draft_result, lacks_keys) = self.draft(&view, &call.keyring, &change);
             if lacks_keys {
                 call.keyring = self.sealer.keyring_as_of(index, deadline).await?;
-                (drafted, _) = self.draft(&view, &call.keyring, &change);
+                (draft_result, _) = self.draft(&view, &call.keyring, &change);
             }
             drop(view);
             let (
@@ -118,19 +118,19 @@ impl Operations {
                     grows,
                     exclusive_in,
                 },
-            ) = drafted?;
+            ) = draft_result?;
             if steps.is_empty() {
                 // No command follows that would check the caller's authorization.
                 call.read_barrier().await?;
                 return Ok(result);
             }
             // Of several such commands only one could succeed, so they are proposed one after the other.
-            if namespace_turn.is_none()
+            if namespace_guard.is_none()
                 && let Some(namespace) = &exclusive_in
             {
-                namespace_turn = self.namespace_changes.try_lock_subject(namespace.as_str());
-                if namespace_turn.is_none() {
-                    namespace_turn = Some(
+                namespace_guard = self.namespace_changes.try_lock_subject(namespace.as_str());
+                if namespace_guard.is_none() {
+                    namespace_guard = Some(
                         self.namespace_changes
                             .lock_subject(namespace.as_str(), deadline)
                             .await?,
@@ -142,17 +142,17 @@ impl Operations {
                 self.check_record_limit(namespace, deadline).await?;
             }
             let is_in_vain = steps.len() == 1 && steps[0].action == Action::Delete;
-            let steps = steps.into_iter().map(|planned| Step {
-                preconditions: planned.preconditions,
-                ..call.step_about(Subject::Other(&planned.what), planned.action, planned.operation)
+            let steps = steps.into_iter().map(|step| Step {
+                preconditions: step.preconditions,
+                ..call.step_about(Subject::Other(&step.what), step.action, step.operation)
             });
-            let answer = call.propose_steps(steps.collect()).await?;
-            let applied = LogPosition::from(&answer);
-            match answer.outcome {
+            let response = call.propose_steps(steps.collect()).await?;
+            let applied = LogPosition::from(&response);
+            match response.outcome {
                 // Wait, so that this node's next request sees the change.
                 Outcome::Done(_) => {
-                    let applied = call.wait_applied(applied.index).await;
-                    return applied
+                    let wait_result = call.wait_applied(applied.index).await;
+                    return wait_result
                         .map(|()| result)
                         .map_err(|_| OperationError::OutcomeUnknown);
                 }

@@ -46,12 +46,12 @@ impl Operations {
             let call =
                 Call::begin(self, caller, Action::AuditRead, Subject::Other(&detail), deadline).await?;
             call.require(Right::Audit, None).await?;
-            let turn = self.reports.acquire(caller.account(), deadline).await?;
+            let permit = self.reports.acquire(caller.account(), deadline).await?;
             call.audit_read(MetadataRead::Other).await?;
             Ok(ReportPermit {
                 operations: self.clone(),
                 caller: caller.clone(),
-                _turn: turn,
+                _turn: permit,
             })
         })
     }

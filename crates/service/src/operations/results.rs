@@ -295,7 +295,7 @@ impl SecretInfo {
         };
         let active = info
             .active
-            .filter(|&active| info.held_versions().any(|held| held == active));
+            .filter(|&active| info.held_versions().any(|version| version == active));
         Self { active, ..info }
     }
 

@@ -75,20 +75,20 @@ impl Operations {
                 return call.deny(None).await;
             }
         }
-        let place = settings_name_key(call.keyring.store_name_key(store));
+        let name_key = settings_name_key(call.keyring.store_name_key(store));
         let mut tries = Backoff::default();
         loop {
             self.cluster.read_barrier(deadline).await?;
-            let stored = StoredSettings::read(&self.cluster.view(), &place)?;
-            let settings = change(stored.settings())?;
+            let stored_settings = StoredSettings::read(&self.cluster.view(), &name_key)?;
+            let settings = change(stored_settings.settings())?;
             if settings.applies_to_setec {
                 // A node that predates this state machine version would ignore the option.
                 self.wait_briefly_for_version(CHECKED_RETENTION, deadline).await?;
             }
             let settings = SecretSettings::from(settings);
-            let mut step = call.step(match stored {
+            let mut step = call.step(match stored_settings {
                 StoredSettings::Nothing => Operation::Create {
-                    place,
+                    place: name_key,
                     secret: SecretId(random_bytes()),
                     create: Create {
                         // The name key identifies the record, so it has no name to encrypt.
@@ -98,17 +98,17 @@ impl Operations {
                     },
                 },
                 StoredSettings::Settings { .. } => Operation::Configure {
-                    at: SecretRef::At(place),
+                    at: SecretRef::At(name_key),
                     metadata: None,
                     settings: Some(settings),
                 },
             });
-            if let StoredSettings::Settings { secret, revision, .. } = stored {
+            if let StoredSettings::Settings { secret, revision, .. } = stored_settings {
                 step.preconditions = vec![Precondition::AtRevision { secret, revision }];
             }
-            let answer = call.propose_steps(vec![step]).await?;
-            let applied = LogPosition::from(&answer);
-            match single_step_result(answer.outcome)? {
+            let response = call.propose_steps(vec![step]).await?;
+            let applied = LogPosition::from(&response);
+            match single_step_result(response.outcome)? {
                 // Wait, so that this node's next write obeys the new settings.
                 Ok(_) => {
                     return call
@@ -121,7 +121,7 @@ impl Operations {
                     | StepRejection::Precondition { .. }
                     | StepRejection::NotFound,
                 ) => {}
-                Err(refusal) => return Err(refusal.into()),
+                Err(rejection) => return Err(rejection.into()),
             }
             tries.wait(deadline).await?;
         }
@@ -140,35 +140,41 @@ impl Operations {
     }
 
     /// Reads a store's settings from local state, with the precondition that they are unchanged.
-    /// `place` is the name key of any secret in the store.
-    pub(super) fn local_store_settings(&self, place: NameKey) -> io::Result<(StoreSettings, Precondition)> {
-        let place = settings_name_key(place);
-        let stored = StoredSettings::read(&self.cluster.view(), &place)?;
-        let unchanged = match stored {
-            StoredSettings::Nothing => Precondition::StillThere { place, secret: None },
+    /// `name_key` can be that of any secret in the store.
+    pub(super) fn local_store_settings(
+        &self,
+        name_key: NameKey,
+    ) -> io::Result<(StoreSettings, Precondition)> {
+        let name_key = settings_name_key(name_key);
+        let stored_settings = StoredSettings::read(&self.cluster.view(), &name_key)?;
+        let precondition = match stored_settings {
+            StoredSettings::Nothing => Precondition::StillThere {
+                place: name_key,
+                secret: None,
+            },
             StoredSettings::Settings { secret, revision, .. } => Precondition::Unchanged { secret, revision },
         };
-        Ok((stored.settings(), unchanged))
+        Ok((stored_settings.settings(), precondition))
     }
 
-    /// The settings that a setec write to the name key `place` obeys, if the store opted in.
+    /// The settings that a setec write to `name_key` obeys, if the store opted in.
     ///
     /// Without the opt-in this reads only local state, so that a put takes one quorum round trip. The returned
     /// precondition fails the put if that state was stale.
     pub(super) async fn opted_in_settings(
         &self,
         call: &Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
     ) -> Result<(Option<StoreSettings>, Option<Precondition>), OperationError> {
-        let (settings, unchanged) = self.local_store_settings(place)?;
+        let (settings, precondition) = self.local_store_settings(name_key)?;
         if settings.applies_to_setec {
             self.cluster.read_barrier(call.deadline).await?;
-            let (settings, _) = self.local_store_settings(place)?;
+            let (settings, _) = self.local_store_settings(name_key)?;
             return Ok((settings.applies_to_setec.then_some(settings), None));
         }
         Ok((
             None,
-            (self.cluster.state_machine_version() >= FETCH).then_some(unchanged),
+            (self.cluster.state_machine_version() >= FETCH).then_some(precondition),
         ))
     }
 }
@@ -190,8 +196,8 @@ enum StoredSettings {
 }
 
 impl StoredSettings {
-    fn read(view: &StateView, place: &NameKey) -> io::Result<Self> {
-        let Some(secret) = view.secret_at(place)? else {
+    fn read(view: &StateView, name_key: &NameKey) -> io::Result<Self> {
+        let Some(secret) = view.secret_at(name_key)? else {
             return Ok(Self::Nothing);
         };
         let record = view.secret(&secret)?;
@@ -211,11 +217,11 @@ impl StoredSettings {
 }
 
 /// The name key of a store's settings, from that of the store or of any secret in it.
-fn settings_name_key(in_store: NameKey) -> NameKey {
+fn settings_name_key(name_key: NameKey) -> NameKey {
     NameKey {
         namespace: SYSTEM_NAMESPACE,
         store: NameHmac(*b"store settings.."),
-        name: in_store.store,
+        name: name_key.store,
     }
 }
 
@@ -262,38 +268,42 @@ impl EffectiveSettings {
     pub(super) fn new(
         store: &StoreSettings,
         rules: &WriteRules,
-        present: &SecretRecord,
+        record: &SecretRecord,
         metadata: &SecretMetadata,
     ) -> Self {
-        let own = &present.settings;
-        let is_shorter = |ms: &u64| own.default_lifetime_ms.is_none_or(|own_ms| *ms < own_ms);
-        let is_limited = own.keep_versions.is_some() || present.used.is_empty();
-        let by_default = || rules.keep_versions.filter(|_| is_limited);
-        let keep_versions = store.version_limit(metadata.keep_versions).or_else(by_default);
+        let secret_settings = &record.settings;
+        let is_shorter = |ms: &u64| {
+            secret_settings
+                .default_lifetime_ms
+                .is_none_or(|secret_ms| *ms < secret_ms)
+        };
+        let is_limited = secret_settings.keep_versions.is_some() || record.used.is_empty();
+        let default_limit = || rules.keep_versions.filter(|_| is_limited);
+        let keep_versions = store.version_limit(metadata.keep_versions).or_else(default_limit);
         let settings = SecretSettings {
             keep_versions,
-            ..own.clone()
+            ..secret_settings.clone()
         };
         Self {
             lifetime_ms: store.lifetime_ms.filter(is_shorter),
-            settings: (settings != *own).then_some((settings, present.revision)),
-            secret_revision: Some(present.revision),
+            settings: (settings != *secret_settings).then_some((settings, record.revision)),
+            secret_revision: Some(record.revision),
         }
     }
 
     /// For a write that does not apply the store's settings. It only raises the secret's existing limit to
-    /// `kept`.
-    pub(super) fn raising_limit(kept: Option<u32>, present: &SecretRecord) -> Self {
-        let own = &present.settings;
+    /// `limit`.
+    pub(super) fn raising_limit(limit: Option<u32>, record: &SecretRecord) -> Self {
+        let secret_settings = &record.settings;
         let settings = SecretSettings {
-            keep_versions: kept,
-            ..own.clone()
+            keep_versions: limit,
+            ..secret_settings.clone()
         };
-        let is_raised = own.keep_versions.is_some() && kept > own.keep_versions;
+        let is_raised = secret_settings.keep_versions.is_some() && limit > secret_settings.keep_versions;
         Self {
             lifetime_ms: None,
-            settings: is_raised.then_some((settings, present.revision)),
-            secret_revision: Some(present.revision),
+            settings: is_raised.then_some((settings, record.revision)),
+            secret_revision: Some(record.revision),
         }
     }
 }
@@ -304,14 +314,14 @@ impl StoreSettings {
         !self.applies_to_setec && *self != Self::default()
     }
 
-    /// The effective version limit of a secret whose own limit is `own`: the greater of the two.
-    pub(super) fn version_limit(&self, own: Option<u32>) -> Option<u32> {
-        own.max(self.keep_versions)
+    /// The effective version limit of a secret whose own limit is `secret_limit`: the greater of the two.
+    pub(super) fn version_limit(&self, secret_limit: Option<u32>) -> Option<u32> {
+        secret_limit.max(self.keep_versions)
     }
 
-    /// The effective TTL of a secret whose own TTL is `own_ms`: the shorter of the two.
-    pub(super) fn lifetime_ms(&self, own_ms: Option<u64>) -> Option<u64> {
-        own_ms.into_iter().chain(self.lifetime_ms).min()
+    /// The effective TTL of a secret whose own TTL is `secret_ms`: the shorter of the two.
+    pub(super) fn lifetime_ms(&self, secret_ms: Option<u64>) -> Option<u64> {
+        secret_ms.into_iter().chain(self.lifetime_ms).min()
     }
 }
 
@@ -371,13 +381,14 @@ mod tests {
 
     #[test]
     fn a_write_without_store_settings_only_raises_the_limit() {
-        for (in_force, kept, then) in [
+        for (in_force, new_limit, then) in [
             (Some(3), Some(10), Some(10)),
             (Some(10), Some(3), None),
             (Some(3), None, None),
             (None, Some(10), None),
         ] {
-            let settings = EffectiveSettings::raising_limit(kept, &with_version_limit(in_force)).settings;
+            let settings =
+                EffectiveSettings::raising_limit(new_limit, &with_version_limit(in_force)).settings;
             assert_eq!(settings.and_then(|(settings, _)| settings.keep_versions), then);
         }
     }

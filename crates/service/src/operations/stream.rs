@@ -53,15 +53,15 @@ impl Operations {
     pub async fn open_stream(
         &self,
         caller: &Caller,
-        streamed: StreamKind,
+        kind: StreamKind,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let subject = Subject::Other(match streamed {
+        let subject = Subject::Other(match kind {
             StreamKind::Audit => "audit stream opened",
             StreamKind::Changes => "event stream opened",
         });
-        let call = Call::begin(self, caller, streamed.action(), subject, deadline).await?;
-        match streamed {
+        let call = Call::begin(self, caller, kind.action(), subject, deadline).await?;
+        match kind {
             StreamKind::Audit => call.require(Right::Audit, None).await?,
             StreamKind::Changes => call.require_any_grant().await?,
         }
@@ -75,25 +75,25 @@ impl Operations {
     pub async fn record_time(
         &self,
         caller: &Caller,
-        streamed: StreamKind,
+        kind: StreamKind,
         deadline: Instant,
     ) -> Result<u64, OperationError> {
-        let subject = Subject::Other(match streamed {
+        let subject = Subject::Other(match kind {
             StreamKind::Audit => "audit stream at its end",
             StreamKind::Changes => "event stream at its end",
         });
-        let call = Call::begin(self, caller, streamed.action(), subject, deadline).await?;
+        let call = Call::begin(self, caller, kind.action(), subject, deadline).await?;
         call.audit_read(MetadataRead::Other).await?;
         Ok(self.cluster.view().time_ms())
     }
 
     /// Audits the closing of a stream, aggregated with the caller's other recent ones.
-    pub fn record_stream_end(&self, caller: &Caller, streamed: StreamKind) {
-        let subject = Subject::Other(match streamed {
+    pub fn record_stream_end(&self, caller: &Caller, kind: StreamKind) {
+        let subject = Subject::Other(match kind {
             StreamKind::Audit => "audit stream closed",
             StreamKind::Changes => "event stream closed",
         });
-        if let Err(error) = self.shared.aggregate_read(caller, streamed.action(), subject) {
+        if let Err(error) = self.shared.aggregate_read(caller, kind.action(), subject) {
             tracing::warn!(target: LOG_TARGET, %error, "failed to audit the closing of a stream");
         }
     }

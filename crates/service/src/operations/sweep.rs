@@ -78,42 +78,42 @@ struct OverdueSecret {
 }
 
 impl Operations {
-    /// Destroys everything whose recovery period ended at least `patience` ago. Returns the number of secrets
-    /// affected.
-    pub async fn destroy_overdue(&self, patience: Duration) -> Result<usize, OperationError> {
+    /// Destroys everything whose recovery period ended at least `grace_period` ago. Returns the number of
+    /// secrets affected.
+    pub async fn destroy_overdue(&self, grace_period: Duration) -> Result<usize, OperationError> {
         let caller = Caller::node_itself(self.cluster.name(), &self.node_name);
         let now_ms = self
             .cluster
             .read_barrier(Instant::now() + COMMAND_TIMEOUT)
             .await?
             .now_ms();
-        let patience_ms = u64::try_from(patience.as_millis()).unwrap_or(u64::MAX);
+        let patience_ms = u64::try_from(grace_period.as_millis()).unwrap_or(u64::MAX);
         let due_ms = now_ms.saturating_sub(patience_ms);
-        let (mut after, mut destroyed, mut failed) = (None, 0, None);
+        let (mut after, mut destroyed_count, mut last_error) = (None, 0, None);
         loop {
             let view = self.cluster.view();
-            let looking = spawn_blocking(move || scan_overdue(&view, after, due_ms));
-            let looked = looking.await.map_err(|_| OperationError::Stopping)?;
-            let (page, last) = looked?;
+            let scan = spawn_blocking(move || scan_overdue(&view, after, due_ms));
+            let scan_result = scan.await.map_err(|_| OperationError::Stopping)?;
+            let (page, last) = scan_result?;
             for overdue in page {
                 match self.destroy_one(&caller, &overdue).await {
-                    Ok(()) => destroyed += 1,
+                    Ok(()) => destroyed_count += 1,
                     // It was restored or destroyed concurrently.
                     Err(OperationError::Changing | OperationError::NotFound) => {}
                     // This error concerns one secret and must not block the others.
                     Err(error @ (OperationError::Damaged(_) | OperationError::Protected)) => {
-                        failed = Some(error)
+                        last_error = Some(error)
                     }
                     // Any other error would affect the remaining secrets too.
                     Err(error) => return Err(error),
                 }
-                if destroyed % BATCH_SIZE == 0 {
+                if destroyed_count % BATCH_SIZE == 0 {
                     sleep(BATCH_PAUSE).await;
                 }
             }
             match last {
                 Some(_) => after = last,
-                None => return failed.map_or(Ok(destroyed), Err),
+                None => return last_error.map_or(Ok(destroyed_count), Err),
             }
             sleep(SCAN_PAUSE).await;
         }
@@ -153,9 +153,9 @@ impl Operations {
         let Some(record) = self.cluster.view().secret(&secret)? else {
             return Ok(None);
         };
-        let opened = keyring.decrypt_name(secret, &record.name);
+        let name = keyring.decrypt_name(secret, &record.name);
         Ok(Some(
-            opened.map_err(|error| OperationError::Damaged(error.to_string()))?,
+            name.map_err(|error| OperationError::Damaged(error.to_string()))?,
         ))
     }
 }
@@ -168,9 +168,9 @@ fn scan_overdue(
 ) -> io::Result<(Vec<OverdueSecret>, Option<SecretId>)> {
     let secrets = view.secrets(after, SCAN_PAGE_SIZE)?;
     let last = secrets.last().map(|(secret, _)| *secret);
-    let (mut all, mut cursor) = (Vec::new(), view.version_cursor());
+    let (mut overdue_secrets, mut cursor) = (Vec::new(), view.version_cursor());
     for (secret, record) in secrets {
-        let at = record.place.map_or(SecretRef::Id(secret), SecretRef::At);
+        let secret_ref = record.place.map_or(SecretRef::Id(secret), SecretRef::At);
         let versions = match record.deleted {
             Some(deletion) if deletion.until_ms <= due_ms => None,
             Some(_) => continue,
@@ -187,14 +187,14 @@ fn scan_overdue(
         let Some(record) = view.secret(&secret)? else {
             continue;
         };
-        all.push(OverdueSecret {
+        overdue_secrets.push(OverdueSecret {
             secret,
             revision: record.revision,
-            at,
+            at: secret_ref,
             versions,
         });
     }
-    Ok((all, last))
+    Ok((overdue_secrets, last))
 }
 
 fn is_overdue(state: VersionState, due_ms: u64) -> bool {

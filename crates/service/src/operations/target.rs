@@ -70,7 +70,7 @@ impl<'a> TargetResolver<'a> {
             None => self.tries = Some(Backoff::default()),
             Some(tries) => tries.wait(self.deadline).await?,
         }
-        let (name, found) = match self.target {
+        let (name, secret_by_id) = match self.target {
             Target::Named(name) => (Cow::Borrowed(name), None),
             Target::Id { secret, store } => {
                 // Boxed to keep the future small: most requests use names.
@@ -78,16 +78,19 @@ impl<'a> TargetResolver<'a> {
                 let finding = self
                     .operations
                     .find_by_id(caller, secret, store, is_again, deadline);
-                let (name, found) = Box::pin(finding).await?;
-                (Cow::Owned(name), Some(found))
+                let (name, secret_by_id) = Box::pin(finding).await?;
+                (Cow::Owned(name), Some(secret_by_id))
             }
         };
-        Ok(ResolvedTarget { name, found })
+        Ok(ResolvedTarget {
+            name,
+            found: secret_by_id,
+        })
     }
 
     /// Whether the attempt failed because the target changed concurrently, and must be retried.
-    pub(super) fn must_retry<T>(answer: &Result<T, OperationError>) -> bool {
-        matches!(answer, Err(OperationError::Changing))
+    pub(super) fn must_retry<T>(result: &Result<T, OperationError>) -> bool {
+        matches!(result, Err(OperationError::Changing))
     }
 }
 
@@ -103,15 +106,15 @@ impl Operations {
         deadline: Instant,
     ) -> Result<(FullName, SecretById), OperationError> {
         let call = Call::begin(self, caller, Action::Info, Subject::Store(store), deadline).await?;
-        if !is_again && let Ok(found) = self.find_by_id_local(&call, secret, store).await? {
-            return Ok(found);
+        if !is_again && let Ok(target) = self.find_by_id_local(&call, secret, store).await? {
+            return Ok(target);
         }
         self.cluster.read_barrier(deadline).await?;
         match self.find_by_id_local(&call, secret, store).await? {
-            Ok(found) => Ok(found),
+            Ok(target) => Ok(target),
             Err(MissReason::Nowhere) => {
-                let look = Operation::Look(MetadataRead::Secret(SecretRef::Id(secret)));
-                Err(match call.execute(look).await {
+                let operation = Operation::Look(MetadataRead::Secret(SecretRef::Id(secret)));
+                Err(match call.execute(operation).await {
                     // It was just created.
                     Ok(_) => OperationError::Changing,
                     Err(error) => error,
@@ -133,16 +136,16 @@ impl Operations {
     ) -> Result<Result<(FullName, SecretById), MissReason>, OperationError> {
         let view = self.cluster.view();
         let record = view.secret(&secret)?;
-        let found = record.and_then(|record| Some((SecretById::new(secret, &record)?, record)));
-        let Some((found, record)) = found else {
+        let candidate = record.and_then(|record| Some((SecretById::new(secret, &record)?, record)));
+        let Some((secret_by_id, record)) = candidate else {
             return Ok(Err(MissReason::Nowhere));
         };
         let index = view.applied_index().unwrap_or(0);
-        let opening = call.with_keys(index, |keyring| keyring.decrypt_name(secret, &record.name));
+        let decryption = call.with_keys(index, |keyring| keyring.decrypt_name(secret, &record.name));
         // Internal records have no valid name in the store, and the name must match the name key.
-        let name = opening.await.ok().filter(|name| store.contains(name));
-        let name = name.filter(|name| call.keyring.name_key(name) == found.place);
-        Ok(name.map(|name| (name, found)).ok_or(MissReason::Here))
+        let name = decryption.await.ok().filter(|name| store.contains(name));
+        let name = name.filter(|name| call.keyring.name_key(name) == secret_by_id.place);
+        Ok(name.map(|name| (name, secret_by_id)).ok_or(MissReason::Here))
     }
 }
 

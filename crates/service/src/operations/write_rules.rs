@@ -126,7 +126,7 @@ impl WriteRules {
     }
 
     /// These rules with a check-and-set condition.
-    pub const fn following(self, follows: CasCondition) -> Self {
-        Self { follows, ..self }
+    pub const fn following(self, cas: CasCondition) -> Self {
+        Self { follows: cas, ..self }
     }
 }

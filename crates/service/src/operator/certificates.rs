@@ -36,10 +36,11 @@ impl Operator {
         self.audit_operation(caller, "certificates list", AuditMode::WhenPossible)
             .await?;
         let revocations = self.revocations.clone();
-        let reading = tokio::task::spawn_blocking(in_current_span(move || revocations.all())).await;
-        let revoked = reading.map_err(|_| OperationError::Damaged("the query was interrupted".to_owned()))?;
+        let task_result = tokio::task::spawn_blocking(in_current_span(move || revocations.all())).await;
+        let revocations =
+            task_result.map_err(|_| OperationError::Damaged("the query was interrupted".to_owned()))?;
         Ok(KnownCertificates {
-            revoked: revoked?,
+            revoked: revocations?,
             shown: self.revocations.certificates().all_shown(),
         })
     }
@@ -48,7 +49,7 @@ impl Operator {
     pub async fn revoke(
         &self,
         caller: &Caller,
-        revoking: RevocationRequest<'_>,
+        request: RevocationRequest<'_>,
     ) -> Result<(Option<String>, bool), OperatorError> {
         let RevocationRequest {
             fingerprint,
@@ -56,30 +57,31 @@ impl Operator {
             chain,
             own,
             although_in_use,
-        } = revoking;
+        } = request;
         let certificates = self.revocations.certificates();
-        let shown = certificates.find_shown(&fingerprint);
+        let seen_certificate = certificates.find_shown(&fingerprint);
         let is_own = own == Some(&fingerprint);
-        let held_back = in_use_reason(is_own, shown.as_ref())
+        let obstacle = in_use_reason(is_own, seen_certificate.as_ref())
             .filter(|_| !although_in_use && !certificates.is_revoked(&fingerprint));
-        let name = name.or_else(|| shown.map(|shown| shown.name));
-        let named = name
+        let name = name.or_else(|| seen_certificate.map(|certificate| certificate.name));
+        let name_suffix = name
             .as_ref()
             .map_or_else(String::new, |name| format!(" of {name}"));
-        let what = format!("certificate revoke {fingerprint}{named}");
-        if let Some(reason) = held_back {
+        let description = format!("certificate revoke {fingerprint}{name_suffix}");
+        if let Some(reason) = obstacle {
             // Even the fact that it is in use requires `operate`.
-            self.audit_operation(caller, &format!("{what}, held back"), AuditMode::Required)
+            self.audit_operation(caller, &format!("{description}, held back"), AuditMode::Required)
                 .await?;
             return Err(OperatorError::Conflict(format!(
                 "{reason}. Nothing was done; repeat it with --yes to revoke it anyway"
             )));
         }
-        self.audit_operation(caller, &what, AuditMode::Required).await?;
-        let revoked = self.revocations.revoke(fingerprint, &chain, self.deadline());
-        let newly = revoked.await.map_err(|error| match error {
+        self.audit_operation(caller, &description, AuditMode::Required)
+            .await?;
+        let revocation = self.revocations.revoke(fingerprint, &chain, self.deadline());
+        let newly = revocation.await.map_err(|error| match error {
             RevokeError::Propose(error) => OperationError::from(error).into(),
-            RevokeError::Refused(refusal) => OperationError::from(refusal).into(),
+            RevokeError::Refused(rejection) => OperationError::from(rejection).into(),
             RevokeError::TooMany | RevokeError::TooManyStrange => OperatorError::Conflict(error.to_string()),
         })?;
         tracing::warn!(target: LOG_TARGET, %fingerprint, "revoked a certificate");
@@ -88,12 +90,13 @@ impl Operator {
 }
 
 /// The reason to hold back a revocation, if the certificate is in use.
-fn in_use_reason(is_own: bool, shown: Option<&SeenCertificate>) -> Option<&'static str> {
+fn in_use_reason(is_own: bool, certificate: Option<&SeenCertificate>) -> Option<&'static str> {
     if is_own {
         return Some("this is the certificate that you call with: revoking it locks you out");
     }
-    let is_nodes =
-        shown.is_some_and(|shown| shown.open > 0 && !matches!(shown.by, CertificatePresenter::Client(_)));
+    let is_nodes = certificate.is_some_and(|certificate| {
+        certificate.open > 0 && !matches!(certificate.by, CertificatePresenter::Client(_))
+    });
     is_nodes.then_some(
         "a node uses this certificate now: give it a new one first, or it will lose its connections to the \
          other nodes",

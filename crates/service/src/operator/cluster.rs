@@ -43,10 +43,13 @@ impl Operator {
         self.audit_operation(caller, "cluster list", AuditMode::WhenPossible)
             .await?;
         let deadline = Instant::now() + LEADER_TIMEOUT;
-        let standing = self.cluster.member_status(deadline).await?;
+        let statuses = self.cluster.member_status(deadline).await?;
         Ok(MemberHealth {
             raft: self.raft_status(deadline).await,
-            standing: standing.into_iter().map(|one| (one.raft_id, one)).collect(),
+            standing: statuses
+                .into_iter()
+                .map(|status| (status.raft_id, status))
+                .collect(),
         })
     }
 
@@ -59,7 +62,7 @@ impl Operator {
         let barrier = self.cluster.read_barrier(deadline).await;
         let raft = self.raft_status(deadline).await;
         Ok(Members {
-            are_confirmed: barrier.is_ok_and(|confirmed| raft.applied_index >= Some(confirmed.index)),
+            are_confirmed: barrier.is_ok_and(|barrier| raft.applied_index >= Some(barrier.index)),
             raft,
             snapshots: self.cluster.snapshots_sent(),
             disks: self.cluster.disks(),
@@ -92,15 +95,15 @@ impl Operator {
             .await)
     }
 
-    /// Adds a node that is waiting with an empty data directory. `patience` is the timeout.
+    /// Adds a node that is waiting with an empty data directory.
     pub async fn add_member(
         &self,
         caller: &Caller,
         name: &str,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<RaftId, OperatorError> {
         let record = self.record_change(caller, &format!("cluster add {name}")).await?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let id = self.cluster.add_member(name, record, deadline).await?;
         self.wait_until_added(name, id, deadline).await
     }
@@ -112,8 +115,8 @@ impl Operator {
         name: &str,
         timeout: Duration,
     ) -> Result<RaftId, OperatorError> {
-        let what = format!("cluster add --standby {name}");
-        let record = self.record_change(caller, &what).await?;
+        let description = format!("cluster add --standby {name}");
+        let record = self.record_change(caller, &description).await?;
         let version = self.cluster.state_machine_version();
         if version < SEAL_SLOTS {
             return Err(OperatorError::Conflict(format!(
@@ -167,12 +170,12 @@ impl Operator {
         &self,
         caller: &Caller,
         id: RaftId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), OperatorError> {
         let record = self
             .record_change(caller, &format!("cluster promote {id}"))
             .await?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         Ok(self.cluster.promote_member(id, record, deadline).await?)
     }
 
@@ -181,12 +184,12 @@ impl Operator {
         &self,
         caller: &Caller,
         id: RaftId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<(), OperatorError> {
         let record = self
             .record_change(caller, &format!("cluster remove {id}"))
             .await?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         Ok(self.cluster.remove_member(id, record, deadline).await?)
     }
 
@@ -195,12 +198,12 @@ impl Operator {
         &self,
         caller: &Caller,
         id: RaftId,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<RaftId, OperatorError> {
         let record = self
             .record_change(caller, &format!("cluster replace {id}"))
             .await?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         Ok(self.cluster.replace_member(id, record, deadline).await?)
     }
 
@@ -209,10 +212,10 @@ impl Operator {
         &self,
         caller: &Caller,
         to: Option<RaftId>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<RaftId, OperatorError> {
         let record = self.record_change(caller, "cluster transfer").await?;
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + timeout;
         let members = self
             .cluster
             .raft_status_now(Instant::now() + STATUS_TIMEOUT)
@@ -229,37 +232,37 @@ impl Operator {
     pub async fn promote_member_called(
         &self,
         caller: &Caller,
-        called: &str,
-        patience: Duration,
+        name_or_id: &str,
+        timeout: Duration,
     ) -> Result<(), OperatorError> {
-        let id = self.resolve_member(called).await?;
-        self.promote_member(caller, id, patience).await
+        let id = self.resolve_member(name_or_id).await?;
+        self.promote_member(caller, id, timeout).await
     }
 
     /// As [`Self::remove_member`], by name or ID.
     pub async fn remove_member_called(
         &self,
         caller: &Caller,
-        called: &str,
-        patience: Duration,
+        name_or_id: &str,
+        timeout: Duration,
     ) -> Result<(), OperatorError> {
-        let id = self.resolve_member(called).await?;
-        self.remove_member(caller, id, patience).await
+        let id = self.resolve_member(name_or_id).await?;
+        self.remove_member(caller, id, timeout).await
     }
 
     /// Resolves a member's name or ID after a read barrier.
-    async fn resolve_member(&self, called: &str) -> Result<RaftId, OperatorError> {
+    async fn resolve_member(&self, name_or_id: &str) -> Result<RaftId, OperatorError> {
         let deadline = self.deadline();
         let barrier = self.cluster.read_barrier(deadline).await;
         barrier.map_err(OperationError::from)?;
-        find_member(&self.cluster.raft_status_now(deadline).await.members, called)
+        find_member(&self.cluster.raft_status_now(deadline).await.members, name_or_id)
     }
 
     /// Has every node verify its stored data.
-    pub async fn verify(&self, caller: &Caller, patience: Duration) -> Result<Verification, OperatorError> {
+    pub async fn verify(&self, caller: &Caller, timeout: Duration) -> Result<Verification, OperatorError> {
         self.audit_operation(caller, "cluster verify", AuditMode::Required)
             .await?;
-        Ok(self.cluster.verify(Instant::now() + patience).await?)
+        Ok(self.cluster.verify(Instant::now() + timeout).await?)
     }
 
     #[doc(hidden)]
@@ -270,15 +273,18 @@ impl Operator {
 }
 
 /// The only member with this name or ID.
-fn find_member(members: &BTreeMap<RaftId, Member>, called: &str) -> Result<RaftId, OperatorError> {
-    let of_id = called.parse().ok().map(RaftId);
-    let is_meant = |(id, member): &(&RaftId, &Member)| member.record.name == called || of_id == Some(**id);
-    let meant: Vec<RaftId> = members.iter().filter(is_meant).map(|(&id, _)| id).collect();
-    match meant[..] {
+fn find_member(members: &BTreeMap<RaftId, Member>, name_or_id: &str) -> Result<RaftId, OperatorError> {
+    let parsed_id = name_or_id.parse().ok().map(RaftId);
+    let is_meant =
+        |(id, member): &(&RaftId, &Member)| member.record.name == name_or_id || parsed_id == Some(**id);
+    let matching_ids: Vec<RaftId> = members.iter().filter(is_meant).map(|(&id, _)| id).collect();
+    match matching_ids[..] {
         [id] => Ok(id),
-        [] => Err(OperatorError::Conflict(format!("no member is called {called:?}"))),
+        [] => Err(OperatorError::Conflict(format!(
+            "no member is called {name_or_id:?}"
+        ))),
         _ => Err(OperatorError::Conflict(format!(
-            "several members are called {called:?} by name or ID; use a name or ID that only one of them has"
+            "several members are called {name_or_id:?} by name or ID; use a name or ID that only one of them has"
         ))),
     }
 }

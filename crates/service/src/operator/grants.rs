@@ -37,12 +37,12 @@ impl Operator {
         deadline: Instant,
     ) -> Result<Vec<String>, OperationError> {
         let mut has_store = BTreeMap::<RuleScope, bool>::new();
-        let mut unmatched = Vec::new();
+        let mut descriptions = Vec::new();
         for (principal, grants) in grants.all() {
             let rules: Vec<_> = grants.secret_rules().collect();
             for (position, scope) in rules {
                 let Some(scope) = scope else {
-                    unmatched.push(format!("rule {position} of {principal} (no `secret` pattern)"));
+                    descriptions.push(format!("rule {position} of {principal} (no `secret` pattern)"));
                     continue;
                 };
                 if !has_store.contains_key(scope) {
@@ -50,10 +50,10 @@ impl Operator {
                     has_store.insert(scope.clone(), exists);
                 }
                 if !has_store[scope] {
-                    unmatched.push(format!("rule {position} of {principal} (no {scope})"));
+                    descriptions.push(format!("rule {position} of {principal} (no {scope})"));
                 }
             }
         }
-        Ok(unmatched)
+        Ok(descriptions)
     }
 }

@@ -76,9 +76,9 @@ impl Operator {
                 "project: no namespace is configured for it (scaleway.projects in the node's configuration)",
             )
         })?;
-        let found = self.mounts.find(namespace.as_str(), "", deadline).await?;
-        let found = found.filter(|found| found.namespace.path == namespace);
-        let found = found.ok_or_else(|| {
+        let resolution = self.mounts.find(namespace.as_str(), "", deadline).await?;
+        let resolution = resolution.filter(|resolution| resolution.namespace.path == namespace);
+        let resolution = resolution.ok_or_else(|| {
             invalid(
                 "project: no such namespace exists; create it, or correct scaleway.projects in the node's \
                  configuration",
@@ -88,22 +88,22 @@ impl Operator {
         let only_mounts = only_mounts.await?;
         let (root, names) = (NamespacePath::root(), ApiKey::scaleway_names());
         // The key is revoked when its namespace is deleted.
-        let mut parent = found.namespace.anchor;
+        let mut parent = resolution.namespace.anchor;
         if let Some(lifetime) = new.lifetime {
             let reminder = lease_with_ttl(
                 parent,
                 Some(lifetime + ExpiredKeyMarker::OUTLIVES),
                 ExpiredKeyMarker {},
             );
-            let its_names = LeaseIdentifiers {
+            let marker_names = LeaseIdentifiers {
                 bearer: ExpiredKeyMarker::bearer(&names.bearer),
                 handle: names.handle.clone(),
             };
-            let granted = self
+            let marker_lease = self
                 .leases
-                .grant_as(caller, Action::Grant, &root, its_names, reminder, deadline)
+                .grant_as(caller, Action::Grant, &root, marker_names, reminder, deadline)
                 .await?;
-            parent = Some(granted.lease.id);
+            parent = Some(marker_lease.lease.id);
         }
         let key = lease_with_ttl(
             parent,
@@ -120,10 +120,10 @@ impl Operator {
                 }),
             },
         );
-        let granted = self
+        let key_lease = self
             .leases
             .grant_as(caller, Action::Grant, &root, names, key, deadline);
-        Ok((granted.await?, project))
+        Ok((key_lease.await?, project))
     }
 
     /// The region mounts to which a Scaleway key of this caller is limited. `None`: no limit, for an administrator.
@@ -142,7 +142,7 @@ impl Operator {
             return Ok(None);
         }
         self.cluster.read_barrier(deadline).await?;
-        let (mut held, mut lacks_one) = (Vec::new(), false);
+        let (mut allowed_stores, mut lacks_one) = (Vec::new(), false);
         for region in self.scaleway.regions.values() {
             let mount = MountPath {
                 namespace: namespace.clone(),
@@ -155,24 +155,24 @@ impl Operator {
             } else {
                 self.mounts.store_at(&mount, deadline).await?
             };
-            let is_held = match &store {
+            let is_allowed = match &store {
                 Some(store) => grants.allow_on_whole_store(actions, store),
                 None => grants.allow_on_whole_mount(actions, &mount),
             };
-            if is_held {
-                held.push(region.clone());
+            if is_allowed {
+                allowed_stores.push(region.clone());
             } else {
                 lacks_one |= store.is_some();
             }
         }
-        if lacks_one || held.is_empty() {
+        if lacks_one || allowed_stores.is_empty() {
             let subject = Subject::Other(CREATE_SCALEWAY);
             return Err(self
                 .operations
                 .deny(caller, Action::Operate, subject, deadline)
                 .await);
         }
-        Ok(Some(held))
+        Ok(Some(allowed_stores))
     }
 
     /// Creates a Tailscale key that the caller owns. If the key can lead to reading secrets, the caller needs
@@ -230,19 +230,19 @@ impl Operator {
         self.audit_operation(caller, "keys delete", AuditMode::Required)
             .await?;
         let deadline = self.deadline();
-        let Some(known) = self.leases.known_key(id, deadline).await? else {
+        let Some(key) = self.leases.known_key(id, deadline).await? else {
             return match self.delete_scaleway_key(caller, id, deadline).await {
                 // Devices can outlive the trace of their auth key.
                 Err(missing @ OperationError::NotFound) if with_devices => {
                     let devices = self.devices.delete_of_key(caller, id, self.deadline());
-                    let deleted = devices.await?;
-                    (deleted > 0).then_some(deleted).ok_or(missing)
+                    let deleted_count = devices.await?;
+                    (deleted_count > 0).then_some(deleted_count).ok_or(missing)
                 }
-                deleted => deleted.map(|()| 0),
+                result => result.map(|()| 0),
             };
         };
-        if known.deleted_ms.is_none() {
-            self.leases.delete_key(caller, &known, deadline).await?;
+        if key.deleted_ms.is_none() {
+            self.leases.delete_key(caller, &key, deadline).await?;
         } else if !with_devices {
             return Err(OperationError::NotFound);
         }
@@ -261,17 +261,17 @@ impl Operator {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let root = NamespacePath::root();
-        let found = self
+        let lookup = self
             .leases
             .find::<ApiKey>(&root, LeaseSelector::Handle(id), 0, deadline);
-        let key = found.await?.ok_or(OperationError::NotFound)?;
+        let key = lookup.await?.ok_or(OperationError::NotFound)?;
         // The parent is a reminder or a namespace's anchor. The lookup by kind tells them apart.
         let reminder = match key.parent {
             Some(parent) => {
-                let found =
+                let lookup =
                     self.leases
                         .find::<ExpiredKeyMarker>(&root, LeaseSelector::Id(parent), 0, deadline);
-                found.await?
+                lookup.await?
             }
             None => None,
         };

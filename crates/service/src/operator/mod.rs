@@ -76,29 +76,31 @@ impl Operator {
     async fn audit_operation(
         &self,
         caller: &Caller,
-        what: &str,
-        recording: AuditMode,
+        description: &str,
+        mode: AuditMode,
     ) -> Result<(), OperationError> {
         self.operations
-            .record_operate(caller, what, recording, self.deadline())
+            .record_operate(caller, description, mode, self.deadline())
             .await
     }
 
     /// Requires all permissions on all secrets, for actions that can give access to any of them.
-    async fn require_every_secret(&self, caller: &Caller, what: &str) -> Result<(), OperationError> {
+    async fn require_every_secret(&self, caller: &Caller, description: &str) -> Result<(), OperationError> {
         if caller.current_grants().allows_every_secret() {
             return Ok(());
         }
-        let subject = Subject::Other(what);
-        let denied = self
+        let subject = Subject::Other(description);
+        let denial = self
             .operations
             .deny(caller, Action::Operate, subject, self.deadline());
-        Err(denied.await)
+        Err(denial.await)
     }
 
     /// Audits a membership change or leadership transfer. Returns the entry's key, which the leader requires.
-    async fn record_change(&self, caller: &Caller, what: &str) -> Result<AuditKey, OperationError> {
-        self.operations.record_change(caller, what, self.deadline()).await
+    async fn record_change(&self, caller: &Caller, description: &str) -> Result<AuditKey, OperationError> {
+        self.operations
+            .record_change(caller, description, self.deadline())
+            .await
     }
 
     fn deadline(&self) -> Instant {

@@ -66,24 +66,25 @@ impl Operator {
     }
 
     /// Atomically creates the cluster's keyring and first root token, and splits the seal key into shares.
-    /// Every node stays sealed until enough shares are entered there. The token is encrypted for `token_for`,
-    /// if that is given.
+    /// Every node stays sealed until enough shares are entered there. The token is encrypted for
+    /// `token_pgp_key`, if that is given.
     pub async fn initialise(
         &self,
         caller: &Caller,
-        dealing: &SplitRequest,
-        token_for: Option<&PgpKey>,
+        split_request: &SplitRequest,
+        token_pgp_key: Option<&PgpKey>,
     ) -> Result<InitResult, SharesError> {
-        self.initialise_slots(caller, Some(dealing), token_for).await
+        self.initialise_slots(caller, Some(split_request), token_pgp_key)
+            .await
     }
 
     /// Like [`Self::initialise`], with a seal slot for each key in this node's configuration. Nodes that have such a key unseal
-    /// automatically. Without `dealing` there are no shares.
+    /// automatically. Without `split_request` there are no shares.
     pub async fn initialise_slots(
         &self,
         caller: &Caller,
-        dealing: Option<&SplitRequest>,
-        token_for: Option<&PgpKey>,
+        split_request: Option<&SplitRequest>,
+        token_pgp_key: Option<&PgpKey>,
     ) -> Result<InitResult, SharesError> {
         if self.shared_seal().is_none() {
             return Err(ShareError::NotShared.into());
@@ -94,36 +95,36 @@ impl Operator {
         let deadline = self.deadline();
         // A new cluster reaches a state machine version with tokens within seconds.
         self.operations.wait_briefly_for_version(FETCH, deadline).await?;
-        let (what, names) = (
-            match dealing {
-                Some(dealing) => format!("seal init, {} shares", dealing.sharing()),
+        let (description, names) = (
+            match split_request {
+                Some(split_request) => format!("seal init, {} shares", split_request.sharing()),
                 None => "seal init, no shares".to_owned(),
             },
             LeaseIdentifiers::random(Token::PREFIX),
         );
-        let root_token = match token_for {
+        let root_token = match token_pgp_key {
             None => Delivery::InClear(names.bearer.clone()),
             Some(key) => Delivery::Encrypted(key.encrypt(&names.bearer).map_err(ShareError::from)?),
         };
-        let about = format!("{} {}", Token::KIND, names.handle.as_str());
-        let and_a_root_token = |keyring: &Keyring| {
+        let token_subject = format!("{} {}", Token::KIND, names.handle.as_str());
+        let root_token_steps = |keyring: &Keyring| {
             let root = NamespacePath::root();
             let token = root_token::root_token_lease(caller);
             let (_, grant) = self.leases.granting(keyring, &root, &names, &token);
             let issuer = issuing(caller, &token.content, &names);
-            let looked = Operation::Look(MetadataRead::Other);
-            let step = |caller: &Caller, action, what: &str, operation| {
+            let audit_only = Operation::Look(MetadataRead::Other);
+            let step = |caller: &Caller, action, subject: &str, operation| {
                 self.operations
-                    .step_under(keyring, (caller, action), Subject::Other(what), operation)
+                    .step_under(keyring, (caller, action), Subject::Other(subject), operation)
             };
             vec![
-                step(caller, Action::Operate, &what, looked),
-                step(&issuer, Action::Grant, &about, grant),
+                step(caller, Action::Operate, &description, audit_only),
+                step(&issuer, Action::Grant, &token_subject, grant),
             ]
         };
         let shares = self
             .sealer
-            .initialise_slots(dealing, and_a_root_token, deadline)
+            .initialise_slots(split_request, root_token_steps, deadline)
             .await?;
         Ok(InitResult { shares, root_token })
     }
@@ -131,12 +132,12 @@ impl Operator {
     /// Enters a share to unseal this node.
     pub async fn enter_share(&self, caller: &Caller, share: Share) -> Result<ShamirSealState, SharesError> {
         let was_open = matches!(self.shared_seal(), Some(ShamirSealState::Open(_)));
-        let entered = self.sealer.enter_share(share, caller.remote.ip()).await;
-        let entered = entered.inspect_err(|error| self.audit_wrong_share(caller, error))?;
+        let seal_state = self.sealer.enter_share(share, caller.remote.ip()).await;
+        let seal_state = seal_state.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         if !was_open {
             self.operations.record_own(caller, "seal unseal, a share");
         }
-        Ok(entered)
+        Ok(seal_state)
     }
 
     /// Discards the unseal shares that were entered from the caller's address.
@@ -146,8 +147,9 @@ impl Operator {
 
     /// Starts a rekey, which completes when enough current shares are entered.
     pub async fn begin_rekey(&self, caller: &Caller, new: RekeyRequest) -> Result<RekeyStatus, SharesError> {
-        let what = format!("seal rekey to {} shares", new.dealing.sharing());
-        self.audit_operation(caller, &what, AuditMode::Required).await?;
+        let description = format!("seal rekey to {} shares", new.dealing.sharing());
+        self.audit_operation(caller, &description, AuditMode::Required)
+            .await?;
         Ok(self.sealer.begin_rekey(new, self.deadline()).await?)
     }
 
@@ -164,11 +166,11 @@ impl Operator {
         share: Share,
     ) -> Result<RekeyResult, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
-        let rekeyed = self.sealer.rekey_with(nonce, share, from, deadline).await;
-        let rekeyed = rekeyed.inspect_err(|error| self.audit_wrong_share(caller, error))?;
+        let rekey_result = self.sealer.rekey_with(nonce, share, from, deadline).await;
+        let rekey_result = rekey_result.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         self.operations.record_own(
             caller,
-            match &rekeyed {
+            match &rekey_result {
                 RekeyResult::Progress(_) => "seal rekey, a share",
                 RekeyResult::Dealt {
                     verification_nonce: Some(_),
@@ -177,7 +179,7 @@ impl Operator {
                 RekeyResult::Dealt { .. } => "seal rekey, the last share: new ones are in force",
             },
         );
-        Ok(rekeyed)
+        Ok(rekey_result)
     }
 
     /// Enters a new share for verification. The new seal key takes effect when enough have been entered.
@@ -188,16 +190,16 @@ impl Operator {
         share: Share,
     ) -> Result<VerificationResult, SharesError> {
         let (from, deadline) = (caller.remote.ip(), self.deadline());
-        let verified = self.sealer.verify_rekey(nonce, share, from, deadline).await;
-        let verified = verified.inspect_err(|error| self.audit_wrong_share(caller, error))?;
+        let verification = self.sealer.verify_rekey(nonce, share, from, deadline).await;
+        let verification = verification.inspect_err(|error| self.audit_wrong_share(caller, error))?;
         self.operations.record_own(
             caller,
-            match &verified {
+            match &verification {
                 VerificationResult::Progress(_) => "seal rekey, a new share",
                 VerificationResult::InForce => "seal rekey, the last new share: they are in force",
             },
         );
-        Ok(verified)
+        Ok(verification)
     }
 
     /// Restarts the verification of the new shares.
@@ -248,11 +250,11 @@ impl Operator {
         let Some(new) = proven.inspect_err(|error| self.audit_wrong_share(caller, error))? else {
             self.operations
                 .record_own(caller, "vault root-token by shares, a share");
-            let (gathering, _) = self.sealer.root_generation().ok_or(ShareError::NotBegun)?;
-            return Ok(RootTokenProgress::Progress(gathering));
+            let (share_progress, _) = self.sealer.root_generation().ok_or(ShareError::NotBegun)?;
+            return Ok(RootTokenProgress::Progress(share_progress));
         };
         // Prepare the response first, so that no token is created that cannot be delivered.
-        let (names, made) = match new {
+        let (names, progress) = match new {
             RootTokenRequest::HiddenBy(password) => {
                 let longer = random_characters(ALPHABET, password.len() - TOKEN_LENGTH_MIN);
                 let names = LeaseIdentifiers::random_within(Token::PREFIX, &longer);
@@ -261,8 +263,8 @@ impl Operator {
             }
             RootTokenRequest::EncryptedFor(key) => {
                 let names = LeaseIdentifiers::random(Token::PREFIX);
-                let encrypted = key.encrypt(&names.bearer).map_err(ShareError::from)?;
-                (names, RootTokenProgress::Encrypted(encrypted))
+                let ciphertext = key.encrypt(&names.bearer).map_err(ShareError::from)?;
+                (names, RootTokenProgress::Encrypted(ciphertext))
             }
         };
         let (root, token) = (NamespacePath::root(), root_token::root_token_lease(caller));
@@ -270,7 +272,7 @@ impl Operator {
             .grant_as(caller, Action::Grant, &root, names, token, deadline)
             .await?;
         self.sealer.end_root_generation();
-        Ok(made)
+        Ok(progress)
     }
 
     /// Cancels a root token generation.

@@ -37,9 +37,9 @@ impl Operator {
     ) -> Result<Option<ShareProgress>, SharesError> {
         const WHAT: &str = "seal test, unseal keys";
         self.audit_operation(caller, WHAT, AuditMode::Required).await?;
-        let entered = (shares, caller.remote.ip());
-        let tested = self.sealer.test_unseal_keys(entered, self.deadline()).await;
-        self.audit_slot_change(caller, WHAT, tested)
+        let submission = (shares, caller.remote.ip());
+        let progress = self.sealer.test_unseal_keys(submission, self.deadline()).await;
+        self.audit_slot_change(caller, WHAT, progress)
     }
 
     /// Authorizes and audits a test of the newest backup, which needs a crate above this one.
@@ -56,30 +56,34 @@ impl Operator {
         name: &str,
         shares: Vec<Share>,
     ) -> Result<Option<ShareProgress>, SharesError> {
-        let what = self.authorize_slot_change(caller, "add", name).await?;
-        let (entered, deadline) = ((shares, caller.remote.ip()), self.deadline());
-        let added = match name == SlotKind::Shares.as_str() {
-            true => self.sealer.add_shares_slot(entered, deadline).await,
-            false => self.sealer.add_slot(name, entered, deadline).await,
+        let description = self.authorize_slot_change(caller, "add", name).await?;
+        let (submission, deadline) = ((shares, caller.remote.ip()), self.deadline());
+        let progress = match name == SlotKind::Shares.as_str() {
+            true => self.sealer.add_shares_slot(submission, deadline).await,
+            false => self.sealer.add_slot(name, submission, deadline).await,
         };
-        self.audit_slot_change(caller, &what, added)
+        self.audit_slot_change(caller, &description, progress)
     }
 
     /// Creates unseal keys for a new slot, each encrypted for a PGP key in base64 if there are any. Nothing is stored.
     pub async fn deal_slot_shares(
         &self,
         caller: &Caller,
-        sharing: ShamirParameters,
+        parameters: ShamirParameters,
         pgp_keys: Vec<String>,
     ) -> Result<(Vec<Delivery<Share>>, ShareProgress), SharesError> {
         self.authorize_slot_change(caller, "add", SlotKind::Shares.as_str())
             .await?;
         // Verifying the keys' signatures takes CPU time.
-        let parsed =
-            tokio::task::spawn_blocking(move || SplitRequest::for_base64_keys(sharing, &pgp_keys)).await;
-        let dealing = parsed.unwrap_or_else(|_| Err("a key cannot be parsed".to_owned()));
-        let dealing = dealing.map_err(|reason| OperationError::Invalid(format!("pgp_keys: {reason}")))?;
-        Ok(self.sealer.deal_slot_shares(&dealing, self.deadline()).await?)
+        let task_result =
+            tokio::task::spawn_blocking(move || SplitRequest::for_base64_keys(parameters, &pgp_keys)).await;
+        let split_request = task_result.unwrap_or_else(|_| Err("a key cannot be parsed".to_owned()));
+        let split_request =
+            split_request.map_err(|reason| OperationError::Invalid(format!("pgp_keys: {reason}")))?;
+        Ok(self
+            .sealer
+            .deal_slot_shares(&split_request, self.deadline())
+            .await?)
     }
 
     /// Removes a slot. Returns the progress instead if more unseal keys are needed.
@@ -89,10 +93,10 @@ impl Operator {
         name: &str,
         shares: Vec<Share>,
     ) -> Result<Option<ShareProgress>, SharesError> {
-        let what = self.authorize_slot_change(caller, "remove", name).await?;
-        let entered = (shares, caller.remote.ip());
-        let removed = self.sealer.remove_slot(name, entered, self.deadline()).await;
-        self.audit_slot_change(caller, &what, removed)
+        let description = self.authorize_slot_change(caller, "remove", name).await?;
+        let submission = (shares, caller.remote.ip());
+        let progress = self.sealer.remove_slot(name, submission, self.deadline()).await;
+        self.audit_slot_change(caller, &description, progress)
     }
 
     /// Authorizes and audits the request, and returns its description.
@@ -106,22 +110,25 @@ impl Operator {
             let reason = "name: a slot's name has 1 to 63 characters from a-z, 0-9, - and _";
             return Err(OperationError::Invalid(reason.to_owned()));
         }
-        let what = format!("seal {verb} {name}");
-        self.audit_operation(caller, &what, AuditMode::Required).await?;
-        self.require_every_secret(caller, &what).await?;
+        let description = format!("seal {verb} {name}");
+        self.audit_operation(caller, &description, AuditMode::Required)
+            .await?;
+        self.require_every_secret(caller, &description).await?;
         self.wait_for_slot_support().await;
-        Ok(what)
+        Ok(description)
     }
 
     /// Audits a completed change or a wrong unseal key. The request's own entry does not show whether it took effect.
     fn audit_slot_change(
         &self,
         caller: &Caller,
-        what: &str,
+        description: &str,
         result: Result<Option<ShareProgress>, ShareError>,
     ) -> Result<Option<ShareProgress>, SharesError> {
         match &result {
-            Ok(None) => self.operations.record_own(caller, &format!("{what}, done")),
+            Ok(None) => self
+                .operations
+                .record_own(caller, &format!("{description}, done")),
             Ok(Some(_)) => {}
             Err(error) => self.audit_wrong_share(caller, error),
         }

@@ -102,12 +102,12 @@ impl Archiver {
 
     /// Why the last attempt failed, unless some node has archived more since.
     pub fn failure(&self) -> Option<StorageFailure> {
-        let (failure, archived) = self
+        let (failure, archived_count) = self
             .failure
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()?;
-        (self.archived_entries() <= archived).then_some(failure)
+        (self.archived_entries() <= archived_count).then_some(failure)
     }
 
     fn archived_entries(&self) -> u64 {
@@ -126,30 +126,30 @@ impl Archiver {
 
     /// Archives for as long as the node runs.
     pub async fn run(self: Arc<Self>) {
-        let mut kept = self.cluster.roots_kept();
-        kept.mark_unchanged();
-        let checkpoints = stream::unfold(kept, |mut kept| async move {
-            kept.changed().await.ok()?;
-            Some(((), kept))
+        let mut roots_watch = self.cluster.roots_kept();
+        roots_watch.mark_unchanged();
+        let checkpoints = stream::unfold(roots_watch, |mut roots_watch| async move {
+            roots_watch.changed().await.ok()?;
+            Some(((), roots_watch))
         });
         let mut runner = JobRunner::new(Arc::downgrade(&self), self.schedule).triggered_by(checkpoints);
         runner.run_next_in(Duration::ZERO);
         // The number of archived entries, and since when it has stalled while more were waiting.
-        let mut waiting: Option<(u64, Instant)> = None;
+        let mut stall: Option<(u64, Instant)> = None;
         while let Some(run) = runner.next_run().await {
             let Ok(keyring) = self.sealer.keyring() else {
                 continue;
             };
             match self.unarchived_after(&keyring) {
-                Ok(Some(archived)) => {
-                    let since = waiting.filter(|(before, _)| *before == archived);
+                Ok(Some(archived_count)) => {
+                    let since = stall.filter(|(before, _)| *before == archived_count);
                     let since = since.map_or_else(Instant::now, |(_, since)| since);
-                    waiting = Some((archived, since));
+                    stall = Some((archived_count, since));
                     if run.is_due(since) {
                         self.archive(keyring).await;
                     }
                 }
-                Ok(None) => waiting = None,
+                Ok(None) => stall = None,
                 Err(error) => {
                     tracing::error!(target: LOG_TARGET, %error, "failed to read the audit archive's progress")
                 }
@@ -160,47 +160,50 @@ impl Archiver {
     /// The number of archived entries, if further signed ones are worth a bundle.
     fn unarchived_after(&self, keyring: &Keyring) -> io::Result<Option<u64>> {
         let view = self.cluster.view();
-        let archived = view.audit_retention_state()?.unwrap_or_default().archived;
-        let signed = view.newest_roots(1)?.pop().map_or(0, |(_, roots)| roots.size);
-        let has_more = signed > archived && !self.is_idle(&view, keyring, archived)?;
-        Ok(has_more.then_some(archived))
+        let archived_count = view.audit_retention_state()?.unwrap_or_default().archived;
+        let signed_count = view.newest_roots(1)?.pop().map_or(0, |(_, roots)| roots.size);
+        let has_more = signed_count > archived_count && !self.is_idle(&view, keyring, archived_count)?;
+        Ok(has_more.then_some(archived_count))
     }
 
     /// Whether the unarchived entries are only about archiving and pruning. Archiving those would create more
     /// of them forever, so they wait until they are halfway to being pruned by age.
-    fn is_idle(&self, view: &StateView, keyring: &Keyring, archived: u64) -> io::Result<bool> {
+    fn is_idle(&self, view: &StateView, keyring: &Keyring, archived_count: u64) -> io::Result<bool> {
         let keep_ms = view.audit_retention_state()?.unwrap_or_default().keep_ms;
         let wall_ms = SystemClocks::default().wall_ms();
         let is_young = |record: &AuditRecord| {
             keep_ms.is_none_or(|keep_ms| record.time_ms.saturating_add(keep_ms / 2) > wall_ms)
         };
         let is_own = |record: &AuditRecord| {
-            let opened = || PlainRecord::open(keyring, &record.sealed, &record.commitment).ok();
-            let detail = |plain: PlainRecord| plain.detail.unwrap_or_default();
+            let decrypt = || PlainRecord::open(keyring, &record.sealed, &record.commitment).ok();
+            let detail = |plain_record: PlainRecord| plain_record.detail.unwrap_or_default();
             record.action == Action::Prune
                 || record.action == Action::AuditRead
-                    && opened().is_some_and(|plain| detail(plain).starts_with(ARCHIVED_DETAIL_PREFIX))
+                    && decrypt()
+                        .is_some_and(|plain_record| detail(plain_record).starts_with(ARCHIVED_DETAIL_PREFIX))
         };
-        let Some(first) = view.audit_tree()?.record_of(archived)? else {
+        let Some(first) = view.audit_tree()?.record_of(archived_count)? else {
             return Ok(false);
         };
-        let left = view.audit(&AuditFilter::default(), Some(first), IDLE_ENTRIES_MAX + 1, false)?;
-        let left = left.records;
-        Ok(left.len() <= IDLE_ENTRIES_MAX
-            && left.iter().all(|(_, record)| is_own(record) && is_young(record)))
+        let page = view.audit(&AuditFilter::default(), Some(first), IDLE_ENTRIES_MAX + 1, false)?;
+        let unarchived_records = page.records;
+        Ok(unarchived_records.len() <= IDLE_ENTRIES_MAX
+            && unarchived_records
+                .iter()
+                .all(|(_, record)| is_own(record) && is_young(record)))
     }
 
     /// Archives everything that is signed.
     async fn archive(self: &Arc<Self>, keyring: Arc<Keyring>) {
-        let own = LocalAuditLog {
+        let local_log = LocalAuditLog {
             archiver: self.clone(),
             keyring,
             runtime: Handle::current(),
         };
         let archive = self.archive.clone();
-        let result = spawn_blocking(move || archive.catch_up(&own)).await;
+        let result = spawn_blocking(move || archive.catch_up(&local_log)).await;
         self.set_failure(match &result {
-            Ok(archived) => archived.as_ref().err().map(ToString::to_string),
+            Ok(progress) => progress.as_ref().err().map(ToString::to_string),
             Err(error) => Some(error.to_string()),
         });
         match result {
@@ -210,8 +213,8 @@ impl Archiver {
             })) => {
                 tracing::error!(target: LOG_TARGET, ?missing, "audit entries were pruned before they were archived")
             }
-            Ok(Ok(archived)) => {
-                tracing::debug!(target: LOG_TARGET, records = archived.records, "archived the audit log")
+            Ok(Ok(progress)) => {
+                tracing::debug!(target: LOG_TARGET, records = progress.records, "archived the audit log")
             }
             Ok(Err(error)) => {
                 tracing::error!(target: LOG_TARGET, %error, "failed to archive the audit log; will retry")
@@ -254,10 +257,10 @@ impl ArchiveSource for LocalAuditLog {
             None => None,
         };
         let checkpoint = Checkpoint::new(&Log::of(&view, &self.keyring)?, entry, roots);
-        let cosigned = CheckpointSignatures::collect(cluster, &self.keyring, &checkpoint, deadline);
-        let cosigned = self.runtime.block_on(cosigned)?;
+        let signatures = CheckpointSignatures::collect(cluster, &self.keyring, &checkpoint, deadline);
+        let signatures = self.runtime.block_on(signatures)?;
         Ok(SignedCheckpoint {
-            note: cosigned.note(&self.keyring, &checkpoint),
+            note: signatures.note(&self.keyring, &checkpoint),
             consistency,
         })
     }
@@ -295,16 +298,16 @@ impl ArchiveSource for LocalAuditLog {
             itself,
             ..
         } = &*self.archiver;
-        let what = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
-        let record = PlainRecord::new(itself, node_name, Subject::Other(&what));
+        let description = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
+        let record = PlainRecord::new(itself, node_name, Subject::Other(&description));
         let note = Operation::NoteArchived { records };
         let step = record.step_for(cluster, &self.keyring, itself, Action::AuditRead, note);
         let command = Command {
             guards: Vec::new(),
             steps: vec![step],
         };
-        let noted = cluster.propose(command, Instant::now() + TIMEOUT);
-        match self.runtime.block_on(noted)?.outcome {
+        let proposal = cluster.propose(command, Instant::now() + TIMEOUT);
+        match self.runtime.block_on(proposal)?.outcome {
             Outcome::Done(_) => Ok(()),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }

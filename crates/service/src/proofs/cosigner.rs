@@ -53,17 +53,17 @@ impl Cosigner {
 
     /// Signs for as long as the node runs.
     pub async fn run(self: Arc<Self>) {
-        let (mut kept, mut seal) = (self.cluster.roots_kept(), self.sealer.status());
+        let (mut roots_watch, mut seal) = (self.cluster.roots_kept(), self.sealer.status());
         // A sealed node cannot decrypt its signing key.
         while seal.wait_for(|seal| seal.sealed.is_none()).await.is_ok() {
-            kept.mark_unchanged();
-            let signed = self.sign().await;
+            roots_watch.mark_unchanged();
+            let sign_result = self.sign().await;
             let rest = async {
-                let compared = match signed {
+                let result = match sign_result {
                     Ok(()) => self.compare().await,
-                    failed => failed,
+                    failure => failure,
                 };
-                match compared {
+                match result {
                     Ok(()) => pending().await,
                     Err(error) => {
                         tracing::warn!(target: LOG_TARGET, %error, "failed to sign or compare the newest audit checkpoint; will retry");
@@ -74,7 +74,7 @@ impl Cosigner {
                 }
             };
             tokio::select! {
-                changed = kept.changed() => if changed.is_err() { return },
+                changed = roots_watch.changed() => if changed.is_err() { return },
                 () = rest => {}
             }
         }
@@ -86,9 +86,9 @@ impl Cosigner {
         // Without the barrier, a node that was down would not find its own stored signatures.
         self.cluster.read_barrier(deadline).await?;
         let (cosigner, keyring) = (self.clone(), self.sealer.keyring()?);
-        let signing = spawn_blocking(move || cosigner.sign_newest(&keyring)).await;
-        let interrupted = |_| OperationError::Damaged("signing was interrupted".to_owned());
-        let Some(command) = signing.map_err(interrupted)?? else {
+        let task_result = spawn_blocking(move || cosigner.sign_newest(&keyring)).await;
+        let interruption_error = |_| OperationError::Damaged("signing was interrupted".to_owned());
+        let Some(command) = task_result.map_err(interruption_error)?? else {
             return Ok(());
         };
         match self.cluster.propose(command, deadline).await?.outcome {
@@ -99,13 +99,13 @@ impl Cosigner {
 
     /// The command that stores new signatures, if there are any.
     fn sign_newest(&self, keyring: &Keyring) -> Result<Option<Command>, OperationError> {
-        let mut signed = self.sign_with_key(keyring);
-        if let Err(error @ SignError::Forgotten { .. }) = &signed {
+        let mut sign_result = self.sign_with_key(keyring);
+        if let Err(error @ SignError::Forgotten { .. }) = &sign_result {
             tracing::warn!(target: LOG_TARGET, %error, "this node was down for a long time and gets a new key for signing audit checkpoints");
             NodeKey::discard(&self.data_dir)?;
-            signed = self.sign_with_key(keyring);
+            sign_result = self.sign_with_key(keyring);
         }
-        match signed {
+        match sign_result {
             Ok(command) => Ok(command),
             Err(SignError::Unusable(error)) => Err(error.into()),
             Err(error) => {
@@ -126,14 +126,16 @@ impl Cosigner {
         let view = self.cluster.view();
         let log = Log::of(&view, keyring)?;
         let mut key = NodeKey::open(&self.data_dir, &log, &self.node_name, keyring)?;
-        let stored = NodeSignatures::read(&view, keyring, &self.node_name)?;
-        let stored = stored.filter(|stored| stored.key == key.verifier_key());
-        let introduction = stored.is_none().then(|| self.announce_key_step(&key, keyring));
-        let mut signed = stored.unwrap_or_else(|| NodeSignatures {
+        let stored_signatures = NodeSignatures::read(&view, keyring, &self.node_name)?;
+        let stored_signatures = stored_signatures.filter(|signatures| signatures.key == key.verifier_key());
+        let introduction = stored_signatures
+            .is_none()
+            .then(|| self.announce_key_step(&key, keyring));
+        let mut node_signatures = stored_signatures.unwrap_or_else(|| NodeSignatures {
             key: key.verifier_key(),
             signatures: Vec::new(),
         });
-        let last_entry = signed.signatures.last().map(|(entry, _)| *entry);
+        let last_entry = node_signatures.signatures.last().map(|(entry, _)| *entry);
         let newest = view.newest_roots(NodeSignatures::KEPT)?;
         let new: Vec<Checkpoint> = newest
             .into_iter()
@@ -147,10 +149,10 @@ impl Cosigner {
         let tree = view.audit_tree()?;
         let prove = |old_size, size| tree.prove_consistency(old_size, size);
         let signatures = key.sign(keyring, &new, tree.size(), prove)?;
-        signed.add(&new, &signatures);
+        node_signatures.add(&new, &signatures);
         let put = Step {
             preconditions: Vec::new(),
-            operation: signed.put(&view, keyring, &self.node_name)?,
+            operation: node_signatures.put(&view, keyring, &self.node_name)?,
             audit: None,
         };
         Ok(Some(Command {
@@ -161,10 +163,10 @@ impl Cosigner {
 
     /// The audit entry that announces a new key. It goes into the tree that the other nodes sign.
     fn announce_key_step(&self, key: &NodeKey, keyring: &Keyring) -> Step {
-        let what = format!("new audit key {}", key.verifier_key());
-        let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&what));
-        let look = Operation::Look(MetadataRead::Other);
-        record.step_for(&self.cluster, keyring, &self.itself, Action::Operate, look)
+        let description = format!("new audit key {}", key.verifier_key());
+        let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&description));
+        let operation = Operation::Look(MetadataRead::Other);
+        record.step_for(&self.cluster, keyring, &self.itself, Action::Operate, operation)
     }
 
     /// Logs an error if another node signed a different history at the newest checkpoint.
@@ -177,8 +179,9 @@ impl Cosigner {
         let keyring = self.sealer.keyring()?;
         let checkpoint = Checkpoint::new(&Log::of(&view, &keyring)?, entry, roots);
         let deadline = Instant::now() + TIMEOUT;
-        let cosigned = CheckpointSignatures::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
-        for node in cosigned.contradicted_by {
+        let signatures =
+            CheckpointSignatures::collect(&self.cluster, &keyring, &checkpoint, deadline).await?;
+        for node in signatures.contradicted_by {
             tracing::error!(
                 target: LOG_TARGET,
                 node,

@@ -54,8 +54,8 @@ impl Batch {
     }
 
     /// The concatenated events for one kind of stream.
-    pub(super) fn events(&self, streamed: StreamKind) -> &Bytes {
-        match streamed {
+    pub(super) fn events(&self, kind: StreamKind) -> &Bytes {
+        match kind {
             StreamKind::Audit => &self.audit_events,
             StreamKind::Changes => &self.change_events,
         }
@@ -66,33 +66,33 @@ impl Batch {
         self.after + self.records.len() as u64
     }
 
-    /// Reads at most `most` entries after position `after`. If those were pruned or lost, it starts at the next
-    /// remaining entry.
+    /// Reads at most `limit` entries after position `after`. If those were pruned or lost, it starts at the
+    /// next remaining entry.
     pub(super) fn read(
         view: &StateView,
         (keyring, commitments): (&Keyring, &CommitmentCache),
         after: u64,
-        most: usize,
+        limit: usize,
     ) -> io::Result<Self> {
-        let (tree, lost) = (view.audit_tree()?, lost_ranges(view)?);
-        let after = LostRange::skip(&lost, after);
+        let (tree, gaps) = (view.audit_tree()?, lost_ranges(view)?);
+        let after = LostRange::skip(&gaps, after);
         if after >= tree.size() {
             return Ok(Self::empty_at(after));
         }
-        let everything = AuditFilter::default();
+        let no_filter = AuditFilter::default();
         let (after, first) = match tree.record_of(after)? {
             Some(first) => (after, first),
             None => {
-                let oldest = view.audit(&everything, None, 1, false)?.records;
+                let oldest = view.audit(&no_filter, None, 1, false)?.records;
                 let missing = || io::Error::other("an audit entry is missing");
                 let (oldest, _) = oldest.first().ok_or_else(missing)?;
                 (tree.leaf_of(*oldest)?.ok_or_else(missing)?, *oldest)
             }
         };
         // The entries of a batch are consecutive, so it ends before the next lost range.
-        let before_loss = lost.iter().find_map(|range| range.first_leaf.checked_sub(after));
-        let most = before_loss.map_or(most, |entries| entries.min(most as u64) as usize);
-        let page = view.audit(&everything, Some(first), most, false)?;
+        let before_loss = gaps.iter().find_map(|range| range.first_leaf.checked_sub(after));
+        let limit = before_loss.map_or(limit, |entries| entries.min(limit as u64) as usize);
+        let page = view.audit(&no_filter, Some(first), limit, false)?;
         let (log, numbering) = (log_name(keyring), EventNumbering::from_state(view)?);
         let key_terms = page.records.iter().map(|(_, record)| record.sealed.key_term);
         let key_term = key_terms.max().unwrap_or(0);
@@ -100,13 +100,13 @@ impl Batch {
         let (mut audit_events, mut change_events) = (String::new(), String::new());
         let entries = AuditEntry::open_all(view, keyring, commitments, &page.records)?;
         for (entry, leaf) in entries.into_iter().zip(after..) {
-            let place = EntryPosition {
+            let position = EntryPosition {
                 log: &log,
                 leaf,
                 number: numbering.event_id(leaf + 1),
             };
-            let audit_event = event::render_audit_event(place, &entry);
-            let change_event = event::render_change_event(place, &entry);
+            let audit_event = event::render_audit_event(position, &entry);
+            let change_event = event::render_change_event(position, &entry);
             records.push(BatchEntry {
                 name: name(&entry),
                 audit_event: append(&mut audit_events, &audit_event),

@@ -44,7 +44,7 @@ pub(super) fn render_audit_event(
     entry: &AuditEntry,
 ) -> String {
     let record = entry.into();
-    let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
+    let plain_record = entry.plain.as_ref().ok().and_then(Option::as_ref);
     let mut event = CloudEvent::new(
         number.to_string(),
         format!("{log}/audit"),
@@ -52,7 +52,7 @@ pub(super) fn render_audit_event(
         saturating_timestamp(entry.time_ms),
         AuditEventData {
             event: AuditEvent { leaf, record },
-            identity: plain.and_then(|plain| plain.identity.as_deref()),
+            identity: plain_record.and_then(|plain_record| plain_record.identity.as_deref()),
             is_internal: entry.is_internal(),
         },
     );

@@ -47,8 +47,8 @@ impl Feed {
     /// Subscribes to future batches. If the channel closes, read the state and subscribe again.
     pub(super) fn subscribe(&self) -> broadcast::Receiver<Arc<Batch>> {
         let mut batches = self.batches.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(running) = batches.upgrade() {
-            return running.subscribe();
+        if let Some(sender) = batches.upgrade() {
+            return sender.subscribe();
         }
         let (sender, receiver) = broadcast::channel(LAG_BATCHES_MAX);
         *batches = sender.downgrade();

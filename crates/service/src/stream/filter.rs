@@ -54,9 +54,9 @@ pub struct Filter {
 
 impl Filter {
     /// A filter that matches everything.
-    pub fn of(streamed: StreamKind) -> Self {
+    pub fn of(kind: StreamKind) -> Self {
         Self {
-            streamed,
+            streamed: kind,
             until_ms: None,
             secret: None,
             action: None,
@@ -109,20 +109,19 @@ impl Filter {
     /// Whether an entry matches, regardless of permissions.
     pub(super) fn matches(&self, record: &BatchEntry) -> bool {
         let entry = &record.entry;
-        let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
+        let plain_record = entry.plain.as_ref().ok().and_then(Option::as_ref);
         self.action.is_none_or(|action| entry.action == action)
             && self.outcome.is_none_or(|outcome| entry.outcome == outcome)
             && self.secret.as_ref().is_none_or(|pattern| {
                 let name = record.name.as_ref();
                 name.is_some_and(|name| pattern_matches(pattern, name))
             })
-            && self
-                .principal
-                .as_ref()
-                .is_none_or(|principal| plain.is_some_and(|plain| plain.principal == *principal))
+            && self.principal.as_ref().is_none_or(|principal| {
+                plain_record.is_some_and(|plain_record| plain_record.principal == *principal)
+            })
             && self
                 .api
-                .is_none_or(|api| plain.is_some_and(|plain| plain.api == api.as_str()))
+                .is_none_or(|api| plain_record.is_some_and(|plain_record| plain_record.api == api.as_str()))
             && self.access.matches(entry)
             && self
                 .selector

@@ -87,13 +87,13 @@ impl Streams {
     }
 
     /// The position at which a stream starts, in this node's applied state.
-    pub fn position(&self, beginning: StreamStart) -> Result<u64, OperationError> {
-        self.source.position(beginning)
+    pub fn position(&self, start: StreamStart) -> Result<u64, OperationError> {
+        self.source.position(start)
     }
 
-    /// Whether no entry between `beginning` and `until_ms` exists or ever will.
-    pub fn is_over(&self, beginning: StreamStart, until_ms: u64) -> Result<bool, OperationError> {
-        self.source.is_over(beginning, until_ms)
+    /// Whether no entry between `start` and `until_ms` exists or ever will.
+    pub fn is_over(&self, start: StreamStart, until_ms: u64) -> Result<bool, OperationError> {
+        self.source.is_over(start, until_ms)
     }
 
     /// The number of open streams.

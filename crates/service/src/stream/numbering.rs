@@ -19,21 +19,28 @@ impl EventNumbering {
 
     /// The event ID of the entry at this position, counted from 1.
     pub fn event_id(&self, records: u64) -> u64 {
-        let founded = self.0.iter().rfind(|founded| founded.records < records);
-        founded.map_or(records, |founded| founded.time_us + (records - founded.records))
+        let restore_point = self
+            .0
+            .iter()
+            .rfind(|restore_point| restore_point.records < records);
+        restore_point.map_or(records, |restore_point| {
+            restore_point.time_us + (records - restore_point.records)
+        })
     }
 
     /// The position at which a client resumes that last saw this ID.
     pub fn position_of(&self, number: u64) -> u64 {
-        let next = self.0.partition_point(|founded| founded.time_us < number);
+        let next = self
+            .0
+            .partition_point(|restore_point| restore_point.time_us < number);
         let records = match next.checked_sub(1).map(|last| self.0[last]) {
-            Some(founded) => founded.records + (number - founded.time_us),
+            Some(restore_point) => restore_point.records + (number - restore_point.time_us),
             None => number,
         };
         // Entries after that position were lost.
         self.0
             .get(next)
-            .map_or(records, |founded| records.min(founded.records))
+            .map_or(records, |restore_point| records.min(restore_point.records))
     }
 }
 

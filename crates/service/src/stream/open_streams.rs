@@ -47,14 +47,14 @@ impl OpenStreams {
 
     pub(super) fn open(self: &Arc<Self>, principal: &Principal) -> Result<OpenStream, StreamLimitError> {
         let mut open = self.state();
-        let own = open.by_principal.get(principal).copied().unwrap_or(0);
-        if open.positions.len() >= self.limit || own >= (self.limit / 4).max(1) {
+        let principal_count = open.by_principal.get(principal).copied().unwrap_or(0);
+        if open.positions.len() >= self.limit || principal_count >= (self.limit / 4).max(1) {
             return Err(StreamLimitError);
         }
         // A stream that has not started has no lag.
         let position = Arc::new(AtomicU64::new(u64::MAX));
         open.positions.push(position.clone());
-        open.by_principal.insert(principal.clone(), own + 1);
+        open.by_principal.insert(principal.clone(), principal_count + 1);
         Ok(OpenStream {
             streams: self.clone(),
             principal: principal.clone(),
@@ -92,9 +92,9 @@ impl Drop for OpenStream {
         let mut open = self.streams.state();
         open.positions
             .retain(|position| !Arc::ptr_eq(position, &self.position));
-        if let Some(own) = open.by_principal.get_mut(&self.principal) {
-            *own -= 1;
-            if *own == 0 {
+        if let Some(principal_count) = open.by_principal.get_mut(&self.principal) {
+            *principal_count -= 1;
+            if *principal_count == 0 {
                 open.by_principal.remove(&self.principal);
             }
         }

@@ -89,13 +89,13 @@ impl Reader {
     }
 
     fn take(&mut self, batch: Arc<Batch>) -> NextEntries {
-        let following = NextEntries {
+        let next_entries = NextEntries {
             pruned: batch.after.saturating_sub(self.position),
             known: self.position.saturating_sub(batch.after) as usize,
             batch,
         };
-        self.position = following.batch.end_position();
-        following
+        self.position = next_entries.batch.end_position();
+        next_entries
     }
 }
 
@@ -110,8 +110,8 @@ impl NextEntries {
     }
 
     /// The batch's concatenated events, into which the entries' ranges point.
-    pub(super) fn events(&self, streamed: StreamKind) -> &Bytes {
-        self.batch.events(streamed)
+    pub(super) fn events(&self, kind: StreamKind) -> &Bytes {
+        self.batch.events(kind)
     }
 }
 

@@ -112,9 +112,9 @@ impl StreamSession {
 
     /// The chunks of the response body.
     pub fn parts(self) -> BoxStream<'static, Bytes> {
-        let parts = stream::unfold(self, |mut telling| async move {
-            let part = telling.next_chunk().await?;
-            Some((part, telling))
+        let parts = stream::unfold(self, |mut session| async move {
+            let part = session.next_chunk().await?;
+            Some((part, session))
         });
         parts.boxed()
     }
@@ -130,29 +130,26 @@ impl StreamSession {
         }
         loop {
             let streams = self.streams.clone();
-            let following = tokio::select! {
+            let next = tokio::select! {
                 biased;
                 () = streams.stop.cancelled() => Err(ClosingReason::Stopping),
-                following = self.next_entries() => following.map_err(|error| closing_reason(&error)),
+                next = self.next_entries() => next.map_err(|error| closing_reason(&error)),
             };
             self.open.set_position(self.reader.position());
-            let following = match following {
-                Ok(following) => {
-                    let has_changes = following.as_ref().is_some_and(|following| {
-                        following
-                            .entries()
-                            .iter()
-                            .any(|entry| entry.change_event.is_some())
-                    });
-                    self.refresh_permissions(has_changes).await.map(|()| following)
+            let next = match next {
+                Ok(next) => {
+                    let has_changes = next
+                        .as_ref()
+                        .is_some_and(|next| next.entries().iter().any(|entry| entry.change_event.is_some()));
+                    self.refresh_permissions(has_changes).await.map(|()| next)
                 }
                 Err(reason) => Err(reason),
             };
-            let mut part = match following {
-                Ok(Some(following)) => {
+            let mut part = match next {
+                Ok(Some(next)) => {
                     let deadline = Instant::now() + TIMEOUT;
-                    match self.filter.refresh(following.entries(), deadline).await {
-                        Ok(()) => self.chunk_for_caller(&following),
+                    match self.filter.refresh(next.entries(), deadline).await {
+                        Ok(()) => self.chunk_for_caller(&next),
                         Err(error) => self.close(closing_reason(&error)).into(),
                     }
                 }
@@ -175,28 +172,28 @@ impl StreamSession {
     async fn next_entries(&mut self) -> Result<Option<NextEntries>, OperationError> {
         let due = self
             .asks_time
-            .map_or(self.heartbeat_due, |asks| asks.min(self.heartbeat_due));
-        let following = self.reader.next(due).await?;
-        let (Some(until_ms), Some(asks)) = (self.filter.until_ms, self.asks_time) else {
-            return Ok(following);
+            .map_or(self.heartbeat_due, |check_due| check_due.min(self.heartbeat_due));
+        let next = self.reader.next(due).await?;
+        let (Some(until_ms), Some(check_due)) = (self.filter.until_ms, self.asks_time) else {
+            return Ok(next);
         };
-        if following.is_some() || Instant::now() < asks {
-            return Ok(following);
+        if next.is_some() || Instant::now() < check_due {
+            return Ok(next);
         }
         // State time advances only with a write. If it has passed the end time, this entry closes the stream.
         let deadline = Instant::now() + TIMEOUT;
-        let asked = self
+        let state_time = self
             .streams
             .operations
             .record_time(&self.caller, self.filter.streamed, deadline);
-        let left = match asked.await {
+        let remaining = match state_time.await {
             Ok(time_ms) => Duration::from_millis(until_ms.saturating_sub(time_ms)),
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, %error, "failed to check a stream's end time; will retry");
                 TIMEOUT
             }
         };
-        self.asks_time = Some(Instant::now() + left.clamp(CHECK_INTERVAL, ONE_YEAR));
+        self.asks_time = Some(Instant::now() + remaining.clamp(CHECK_INTERVAL, ONE_YEAR));
         self.reader.force_state_read();
         self.reader.next(due).await
     }
@@ -208,34 +205,34 @@ impl StreamSession {
 
     /// The chunk for this caller. If it is one range with at least half of the batch, it shares the batch's
     /// buffer. Less is copied, so that a slow client does not keep the whole batch in memory.
-    fn chunk_for_caller(&mut self, following: &NextEntries) -> Bytes {
-        let ends_at = following
+    fn chunk_for_caller(&mut self, next: &NextEntries) -> Bytes {
+        let ends_at = next
             .entries()
             .iter()
             .position(|record| self.filter.ends_before(record));
-        let wanted = ends_at.unwrap_or(following.entries().len());
+        let entry_count = ends_at.unwrap_or(next.entries().len());
         let (events, pieces) = if self.filter.is_for_vault {
-            let Ok(events) = self.events_for_vault(following, wanted) else {
+            let Ok(events) = self.events_for_vault(next, entry_count) else {
                 return self.close(ClosingReason::Sealed).into();
             };
-            let whole = 0..events.len();
-            (events, vec![whole])
+            let full_range = 0..events.len();
+            (events, vec![full_range])
         } else {
-            let pieces = self.visible_ranges(&following.entries()[..wanted]);
-            (following.events(self.filter.streamed).clone(), pieces)
+            let pieces = self.visible_ranges(&next.entries()[..entry_count]);
+            (next.events(self.filter.streamed).clone(), pieces)
         };
         if let [piece] = &pieces[..]
-            && following.pruned == 0
+            && next.pruned == 0
             && ends_at.is_none()
             && 2 * piece.len() >= events.len()
         {
             return events.slice(piece.clone());
         }
         let mut part = Vec::new();
-        if following.pruned > 0 {
-            let last = following.start_position();
+        if next.pruned > 0 {
+            let last = next.start_position();
             let [first, last] =
-                [last + 1 - following.pruned, last].map(|records| self.numbering.event_id(records));
+                [last + 1 - next.pruned, last].map(|records| self.numbering.event_id(records));
             part.extend(event::pruned_event(&self.source, first..=last).into_bytes());
         }
         for piece in pieces {
@@ -245,7 +242,7 @@ impl StreamSession {
             // A client that resumes from this ID is told that the stream is finished.
             let last = self
                 .numbering
-                .event_id(following.start_position() + wanted as u64);
+                .event_id(next.start_position() + entry_count as u64);
             part.extend(event::heartbeat(last).into_bytes());
             part.extend(self.close(ClosingReason::Finished).into_bytes());
         }
@@ -267,21 +264,18 @@ impl StreamSession {
         pieces
     }
 
-    /// Renders the first `wanted` entries in Vault's format. Few streams use it, so it is not shared.
-    fn events_for_vault(&self, following: &NextEntries, wanted: usize) -> Result<Bytes, SealedReason> {
+    /// Renders the first `entry_count` entries in Vault's format. Few streams use it, so it is not shared.
+    fn events_for_vault(&self, next: &NextEntries, entry_count: usize) -> Result<Bytes, SealedReason> {
         let keyring = self.streams.sealer.keyring()?;
         let (log, mut events) = (log_name(&keyring), String::new());
-        for (record, leaf) in following.entries()[..wanted]
-            .iter()
-            .zip(following.start_position()..)
-        {
+        for (record, leaf) in next.entries()[..entry_count].iter().zip(next.start_position()..) {
             if self.filter.matches(record) {
-                let place = EntryPosition {
+                let position = EntryPosition {
                     log: &log,
                     leaf,
                     number: self.numbering.event_id(leaf + 1),
                 };
-                events += &event::render_vault_audit_event(place, &keyring, &record.entry);
+                events += &event::render_vault_audit_event(position, &keyring, &record.entry);
             }
         }
         Ok(events.into())
@@ -299,8 +293,8 @@ impl StreamSession {
         let names_mounts = self.caller.grants.mount_paths().next().is_some();
         if let Some(mounts) = self.mounts.clone().filter(|_| names_mounts) {
             let grants = self.caller.grants.clone();
-            let resolved = mounts.resolve_grants(&grants, Instant::now() + TIMEOUT).await;
-            self.caller.grants = resolved.map_err(|error| closing_reason(&error))?;
+            let resolved_grants = mounts.resolve_grants(&grants, Instant::now() + TIMEOUT).await;
+            self.caller.grants = resolved_grants.map_err(|error| closing_reason(&error))?;
         }
         Ok(())
     }
@@ -412,9 +406,9 @@ fn closed_counter(reason: Option<ClosingReason>) -> Counter {
 /// The time left until a moment in milliseconds since 1970.
 fn time_until(time_ms: u64) -> Duration {
     let time = UNIX_EPOCH.checked_add(Duration::from_millis(time_ms));
-    let left = time.and_then(|time| time.duration_since(SystemTime::now()).ok());
+    let remaining = time.and_then(|time| time.duration_since(SystemTime::now()).ok());
     // A distant time need not be exact.
-    left.unwrap_or_default().min(ONE_YEAR)
+    remaining.unwrap_or_default().min(ONE_YEAR)
 }
 
 /// The closing reason for a read error.

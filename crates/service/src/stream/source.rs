@@ -63,24 +63,24 @@ impl EntrySource {
     }
 
     /// The number of entries before a stream's start.
-    pub(super) fn position(&self, beginning: StreamStart) -> Result<u64, OperationError> {
-        position(&self.view(), beginning)
+    pub(super) fn position(&self, start: StreamStart) -> Result<u64, OperationError> {
+        position(&self.view(), start)
     }
 
-    /// Whether no entry between `beginning` and `until_ms` exists or ever will. State time is monotonic.
-    pub(super) fn is_over(&self, beginning: StreamStart, until_ms: u64) -> Result<bool, OperationError> {
+    /// Whether no entry between `start` and `until_ms` exists or ever will. State time is monotonic.
+    pub(super) fn is_over(&self, start: StreamStart, until_ms: u64) -> Result<bool, OperationError> {
         let view = self.view();
         let is_past = view.time_ms() >= until_ms;
-        Ok(is_past && position(&view, beginning)? >= position(&view, StreamStart::Since(until_ms))?)
+        Ok(is_past && position(&view, start)? >= position(&view, StreamStart::Since(until_ms))?)
     }
 
     /// Reads the entries after a position, for a lagging stream.
-    pub(super) async fn catch_up(&self, after: u64, most: usize) -> Result<Batch, OperationError> {
+    pub(super) async fn catch_up(&self, after: u64, limit: usize) -> Result<Batch, OperationError> {
         let permit = timeout_at(Instant::now() + TIMEOUT, self.readings.acquire())
             .await
             .map_err(|_| OperationError::Overloaded)?
             .map_err(|_| OperationError::Stopping)?;
-        let batch = self.read(&self.view(), after, most).await;
+        let batch = self.read(&self.view(), after, limit).await;
         drop(permit);
         batch
     }
@@ -90,10 +90,10 @@ impl EntrySource {
         &self,
         view: &Arc<StateView>,
         after: u64,
-        most: usize,
+        limit: usize,
     ) -> Result<Batch, OperationError> {
         let keyring = self.sealer.keyring()?;
-        let batch = self.decrypt_batch(view, &keyring, after, most).await?;
+        let batch = self.decrypt_batch(view, &keyring, after, limit).await?;
         if batch.key_term <= keyring.key_term() {
             return Ok(batch);
         }
@@ -101,7 +101,7 @@ impl EntrySource {
         let index = view.applied_index().unwrap_or(0);
         let deadline = Instant::now() + TIMEOUT;
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
-        self.decrypt_batch(view, &keyring, after, most).await
+        self.decrypt_batch(view, &keyring, after, limit).await
     }
 
     async fn decrypt_batch(
@@ -109,10 +109,10 @@ impl EntrySource {
         view: &Arc<StateView>,
         keyring: &Arc<Keyring>,
         after: u64,
-        most: usize,
+        limit: usize,
     ) -> Result<Batch, OperationError> {
         let (view, keyring, commitments) = (view.clone(), keyring.clone(), self.commitments.clone());
-        let read = move || Batch::read(&view, (&keyring, &commitments), after, most);
+        let read = move || Batch::read(&view, (&keyring, &commitments), after, limit);
         let read = tokio::task::spawn_blocking(in_current_span(read)).await;
         let read = read.map_err(|_| OperationError::Damaged("the query was interrupted".to_owned()))?;
         Ok(read?)
@@ -120,10 +120,10 @@ impl EntrySource {
 }
 
 /// The number of entries before a stream's start.
-fn position(view: &StateView, beginning: StreamStart) -> Result<u64, OperationError> {
+fn position(view: &StateView, start: StreamStart) -> Result<u64, OperationError> {
     let tree = view.audit_tree()?;
     let (newest, numbering) = (tree.size(), EventNumbering::from_state(view)?);
-    match beginning {
+    match start {
         StreamStart::Now => Ok(newest),
         StreamStart::After(number) if numbering.position_of(number) > newest => {
             Err(OperationError::Invalid(format!(

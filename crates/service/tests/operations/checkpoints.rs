@@ -15,13 +15,13 @@ async fn a_node_that_signs_another_history_is_detected() {
     let node = OneNode::start().await;
     let edge = node.unsealed().await;
     let keyring = edge.sealer.keyring().expect("it is unsealed");
-    let mut kept = node.cluster.roots_kept();
+    let mut roots_watch = node.cluster.roots_kept();
     // The leader saves the roots automatically once there is an audit entry.
     let (entry, roots) = loop {
         let newest = node.cluster.view().newest_roots(1);
         match newest.expect("the state can be read").pop() {
             Some(newest) => break newest,
-            None => kept.changed().await.expect("the node runs"),
+            None => roots_watch.changed().await.expect("the node runs"),
         }
     };
     let log = Log::first(&keyring);
@@ -45,13 +45,13 @@ async fn a_node_that_signs_another_history_is_detected() {
             guards: Vec::new(),
             steps: vec![step],
         };
-        let answer = node
+        let response = node
             .cluster
             .propose(command, deadline())
             .await
             .expect("an answer");
-        assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
-        assert!(node.cluster.wait_applied(answer.index, deadline()).await);
+        assert!(matches!(response.outcome, Outcome::Done(_)), "{response:?}");
+        assert!(node.cluster.wait_applied(response.index, deadline()).await);
 
         let cosigned = CheckpointSignatures::collect(&node.cluster, &keyring, &real, Instant::now()).await;
         let cosigned = cosigned.expect("the state can be read");

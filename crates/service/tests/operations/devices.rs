@@ -77,12 +77,15 @@ impl DeviceFixture {
             description: String::new(),
             allows: KeyPermissions::Machines(enrols),
         };
-        let made = self
+        let granted_key = self
             .leases
             .make_key(&root(), key, HOUR, deadline())
             .await
             .unwrap();
-        (made.bearer.to_string(), made.lease.handle.to_string())
+        (
+            granted_key.bearer.to_string(),
+            granted_key.lease.handle.to_string(),
+        )
     }
 
     async fn join(&self, key: &str, public_key: &CsrPublicKey, name: &str) -> Result<JoinOutcome, JoinError> {
@@ -403,9 +406,9 @@ async fn a_device_has_no_permissions_until_approved() {
 /// the IDs.
 async fn assert_events_audited(joins: &DeviceFixture, device: &str, key_id: &str) {
     let records = audit(&joins.edge, AuditQuery::default()).await;
-    let count = |action: Action, outcome: OutcomeKind, told: &str| {
+    let count = |action: Action, outcome: OutcomeKind, expected_detail: &str| {
         let is_it = |record: &&AuditEntry| {
-            (record.action, record.outcome) == (action, outcome) && detail(record) == told
+            (record.action, record.outcome) == (action, outcome) && detail(record) == expected_detail
         };
         records.iter().filter(is_it).count()
     };
@@ -418,8 +421,12 @@ async fn assert_events_audited(joins: &DeviceFixture, device: &str, key_id: &str
         (Action::Operate, "not approved any more"),
         (Action::Revoke, "removed"),
     ] {
-        let told = format!("device {device} {what} (API key {key_id})");
-        assert_eq!(count(action, OutcomeKind::Done, &told), 1, "{told}");
+        let expected_detail = format!("device {device} {what} (API key {key_id})");
+        assert_eq!(
+            count(action, OutcomeKind::Done, &expected_detail),
+            1,
+            "{expected_detail}"
+        );
     }
     let refused = format!("b joining with API key {key_id}: it was used");
     assert_eq!(

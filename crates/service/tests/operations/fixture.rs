@@ -98,8 +98,8 @@ impl OneNode {
 impl ServiceLayer {
     pub async fn wait(&self, condition: impl Fn(&SealStatus) -> bool) -> SealStatus {
         let mut status = self.sealer.status();
-        let found = timeout(TEST_TIMEOUT, status.wait_for(|status| condition(status))).await;
-        found
+        let wait_result = timeout(TEST_TIMEOUT, status.wait_for(|status| condition(status))).await;
+        wait_result
             .expect("the seal never reached the expected status")
             .unwrap()
             .clone()

@@ -36,10 +36,10 @@ async fn forged_audit_entries_are_flagged() {
             actions: vec![action],
             ..AuditFilter::default()
         };
-        let found = node.cluster.view().audit(&filter, None, 1, false).unwrap();
-        found.records.into_iter().next().unwrap()
+        let page = node.cluster.view().audit(&filter, None, 1, false).unwrap();
+        page.records.into_iter().next().unwrap()
     };
-    let (got, looked) = (of_alice(Action::Get), of_alice(Action::Info));
+    let (got, info_entry) = (of_alice(Action::Get), of_alice(Action::Info));
     let disclose = |at| Operation::Disclose {
         at,
         which: VersionRef::Active,
@@ -54,7 +54,11 @@ async fn forged_audit_entries_are_flagged() {
         (&got, delete(other), Action::Delete),
         (&got, disclose(app), Action::Get),
         (&got, disclose(other), Action::Get),
-        (&looked, Operation::Look(MetadataRead::Secret(app)), Action::Info),
+        (
+            &info_entry,
+            Operation::Look(MetadataRead::Secret(app)),
+            Action::Info,
+        ),
     ] {
         forged.push(propose(&node, recorded, operation, action).await);
     }
@@ -64,24 +68,24 @@ async fn forged_audit_entries_are_flagged() {
         .iter()
         .filter_map(|entry| Some((entry.key, entry.doubt.clone()?)))
         .collect();
-    let (got, looked) = (got.0, looked.0);
+    let (got, info_key) = (got.0, info_entry.0);
     assert_eq!(
         doubts,
         [
             (forged[0], ForgeryEvidence::OtherAction("get".to_owned())),
             (forged[1], ForgeryEvidence::Repeated(got)),
             (forged[2], ForgeryEvidence::OtherRequest),
-            (forged[3], ForgeryEvidence::Repeated(looked)),
+            (forged[3], ForgeryEvidence::Repeated(info_key)),
         ]
     );
 
     // The verifier of an export has no keys.
     let soon = Instant::now() + Duration::from_secs(5);
     let root = root();
-    let made = edge.operations.audit_checkpoint(&root, None, None, soon);
-    let made = made.await.unwrap();
+    let checkpoint = edge.operations.audit_checkpoint(&root, None, None, soon);
+    let checkpoint = checkpoint.await.unwrap();
     let everything = AuditExport {
-        size: made.size,
+        size: checkpoint.size,
         place: None,
         since_ms: None,
         until_ms: None,
@@ -93,7 +97,7 @@ async fn forged_audit_entries_are_flagged() {
     let path = node.folder.path().join("bundle");
     let beginning = BundleHeader {
         conclave_audit_bundle: 1,
-        checkpoint: made.note,
+        checkpoint: checkpoint.note,
         secret: None,
         since_ms: None,
         until_ms: None,
@@ -112,8 +116,8 @@ async fn forged_audit_entries_are_flagged() {
     let is_forged = |fault: &Fault| matches!(fault, Fault::Forged { .. });
     assert_eq!(faults.len(), forged.len(), "{faults:?}");
     assert!(faults.iter().all(is_forged), "{faults:?}");
-    if let Some(said) = run_python_verifier(&path, &key) {
-        assert_eq!(said.matches(" is forged").count(), forged.len(), "{said}");
+    if let Some(stdout) = run_python_verifier(&path, &key) {
+        assert_eq!(stdout.matches(" is forged").count(), forged.len(), "{stdout}");
     }
 }
 
@@ -140,9 +144,9 @@ async fn propose(
         guards: Vec::new(),
         steps: vec![step],
     };
-    let answer = node.cluster.propose(command, deadline()).await.unwrap();
-    assert!(node.cluster.wait_applied(answer.index, deadline()).await);
-    node.cluster.record_of(&answer).unwrap().expect("a record")
+    let response = node.cluster.propose(command, deadline()).await.unwrap();
+    assert!(node.cluster.wait_applied(response.index, deadline()).await);
+    node.cluster.record_of(&response).unwrap().expect("a record")
 }
 
 /// The output of the independent Python verifier, if it can run.
@@ -151,7 +155,7 @@ fn run_python_verifier(bundle: &Path, key: &str) -> Option<String> {
     let mut python = process::Command::new("python3");
     let python = python.arg(program).arg(bundle).arg(key).arg("--allow-pruned");
     let output = python.output().ok()?;
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
     let has_package = !String::from_utf8_lossy(&output.stderr).contains("ModuleNotFoundError");
-    has_package.then_some(said)
+    has_package.then_some(stdout)
 }

@@ -44,8 +44,8 @@ impl MountFixture {
 
     /// The secret `a` in the mount at this path.
     async fn secret(&self, path: &str) -> FullName {
-        let found = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
-        let mounted = found.mounted.expect("something is mounted there");
+        let resolution = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
+        let mounted = resolution.mounted.expect("something is mounted there");
         mounted.store().secret(SecretName::new("a").unwrap())
     }
 
@@ -77,15 +77,15 @@ impl MountFixture {
 
     /// Makes a role of the mount trust a certificate, which then passes handshakes.
     async fn trust_certificate(&self, namespace: &Namespace, path: &str) -> CertificateDer<'static> {
-        let found = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
-        let accessor = found
+        let resolution = self.mounts.find("", path, deadline()).await.unwrap().unwrap();
+        let accessor = resolution
             .mounted
             .expect("something is mounted there")
             .mount
             .accessor
             .clone();
-        let made = rcgen::generate_simple_self_signed([path.to_owned()]).unwrap();
-        let named = [made.cert.der().clone()];
+        let certified_key = rcgen::generate_simple_self_signed([path.to_owned()]).unwrap();
+        let named = [certified_key.cert.der().clone()];
         let name =
             |draft: &mut Draft<'_>| RoleCertificates::note(draft, &namespace.home, &accessor, &[], &named);
         let operations = &self.edge.operations;
@@ -115,9 +115,9 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     let node = OneNode::start().await;
     let places = MountFixture::of(&node).await;
     let (mounts, here) = (&places.mounts, Namespace::root());
-    let said = |_: Option<&_>| Ok(Default::default());
+    let empty_metadata = |_: Option<&_>| Ok(Default::default());
     let team = mounts
-        .set_namespace(&root(), &here, "team", said, deadline())
+        .set_namespace(&root(), &here, "team", empty_metadata, deadline())
         .await
         .unwrap();
     places.enable(&here, "kv/", Engine::KvV2).await;
@@ -126,7 +126,7 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     places.enable(&team, "auth/approle/", Engine::Approle).await;
     let ours = places.write("kv/").await;
     let theirs = places.write("team/kv/").await;
-    let (kept, shared) = (places.write("kept/").await, places.write("secret/").await);
+    let (surviving_secret, shared) = (places.write("kept/").await, places.write("secret/").await);
 
     places.protect(&ours).await;
     let mut holders = Vec::new();
@@ -190,7 +190,7 @@ async fn removed_mounts_are_destroyed_after_their_recovery_period() {
     for secret in [&ours, &theirs, &later] {
         assert!(!places.exists(secret).await);
     }
-    for secret in [&kept, &shared] {
+    for secret in [&surviving_secret, &shared] {
         assert!(places.exists(secret).await);
     }
     // The default mount's store is shared with other APIs, so it can always be restored.
@@ -234,12 +234,12 @@ async fn an_unknown_engine_fails_only_its_own_mount() {
 
     places.enable(&here, "kv/", Engine::KvV2).await;
     assert!(places.exists(&places.write("kv/").await).await);
-    let found = mounts
+    let resolution = mounts
         .find("", "transit/keys/a", deadline())
         .await
         .unwrap()
         .unwrap();
-    let unknown = found.mounted.expect("it keeps its path");
+    let unknown = resolution.mounted.expect("it keeps its path");
     assert_eq!(
         (unknown.mount.engine, unknown.mount.type_name()),
         (Engine::Unsupported, "transit")

@@ -152,7 +152,7 @@ async fn the_audit_log_shows_reads_and_denials() {
         },
     )
     .await;
-    let told = hers.iter().map(|entry| {
+    let summaries = hers.iter().map(|entry| {
         let plain = entry.plain.as_ref().unwrap().as_ref().unwrap();
         assert_eq!(plain.principal, "email:alice@example.org");
         assert_eq!(
@@ -167,7 +167,7 @@ async fn the_audit_log_shows_reads_and_denials() {
         )
     });
     assert_eq!(
-        told.collect::<Vec<_>>(),
+        summaries.collect::<Vec<_>>(),
         [
             ("dev/app".to_owned(), Action::Get, OutcomeKind::Done, Some(1)),
             ("prod/app".to_owned(), Action::Get, OutcomeKind::Denied, Some(3)),

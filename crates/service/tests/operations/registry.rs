@@ -68,11 +68,11 @@ async fn records(registry: &Registry) -> Arc<Records> {
 }
 
 async fn rule(edge: &ServiceLayer, name: &str) -> Option<String> {
-    let found = records(edge.operations.registry())
+    let rule = records(edge.operations.registry())
         .await
         .get::<Rule>(name)
         .unwrap();
-    found.map(|rule| rule.0.clone())
+    rule.map(|rule| rule.0.clone())
 }
 
 /// Two service layers on one node.
@@ -133,7 +133,7 @@ async fn every_node_sees_acknowledged_changes() {
         actions: vec![Action::Put, Action::Delete],
         ..AuditQuery::default()
     };
-    let told: Vec<_> = audit(&edge, query).await.iter().map(summarize).collect();
+    let summaries: Vec<_> = audit(&edge, query).await.iter().map(summarize).collect();
     let done = |action, detail: &str| (action, OutcomeKind::Done, "cn:root".to_owned(), detail.to_owned());
     for expected in [
         done(Action::Put, "test rule a"),
@@ -151,7 +151,10 @@ async fn every_node_sees_acknowledged_changes() {
             "test rule a".to_owned(),
         ),
     ] {
-        assert!(told.contains(&expected), "{expected:?} is not in {told:?}");
+        assert!(
+            summaries.contains(&expected),
+            "{expected:?} is not in {summaries:?}"
+        );
     }
 }
 
@@ -278,18 +281,18 @@ async fn a_rotation_reencrypts_lease_content() {
         commitment: [5; 32],
         sealed: keyring.encrypt_lease(lease.0, store, b"record"),
     };
-    let answer = propose(&node, grant, Some(stub)).await;
-    assert!(matches!(answer, Outcome::Done(_)), "{answer:?}");
+    let outcome = propose(&node, grant, Some(stub)).await;
+    assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
     edge.sealer.rotate(deadline()).await.unwrap();
     edge.wait(|status| status.reseal.is_some_and(|reseal| reseal.finished))
         .await;
-    let held = node.cluster.lease(lease, 0).unwrap().unwrap();
-    assert_eq!((held.content.key_term, held.revision), (2, 2));
+    let lease_view = node.cluster.lease(lease, 0).unwrap().unwrap();
+    assert_eq!((lease_view.content.key_term, lease_view.revision), (2, 2));
     let opened = edge
         .sealer
         .keyring()
         .unwrap()
-        .decrypt_lease(lease.0, store, &held.content);
+        .decrypt_lease(lease.0, store, &lease_view.content);
     assert_eq!(opened.unwrap().as_slice(), b"held");
 }
 
@@ -304,9 +307,9 @@ async fn propose(node: &OneNode, operation: Operation, audit: Option<AuditStub>)
         guards: Vec::new(),
         steps: vec![step],
     };
-    let answer = node.cluster.propose(command, deadline()).await.unwrap();
-    assert!(node.cluster.wait_applied(answer.index, deadline()).await);
-    answer.outcome
+    let response = node.cluster.propose(command, deadline()).await.unwrap();
+    assert!(node.cluster.wait_applied(response.index, deadline()).await);
+    response.outcome
 }
 
 /// Authorizes by the rule "all".
@@ -373,7 +376,7 @@ async fn a_call_applies_only_while_it_is_authorized() {
         edge: edge.clone(),
         asked: AtomicUsize::new(0),
     });
-    let asked = || judge.asked.load(Ordering::Relaxed);
+    let call_count = || judge.asked.load(Ordering::Relaxed);
     let polls = async |caller: &Caller| {
         let name = full_name("app");
         edge.operations
@@ -385,13 +388,13 @@ async fn a_call_applies_only_while_it_is_authorized() {
     let caller = authorized_caller(&judge).await;
     assert_eq!(edge.get(&caller, "app", VersionRef::Active).await.unwrap().1, "v");
     polls(&caller).await.unwrap();
-    assert_eq!(asked(), 0);
+    assert_eq!(call_count(), 0);
     // After an unrelated change, the call is reauthorized and continues.
     set(&other, &root(), "other", Some("x")).await.unwrap();
     assert_eq!(edge.get(&caller, "app", VersionRef::Active).await.unwrap().1, "v");
-    assert_eq!(asked(), 1);
+    assert_eq!(call_count(), 1);
     edge.put(&caller, "app", "w").await.unwrap();
-    assert_eq!(asked(), 1);
+    assert_eq!(call_count(), 1);
     // The operation's own preconditions are distinguished from those of authorization.
     let follows = WriteRules::activating(None).following(CasCondition::Version(version(2)));
     let value = NewValue::Value(Plaintext::new(b"x".to_vec()));
@@ -401,7 +404,7 @@ async fn a_call_applies_only_while_it_is_authorized() {
         .write(&caller, &name, value, &follows, deadline())
         .await;
     assert!(matches!(refused, Err(OperationError::CheckAndSet)));
-    assert_eq!(asked(), 1);
+    assert_eq!(call_count(), 1);
 
     let (by_get, by_poll, by_list) = (
         authorized_caller(&judge).await,
@@ -573,11 +576,16 @@ async fn several_records_change_together_or_not_at_all() {
             .change_records(&root(), &name, change, deadline())
             .await
     };
-    let taken = (0..8).map(|number| take(if number % 2 == 0 { &edge } else { &other }, number.to_string()));
-    let taken = join_all(taken).await;
-    assert_eq!(taken.iter().filter(|taken| taken.is_ok()).count(), 1, "{taken:?}");
+    let attempts =
+        (0..8).map(|number| take(if number % 2 == 0 { &edge } else { &other }, number.to_string()));
+    let results = join_all(attempts).await;
+    assert_eq!(
+        results.iter().filter(|result| result.is_ok()).count(),
+        1,
+        "{results:?}"
+    );
     let owner = user(&edge, "owner").await.0.unwrap();
-    assert!(taken[owner.parse::<usize>().unwrap()].is_ok());
+    assert!(results[owner.parse::<usize>().unwrap()].is_ok());
     assert_eq!(users(&edge, "owns", 9).await, [format!("owns/{owner}")]);
     assert_eq!(rule(&other, "rule").await, Some(owner));
 }

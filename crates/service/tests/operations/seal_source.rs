@@ -45,9 +45,9 @@ impl SealProvider for MockKeyService {
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
         async move {
             self.check()?;
-            let mut kept = self.kept.lock().unwrap();
-            kept.push((context.to_vec(), key.clone()));
-            Ok(vec![u8::try_from(kept.len() - 1).unwrap()])
+            let mut keys = self.kept.lock().unwrap();
+            keys.push((context.to_vec(), key.clone()));
+            Ok(vec![u8::try_from(keys.len() - 1).unwrap()])
         }
         .boxed()
     }
@@ -59,8 +59,8 @@ impl SealProvider for MockKeyService {
     ) -> BoxFuture<'a, Result<Key, ProviderError>> {
         async move {
             self.check()?;
-            let kept = self.kept.lock().unwrap();
-            match kept.get(usize::from(wrapped[0])) {
+            let keys = self.kept.lock().unwrap();
+            match keys.get(usize::from(wrapped[0])) {
                 Some((bound, key)) if bound == context => Ok(key.clone()),
                 _ => Err(ProviderError::CannotUnwrap {
                     id: self.id.to_owned(),

@@ -116,7 +116,7 @@ async fn a_sealed_node_rejects_operations_and_audits_status_reads_later() {
         }
         assert!(Instant::now() < patience, "what was counted is not recorded");
     };
-    let told: Vec<_> = records
+    let summaries: Vec<_> = records
         .iter()
         .map(|entry| {
             let plain = entry.plain.as_ref().unwrap().as_ref().unwrap();
@@ -129,7 +129,7 @@ async fn a_sealed_node_rejects_operations_and_audits_status_reads_later() {
         })
         .collect();
     assert_eq!(
-        told,
+        summaries,
         [
             ("cn:mallory", "seal retry", OutcomeKind::Denied, 2),
             ("cn:root", "seal retry", OutcomeKind::Done, 2),
@@ -320,7 +320,7 @@ fn under_an_older_term(node: &OneNode, term: u32, expected_values: usize) -> Opt
         }
     }
     assert_eq!(values, expected_values);
-    Some(terms.into_iter().filter(|found| *found != term).count()).filter(|outdated| *outdated > 0)
+    Some(terms.into_iter().filter(|key_term| *key_term != term).count()).filter(|outdated| *outdated > 0)
 }
 
 #[tokio::test(flavor = "multi_thread")]

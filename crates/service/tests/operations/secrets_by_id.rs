@@ -143,8 +143,8 @@ async fn a_secret_keeps_its_id_and_its_versions_under_another_name() {
     let edge = node.unsealed().await;
     let api = IdClient::new(&edge);
     let a = api.create("a", SecretSettings::default()).await.unwrap();
-    let taken = api.create("a", SecretSettings::default()).await;
-    assert!(matches!(taken, Err(OperationError::AlreadyExists)));
+    let duplicate = api.create("a", SecretSettings::default()).await;
+    assert!(matches!(duplicate, Err(OperationError::AlreadyExists)));
     api.write(a, "one").await.ok().unwrap();
     let renamed = api.rename(a, "b/c").await.ok().unwrap();
     assert!(renamed.secret.name == full_name("b/c") && renamed.secret.secret == a);
@@ -625,10 +625,10 @@ async fn unrestorable_secrets_are_destroyed_with_an_audit_entry() {
     let edge = node.unsealed().await;
     let api = IdClient::new(&edge);
     let make = |name: &'static str| async {
-        let made = api.create(name, SecretSettings::default()).await.unwrap();
-        api.write(made, "one").await.ok().unwrap();
-        api.write(made, "two").await.ok().unwrap();
-        made
+        let secret = api.create(name, SecretSettings::default()).await.unwrap();
+        api.write(secret, "one").await.ok().unwrap();
+        api.write(secret, "two").await.ok().unwrap();
+        secret
     };
     let (gone, restorable, halved) = (make("gone").await, make("restorable").await, make("halved").await);
     api.remove(gone, 0).await.ok().unwrap();

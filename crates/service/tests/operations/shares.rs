@@ -41,12 +41,12 @@ fn shamir_parameters(shares: u64, threshold: u64) -> ShamirParameters {
 
 async fn initialise(edge: &ServiceLayer, sharing: ShamirParameters) -> Result<Vec<Share>, ShareError> {
     let dealing = SplitRequest::in_clear(sharing);
-    let given = edge.sealer.initialise(&dealing, |_| Vec::new(), deadline()).await;
-    given.map(|given| given.iter().map(plaintext_share).collect())
+    let deliveries = edge.sealer.initialise(&dealing, |_| Vec::new(), deadline()).await;
+    deliveries.map(|deliveries| deliveries.iter().map(plaintext_share).collect())
 }
 
-fn plaintext_share(given: &Delivery<Share>) -> Share {
-    match given {
+fn plaintext_share(delivery: &Delivery<Share>) -> Share {
+    match delivery {
         Delivery::InClear(share) => copy_share(share),
         Delivery::Encrypted(_) => panic!("for whom?"),
     }
@@ -147,9 +147,9 @@ async fn three_nodes_are_unsealed_sealed_and_rekeyed() {
     edges[0].put(&root(), "app", "v").await.unwrap();
 
     // One node is sealed. It drops its keys and names, and the others keep serving.
-    let held = Arc::downgrade(&edges[0].sealer.keyring().unwrap());
+    let weak_keyring = Arc::downgrade(&edges[0].sealer.keyring().unwrap());
     edges[0].sealer.seal_node().await;
-    wait_until_dropped(held).await;
+    wait_until_dropped(weak_keyring).await;
     let refused = edges[0].get(&root(), "app", VersionRef::Active).await;
     assert!(matches!(refused, Err(OperationError::Sealed { .. })));
     assert_eq!(

@@ -61,7 +61,7 @@ async fn a_new_leader_finishes_the_sweep() {
         async move { create_and_soft_delete(operations, &format!("gone/{number}"), 0).await }
     });
     let gone = futures::future::join_all(removing).await;
-    let kept = create_and_soft_delete(&operations, "kept", 3_600_000).await;
+    let restorable_secret = create_and_soft_delete(&operations, "kept", 3_600_000).await;
 
     let sweeping = tokio::spawn(async move { operations.destroy_overdue(Duration::ZERO).await });
     let mut status = nodes[first].cluster.status();
@@ -78,7 +78,10 @@ async fn a_new_leader_finishes_the_sweep() {
     let destroyed = operations.destroy_overdue(grace_period(cluster)).await.unwrap();
     assert!(destroyed > 0 && destroyed < SECRETS, "{destroyed}");
     assert_eq!(
-        (count_remaining(cluster, &gone), count_remaining(cluster, &[kept])),
+        (
+            count_remaining(cluster, &gone),
+            count_remaining(cluster, &[restorable_secret])
+        ),
         (0, 1)
     );
 }

@@ -163,8 +163,8 @@ async fn a_failed_transfer_leaves_the_source_unchanged() {
     assert!(matches!(outliving, Err(OperationError::Invalid(_))));
 
     // A protected secret keeps its last version, so the move writes nothing.
-    let kept = api.transfer("protected", "new", api.as_move()).await;
-    assert!(matches!(kept, Err(OperationError::Protected)));
+    let move_result = api.transfer("protected", "new", api.as_move()).await;
+    assert!(matches!(move_result, Err(OperationError::Protected)));
     assert!(matches!(api.read("new").await, Err(OperationError::NotFound)));
     assert_eq!(api.read("protected").await.unwrap(), "protected");
 
@@ -229,15 +229,15 @@ async fn the_owner_lookup_for_authorization_is_not_audited() {
         caller: root(),
     };
     let name = full_name("a");
-    let said = async || {
+    let read_metadata = async || {
         edge.operations
             .metadata_for_authorization(&name, deadline())
             .await
             .unwrap()
     };
-    assert!(said().await.is_none());
-    let owner = |said: &mut SecretMetadata| {
-        said.custom.insert("owner".to_owned(), "ada".to_owned());
+    assert!(read_metadata().await.is_none());
+    let owner = |metadata: &mut SecretMetadata| {
+        metadata.custom.insert("owner".to_owned(), "ada".to_owned());
         Ok(())
     };
     let new = NewVersion {
@@ -248,12 +248,12 @@ async fn the_owner_lookup_for_authorization_is_not_audited() {
     let writing = edge.operations.write(&caller, &name, new, &rules, deadline());
     writing.await.ok().unwrap();
     let records = api.audit_trail("a").await.len();
-    assert_eq!(said().await.unwrap().custom["owner"], "ada");
+    assert_eq!(read_metadata().await.unwrap().custom["owner"], "ada");
     assert_eq!(api.audit_trail("a").await.len(), records);
     let deleted = Change::Delete(VersionSelection::Active);
     edge.operations
         .change(&root(), &name, deleted, deadline())
         .await
         .unwrap();
-    assert!(said().await.is_some(), "the secret is there");
+    assert!(read_metadata().await.is_some(), "the secret is there");
 }

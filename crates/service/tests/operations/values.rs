@@ -211,8 +211,12 @@ async fn a_poll_is_unchanged_only_while_the_version_is_available_and_permitted()
             guards: Vec::new(),
             steps: vec![step],
         };
-        let answer = node.cluster.propose(command, deadline()).await.unwrap();
-        assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
+        let response = node.cluster.propose(command, deadline()).await.unwrap();
+        assert!(
+            matches!(response.outcome, Outcome::Done(_)),
+            "{:?}",
+            response.outcome
+        );
     };
     for name in ["disabled", "expired", "withdrawn"] {
         edge.put(&root, name, "v").await.unwrap();
@@ -334,8 +338,12 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
             guards: Vec::new(),
             steps: vec![step],
         };
-        let answer = node.cluster.propose(command, deadline()).await.unwrap();
-        assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
+        let response = node.cluster.propose(command, deadline()).await.unwrap();
+        assert!(
+            matches!(response.outcome, Outcome::Done(_)),
+            "{:?}",
+            response.outcome
+        );
     };
     let unused = keyring.name_key(&full_name("unused"));
     for (from, to) in [
@@ -355,13 +363,13 @@ async fn a_secret_that_was_moved_without_keys_is_not_served_under_another_name()
         })
         .await;
     }
-    let asked = edge.get(&root, "unused", VersionRef::Active).await;
-    assert!(matches!(asked, Err(OperationError::Damaged(_))));
-    let asked = edge
+    let get_result = edge.get(&root, "unused", VersionRef::Active).await;
+    assert!(matches!(get_result, Err(OperationError::Damaged(_))));
+    let info_result = edge
         .operations
         .info(&root, &full_name("unused"), deadline())
         .await;
-    assert!(matches!(asked, Err(OperationError::Damaged(_))));
+    assert!(matches!(info_result, Err(OperationError::Damaged(_))));
     let listed = edge
         .operations
         .list(&root, &StorePath::setec(), deadline())

@@ -230,7 +230,7 @@ async fn versions_are_deleted_undeleted_and_destroyed() {
     assert!(matches!(unknown, Err(OperationError::VersionNotFound)));
 
     let records = audit(&edge, AuditQuery::default()).await;
-    let said = |detail: &str| {
+    let count_entries = |detail: &str| {
         let plain = records
             .iter()
             .filter_map(|record| record.plain.as_ref().ok()?.as_ref());
@@ -238,7 +238,7 @@ async fn versions_are_deleted_undeleted_and_destroyed() {
             .filter(|plain| plain.detail.as_deref() == Some(detail))
             .count()
     };
-    assert_eq!(said("deleted, recoverably: version 1, 2, 9"), 1);
+    assert_eq!(count_entries("deleted, recoverably: version 1, 2, 9"), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -308,11 +308,11 @@ async fn store_settings_apply_to_secrets_without_their_own() {
             .configure_store(&root, &store, &change, deadline())
             .await
             .unwrap();
-        let found = operations
+        let stored_settings = operations
             .store_settings(&root, &store, deadline())
             .await
             .unwrap();
-        assert_eq!(found, settings);
+        assert_eq!(stored_settings, settings);
     };
     configure(StoreSettings {
         check_and_set_required: true,
@@ -329,12 +329,15 @@ async fn store_settings_apply_to_secrets_without_their_own() {
     for value in ["one", "two", "three", "four"] {
         assert!(kv.write(value, CasCondition::Anything).await.is_ok());
     }
-    let held = kv
+    let retained_versions = kv
         .states()
         .await
         .into_iter()
         .filter(|(_, state)| *state != VersionState::Destroyed);
-    assert_eq!(held.map(|(number, _)| number).collect::<Vec<_>>(), [3, 4]);
+    assert_eq!(
+        retained_versions.map(|(number, _)| number).collect::<Vec<_>>(),
+        [3, 4]
+    );
     // The greater of the secret's and the store's limit applies immediately.
     kv.configure(|configuration| configuration.metadata.keep_versions = Some(1))
         .await
@@ -390,9 +393,10 @@ async fn writes_respect_a_raised_store_version_limit() {
     let raised = edge.operations.configure_store(&root, &store, &raise, deadline());
     raised.await.unwrap();
     assert!(edge.put(&root, "app", "by setec").await.is_ok());
-    let held = kv.states().await.into_iter();
+    let states = kv.states().await.into_iter();
     assert_eq!(
-        held.filter(|(_, state)| *state != VersionState::Destroyed)
+        states
+            .filter(|(_, state)| *state != VersionState::Destroyed)
             .count(),
         11
     );
@@ -406,9 +410,10 @@ async fn writes_ignore_a_removed_version_limit() {
         edge: &edge,
         caller: root.clone(),
     };
-    let kept = async || {
-        let held = kv.states().await.into_iter();
-        held.filter(|(_, state)| *state != VersionState::Destroyed)
+    let retained_count = async || {
+        let states = kv.states().await.into_iter();
+        states
+            .filter(|(_, state)| *state != VersionState::Destroyed)
             .count()
     };
     let store_keeps = async |keep_versions: Option<u32>| {
@@ -426,10 +431,10 @@ async fn writes_ignore_a_removed_version_limit() {
     for value in ["one", "two", "three"] {
         assert!(kv.write(value, CasCondition::Anything).await.is_ok());
     }
-    assert_eq!(kept().await, 2);
+    assert_eq!(retained_count().await, 2);
     store_keeps(None).await;
     assert!(edge.put(&root, "app", "by setec").await.is_ok());
-    assert_eq!(kept().await, 3);
+    assert_eq!(retained_count().await, 3);
 
     // The secret's own limit.
     for keep_versions in [Some(3), None] {
@@ -437,7 +442,7 @@ async fn writes_ignore_a_removed_version_limit() {
         configured.await.unwrap();
     }
     assert!(edge.put(&root, "app", "by setec again").await.is_ok());
-    assert_eq!(kept().await, 4);
+    assert_eq!(retained_count().await, 4);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -447,7 +452,7 @@ async fn a_page_shows_what_its_reader_may_see() {
     for name in ["app/api", "app/db/one", "app/db/two", "other", "zone/x"] {
         edge.put(&root, name, "v").await.unwrap();
     }
-    let looked = async |caller: &Caller, folder: &str, depth: Depth, after: &str, limit: usize| {
+    let list_page = async |caller: &Caller, folder: &str, depth: Depth, after: &str, limit: usize| {
         let section = FolderQuery {
             folder: folder.to_owned(),
             depth,
@@ -460,7 +465,7 @@ async fn a_page_shows_what_its_reader_may_see() {
         (page.entries.join(" "), page.has_more)
     };
     let page = async |caller: &Caller, folder: &str, after: &str, limit: usize| {
-        looked(caller, folder, Depth::Folder, after, limit).await
+        list_page(caller, folder, Depth::Folder, after, limit).await
     };
     assert_eq!(
         page(&root, "", "", usize::MAX).await,
@@ -476,7 +481,7 @@ async fn a_page_shows_what_its_reader_may_see() {
     assert_eq!(page(&reader, "app/db/", "", 100).await, ("two".to_owned(), false));
 
     let all = async |caller: &Caller, after: &str, limit: usize| {
-        looked(caller, "app/", Depth::All, after, limit).await
+        list_page(caller, "app/", Depth::All, after, limit).await
     };
     assert_eq!(all(&root, "", 2).await, ("api db/one".to_owned(), true));
     assert_eq!(all(&root, "db/one", 2).await, ("db/two".to_owned(), false));
@@ -501,7 +506,7 @@ async fn each_kind_of_write_requires_its_permissions() {
             .await
             .err(),
         putting
-            .configure(|wanted| wanted.settings.keep_versions = Some(1))
+            .configure(|configuration| configuration.settings.keep_versions = Some(1))
             .await
             .err(),
     ];
@@ -510,7 +515,7 @@ async fn each_kind_of_write_requires_its_permissions() {
     }
     assert!(
         putting
-            .configure(|wanted| wanted.metadata.description = "d".to_owned())
+            .configure(|configuration| configuration.metadata.description = "d".to_owned())
             .await
             .is_ok()
     );
@@ -572,7 +577,7 @@ async fn setting_version_rules_requires_delete_on_what_they_cover() {
     ]
     .map(|caller| ActivatingClient { edge: &edge, caller });
     let keep = |versions: Option<u32>| {
-        move |wanted: &mut SecretConfiguration| wanted.metadata.keep_versions = versions
+        move |configuration: &mut SecretConfiguration| configuration.metadata.keep_versions = versions
     };
     assert!(matches!(
         writer.configure(keep(Some(50))).await,

@@ -63,102 +63,106 @@ impl DeviceAuthenticator {
     /// Authorizes a device from this node's applied state.
     async fn authorize_local(
         &self,
-        shown: &PresentedDeviceCertificate,
+        certificate: &PresentedDeviceCertificate,
         deadline: Instant,
     ) -> Result<Option<DeviceAuthorization>, OperationError> {
         let AuthenticatorState { devices, grants, .. } = &*self.0;
         let (registry, root) = (devices.operations.registry(), NamespacePath::root());
-        let seen = registry
+        let lookup = registry
             .lookup::<DeviceCaSet>(&root, DeviceCaSet::NAME, deadline)
             .await?;
-        let Some(authorities) = seen.record else {
+        let Some(ca_set) = lookup.record else {
             return Ok(None);
         };
-        if !shown.is_vouched(seen.unchanged) {
+        if !certificate.is_vouched(lookup.unchanged) {
             let now_ms = devices.cluster.view().time_ms();
-            if !authorities.trusts(&shown.certificate, now_ms) {
+            if !ca_set.trusts(&certificate.certificate, now_ms) {
                 return Ok(None);
             }
-            shown.note_vouched(seen.unchanged);
+            certificate.note_vouched(lookup.unchanged);
         }
-        let Some(standing) = devices.find_authorized(shown.name.device(), deadline).await? else {
+        let Some(authorized_device) = devices
+            .find_authorized(certificate.name.device(), deadline)
+            .await?
+        else {
             return Ok(None);
         };
-        let mut by = standing.by;
-        by.push(seen.unchanged);
+        let mut preconditions = authorized_device.by;
+        preconditions.push(lookup.unchanged);
         Ok(Some(DeviceAuthorization {
-            grants: grants.of_tagged(&principal(shown), &standing.device.tags),
-            by,
-            device: standing.device,
+            grants: grants.of_tagged(&principal(certificate), &authorized_device.device.tags),
+            by: preconditions,
+            device: authorized_device.device,
         }))
     }
 
     /// Authorizes a device after a read barrier.
     async fn authorize_after_barrier(
         &self,
-        shown: &PresentedDeviceCertificate,
+        certificate: &PresentedDeviceCertificate,
         deadline: Instant,
     ) -> Result<Option<DeviceAuthorization>, OperationError> {
         self.0.devices.cluster.read_barrier(deadline).await?;
-        self.authorize_local(shown, deadline).await
+        self.authorize_local(certificate, deadline).await
     }
 
     async fn authorize_device(
         &self,
-        shown: &PresentedDeviceCertificate,
+        certificate: &PresentedDeviceCertificate,
         from: IpAddr,
         deadline: Instant,
     ) -> Result<Option<DeviceAuthorization>, OperationError> {
         // Anyone can forge such a certificate, so a known-bad one is rejected without further work.
-        if shown.is_untrusted() {
+        if certificate.is_untrusted() {
             return Ok(None);
         }
         // A sealed node cannot look up devices. It must report that, not that the device is unknown.
         self.0.devices.sealer.keyring_by(deadline).await?;
-        if let Some(judged) = self.authorize_local(shown, deadline).await? {
-            return Ok(Some(judged));
+        if let Some(authorization) = self.authorize_local(certificate, deadline).await? {
+            return Ok(Some(authorization));
         }
-        let _place = self.0.unknown.acquire(from).ok_or(OperationError::Overloaded)?;
-        let judged = self.authorize_after_barrier(shown, deadline).await?;
-        if !shown.was_vouched() {
+        let _slot = self.0.unknown.acquire(from).ok_or(OperationError::Overloaded)?;
+        let authorization = self.authorize_after_barrier(certificate, deadline).await?;
+        if !certificate.was_vouched() {
             // A CA is committed before its first certificate is returned, so this one can never become valid.
-            shown.mark_untrusted();
+            certificate.mark_untrusted();
         }
-        Ok(judged)
+        Ok(authorization)
     }
 }
 
-fn principal(shown: &PresentedDeviceCertificate) -> Principal {
-    Principal::new(PrincipalKind::Device, shown.name.device()).expect("device IDs are valid principal names")
+fn principal(certificate: &PresentedDeviceCertificate) -> Principal {
+    Principal::new(PrincipalKind::Device, certificate.name.device())
+        .expect("device IDs are valid principal names")
 }
 
 impl DeviceRegistry for DeviceAuthenticator {
     fn recognise(
         &self,
-        shown: Arc<PresentedDeviceCertificate>,
+        certificate: Arc<PresentedDeviceCertificate>,
         from: IpAddr,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Option<AuthenticatedCaller>, AuthzError>> {
         Box::pin(async move {
             let Some(DeviceAuthorization { grants, by, device }) =
-                self.authorize_device(&shown, from, deadline).await?
+                self.authorize_device(&certificate, from, deadline).await?
             else {
                 return Ok(None);
             };
             let identity = Identity {
-                principal: principal(&shown),
+                principal: principal(&certificate),
                 device: None,
                 grants: grants.clone(),
             };
-            let judge = DeviceAuthorizer {
+            let authorizer = DeviceAuthorizer {
                 callers: self.clone(),
-                shown,
+                shown: certificate,
                 grants,
                 changed: Mutex::default(),
             };
             Ok(Some(AuthenticatedCaller {
                 identity,
-                basis: AuthzPreconditions::new(Arc::new(judge), by),
+                basis: AuthzPreconditions::new(Arc::new(authorizer), by),
                 audit_identity: Some(Arc::new(device.audit_identity())),
             }))
         })
@@ -172,22 +176,27 @@ impl Authorizer for DeviceAuthorizer {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let judged = self
+            let authorization = self
                 .callers
                 .authorize_after_barrier(&self.shown, deadline)
                 .await?;
-            let is_allowed = judged.is_some();
-            let (grants, by) = judged.map_or_else(Default::default, |judged| (judged.grants, judged.by));
+            let is_allowed = authorization.is_some();
+            let (grants, preconditions) = authorization.map_or_else(Default::default, |authorization| {
+                (authorization.grants, authorization.by)
+            });
             *self.lock_changed_grants() = (grants != self.grants).then_some(grants);
-            Ok(AuthzDecision { is_allowed, by })
+            Ok(AuthzDecision {
+                is_allowed,
+                by: preconditions,
+            })
         })
     }
 
     fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
         // A request that runs with other grants than the device's own, such as a renewal, keeps them.
         let are_its_own = before.shares_rules_with(&self.grants);
-        let changed = self.lock_changed_grants().clone().filter(|_| are_its_own)?;
-        Some(Arc::new(changed.with_mounts_of(before)))
+        let new_grants = self.lock_changed_grants().clone().filter(|_| are_its_own)?;
+        Some(Arc::new(new_grants.with_mounts_of(before)))
     }
 }
 

@@ -71,10 +71,10 @@ impl Record for DeviceCaSet {
         let certificates = earlier
             .iter()
             .map(|(certificate_pem, _)| certificate_pem.len() + 16);
-        let room = 64 + certificate_pem.len() + private_key_pem.len() + certificates.sum::<usize>();
+        let capacity_bytes = 64 + certificate_pem.len() + private_key_pem.len() + certificates.sum::<usize>();
         // Allocate once: a reallocation would leave copies of the key that are not zeroized.
-        let mut bytes = Zeroizing::new(Vec::with_capacity(room));
-        let written = (
+        let mut bytes = Zeroizing::new(Vec::with_capacity(capacity_bytes));
+        let fields = (
             FORMAT,
             certificate_pem,
             &**private_key_pem,
@@ -82,14 +82,14 @@ impl Record for DeviceCaSet {
             earlier,
             self.since_ms,
         );
-        codec::encode_into(&written, &mut bytes);
+        codec::encode_into(&fields, &mut bytes);
         bytes
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
         let (format, certificate_pem, private_key_pem, ends_ms, earlier, since_ms) =
             codec::decode::<StoredCaSet>(bytes).ok()?;
-        let signing = SigningCa {
+        let signing_ca = SigningCa {
             certificate_pem,
             private_key_pem: Zeroizing::new(private_key_pem),
             ends_ms,
@@ -100,7 +100,7 @@ impl Record for DeviceCaSet {
             until_ms,
         });
         (format == FORMAT).then(|| Self {
-            signing,
+            signing: signing_ca,
             earlier: earlier.collect(),
             since_ms,
         })
@@ -121,9 +121,13 @@ impl DeviceCaSet {
     }
 
     /// Returns a copy with a new signing CA.
-    pub(super) fn rotated(&self, replaced: PreviousCaTrust, now_ms: u64) -> Result<Self, OperationError> {
+    pub(super) fn rotated(
+        &self,
+        previous_trust: PreviousCaTrust,
+        now_ms: u64,
+    ) -> Result<Self, OperationError> {
         let mut earlier = Vec::new();
-        if replaced == PreviousCaTrust::StaysTrusted {
+        if previous_trust == PreviousCaTrust::StaysTrusted {
             earlier.push(PreviousCa {
                 certificate_pem: self.signing.certificate_pem.clone(),
                 until_ms: now_ms + to_ms(CERTIFICATE_LIFETIME),
@@ -139,7 +143,7 @@ impl DeviceCaSet {
         Ok(Self {
             signing: SigningCa::generate(now_ms)?,
             earlier,
-            since_ms: match replaced {
+            since_ms: match previous_trust {
                 PreviousCaTrust::StaysTrusted => self.since_ms,
                 PreviousCaTrust::IsDistrusted => now_ms,
             },
@@ -192,8 +196,8 @@ impl DeviceCaSet {
             from: system_time(now_ms) - BACKDATE,
             until: system_time(expires_ms),
         };
-        let authority = self.signing.parse_ca()?;
-        let certificate_pem = authority.certify_device(name, key, validity).map_err(ca_error)?;
+        let ca = self.signing.parse_ca()?;
+        let certificate_pem = ca.certify_device(name, key, validity).map_err(ca_error)?;
         Ok(SignedCertificate {
             certificate_pem,
             expires_ms,
@@ -203,9 +207,9 @@ impl DeviceCaSet {
     /// Whether a certificate is valid at `now_ms` and signed by a CA that is trusted then.
     pub(super) fn trusts(&self, certificate: &CertificateDer<'_>, now_ms: u64) -> bool {
         let earlier = self.trusted_previous_cas(now_ms);
-        let trusted = earlier.map(|earlier| &earlier.certificate_pem);
+        let previous_pems = earlier.map(|earlier| &earlier.certificate_pem);
         let mut roots = RootCertStore::empty();
-        for certificate_pem in trusted.chain([&self.signing.certificate_pem]) {
+        for certificate_pem in previous_pems.chain([&self.signing.certificate_pem]) {
             roots.add_parsable_certificates(CertificateDer::from_pem_slice(certificate_pem.as_bytes()));
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -228,10 +232,10 @@ impl SigningCa {
             from: system_time(now_ms) - DAY,
             until: system_time(ends_ms),
         };
-        let authority = CertificateAuthority::generate(CaKind::Devices, "", validity).map_err(ca_error)?;
+        let ca = CertificateAuthority::generate(CaKind::Devices, "", validity).map_err(ca_error)?;
         Ok(Self {
-            certificate_pem: authority.certificate_pem().to_owned(),
-            private_key_pem: authority.private_key_pem().clone(),
+            certificate_pem: ca.certificate_pem().to_owned(),
+            private_key_pem: ca.private_key_pem().clone(),
             ends_ms,
         })
     }

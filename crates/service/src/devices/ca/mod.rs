@@ -79,26 +79,28 @@ impl DeviceCa {
         now_ms: u64,
     ) -> Result<SignedCertificate, OperationError> {
         let root = NamespacePath::root();
-        let kept = draft.get::<NodeKeys>(&root, NodeKeys::NAME)?;
-        if self.certificates.is_node_key(key.der()) || kept.is_some_and(|kept| kept.contains(key.der())) {
+        let node_keys = draft.get::<NodeKeys>(&root, NodeKeys::NAME)?;
+        if self.certificates.is_node_key(key.der())
+            || node_keys.is_some_and(|node_keys| node_keys.contains(key.der()))
+        {
             let reason =
                 "the certificate request has a node's public key; a machine needs a key pair of its own";
             return Err(OperationError::Invalid(reason.to_owned()));
         }
         let name = DeviceName::new(&self.cluster_name, device);
         let name = name.ok_or_else(|| OperationError::Damaged("the device ID is invalid".to_owned()))?;
-        let authorities = match draft.get::<DeviceCaSet>(&root, DeviceCaSet::NAME)? {
-            Some(present) if !present.is_maintenance_due(now_ms) => present,
-            present => {
-                let next = match present {
-                    Some(present) => present.after_maintenance(now_ms)?,
+        let ca_set = match draft.get::<DeviceCaSet>(&root, DeviceCaSet::NAME)? {
+            Some(ca_set) if !ca_set.is_maintenance_due(now_ms) => ca_set,
+            stored_set => {
+                let next = match stored_set {
+                    Some(stored_set) => stored_set.after_maintenance(now_ms)?,
                     None => DeviceCaSet::initial(now_ms)?,
                 };
                 draft.put(&root, DeviceCaSet::NAME, &next)?;
                 Arc::new(next)
             }
         };
-        authorities.sign(&name, key, now_ms)
+        ca_set.sign(&name, key, now_ms)
     }
 }
 
@@ -111,12 +113,10 @@ impl Devices {
         deadline: Instant,
     ) -> Result<bool, OperationError> {
         let (registry, root) = (self.operations.registry(), NamespacePath::root());
-        let seen = registry
+        let lookup = registry
             .lookup::<DeviceCaSet>(&root, DeviceCaSet::NAME, deadline)
             .await?;
-        let outdated_by_ms = seen
-            .record
-            .map(|authorities| authorities.expiry_cutoff_ms(now_ms));
+        let outdated_by_ms = lookup.record.map(|ca_set| ca_set.expiry_cutoff_ms(now_ms));
         Ok(outdated_by_ms.is_some_and(|outdated_by_ms| expires_ms > outdated_by_ms))
     }
 
@@ -124,19 +124,19 @@ impl Devices {
     pub async fn rotate_authority(
         &self,
         caller: &Caller,
-        replaced: PreviousCaTrust,
+        previous_trust: PreviousCaTrust,
         deadline: Instant,
     ) -> Result<CaRotation, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         let root = NamespacePath::root();
         let change = |draft: &mut Draft<'_>| {
-            let present = match draft.get::<DeviceCaSet>(&root, DeviceCaSet::NAME) {
+            let stored_set = match draft.get::<DeviceCaSet>(&root, DeviceCaSet::NAME) {
                 // A corrupt CA record cannot authenticate any device, so start over.
                 Err(RegistryError::Damaged(_)) => None,
-                present => present?,
+                stored_set => stored_set?,
             };
-            let next = match present {
-                Some(present) => present.rotated(replaced, now_ms)?,
+            let next = match stored_set {
+                Some(stored_set) => stored_set.rotated(previous_trust, now_ms)?,
                 None => DeviceCaSet::initial(now_ms)?,
             };
             draft.put(&root, DeviceCaSet::NAME, &next)?;

@@ -59,29 +59,29 @@ impl NodeKeys {
         self.0.contains(&key_hash(public_key))
     }
 
-    /// Returns the list with `met` added. `None`: it already contains them all.
-    fn merged_with(&self, met: &BTreeSet<KeyHash>) -> Option<Self> {
-        let new: Vec<KeyHash> = met
+    /// Returns the list with `known_keys` added. `None`: it already contains them all.
+    fn merged_with(&self, known_keys: &BTreeSet<KeyHash>) -> Option<Self> {
+        let new: Vec<KeyHash> = known_keys
             .iter()
             .filter(|hash| !self.0.contains(hash))
             .copied()
             .collect();
-        let mut all = [&self.0[..], &new].concat();
-        all.drain(..all.len().saturating_sub(CAPACITY));
-        (!new.is_empty()).then_some(Self(all))
+        let mut hashes = [&self.0[..], &new].concat();
+        hashes.drain(..hashes.len().saturating_sub(CAPACITY));
+        (!new.is_empty()).then_some(Self(hashes))
     }
 }
 
 /// Stores the node keys that this node sees. Runs until [`Devices`] is dropped.
 pub(in crate::devices) async fn sync_node_keys(devices: Weak<Devices>, caller: &Caller) {
-    let Some((mut met, mut seal)) = devices.upgrade().map(|devices| {
-        let met = devices.authority.certificates.node_keys();
-        (met, devices.sealer.status())
+    let Some((mut known_keys, mut seal)) = devices.upgrade().map(|devices| {
+        let known_keys = devices.authority.certificates.node_keys();
+        (known_keys, devices.sealer.status())
     }) else {
         return;
     };
     loop {
-        let now = met.borrow_and_update().clone();
+        let now = known_keys.borrow_and_update().clone();
         // A node that has seen only its own key has nothing to add.
         if now.len() > 1 {
             if seal.wait_for(|status| status.sealed.is_none()).await.is_err() {
@@ -96,27 +96,33 @@ pub(in crate::devices) async fn sync_node_keys(devices: Weak<Devices>, caller: &
             }
         }
         // Check periodically too: while the record is corrupt, no device can join or renew its certificate.
-        if let Ok(Err(_)) = timeout(CHECK_INTERVAL, met.changed()).await {
+        if let Ok(Err(_)) = timeout(CHECK_INTERVAL, known_keys.changed()).await {
             return;
         }
     }
 }
 
 impl Devices {
-    async fn store_node_keys(&self, caller: &Caller, met: &BTreeSet<KeyHash>) -> Result<(), OperationError> {
+    async fn store_node_keys(
+        &self,
+        caller: &Caller,
+        known_keys: &BTreeSet<KeyHash>,
+    ) -> Result<(), OperationError> {
         let root = NamespacePath::root();
         let keep = |draft: &mut Draft<'_>| {
-            let kept: Option<Arc<NodeKeys>> = match draft.get(&root, NodeKeys::NAME) {
+            let stored_keys: Option<Arc<NodeKeys>> = match draft.get(&root, NodeKeys::NAME) {
                 Err(RegistryError::Damaged(_)) => None,
-                kept => kept?,
+                stored_keys => stored_keys?,
             };
-            if let Some(all) = kept.unwrap_or_default().merged_with(met) {
-                draft.put(&root, NodeKeys::NAME, &all)?;
+            if let Some(merged_keys) = stored_keys.unwrap_or_default().merged_with(known_keys) {
+                draft.put(&root, NodeKeys::NAME, &merged_keys)?;
             }
             Ok(())
         };
-        let (what, deadline) = ("public keys of nodes", Instant::now() + COMMAND_TIMEOUT);
-        self.operations.change_records(caller, what, keep, deadline).await
+        let (subject, deadline) = ("public keys of nodes", Instant::now() + COMMAND_TIMEOUT);
+        self.operations
+            .change_records(caller, subject, keep, deadline)
+            .await
     }
 }
 

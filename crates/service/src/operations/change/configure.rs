@@ -85,55 +85,61 @@ impl ChangeAttempt<'_> {
         call.require(Right::Put, None).await?;
         operations.wait_briefly_for_version(FETCH, self.deadline).await?;
         self.require_not_deleted(&call).await?;
-        let place = call.keyring.name_key(self.name());
+        let name_key = call.keyring.name_key(self.name());
         let store = operations
             .current_store_settings(&call, &self.name().store_path())
             .await?;
-        let _turn = operations.changes.lock_name_key(&place, self.deadline).await?;
-        let present = self.read_current(&call, place).await?;
-        let facts = present.as_ref().map(|present| &present.facts);
-        let wanted = configure(facts).and_then(|mut wanted| {
+        let _guard = operations.changes.lock_name_key(&name_key, self.deadline).await?;
+        let current = self.read_current(&call, name_key).await?;
+        let facts = current.as_ref().map(|current| &current.facts);
+        let configuration = configure(facts).and_then(|mut configuration| {
             let before = facts.map(SecretConfiguration::of).unwrap_or_default();
-            if wanted.metadata.keep_versions != before.metadata.keep_versions {
+            if configuration.metadata.keep_versions != before.metadata.keep_versions {
                 // A new limit applies immediately. If no limit is set any more, the next write updates the
                 // setting.
-                let keep_versions = store.version_limit(wanted.metadata.keep_versions);
-                wanted.settings.keep_versions = keep_versions.or(before.settings.keep_versions);
+                let keep_versions = store.version_limit(configuration.metadata.keep_versions);
+                configuration.settings.keep_versions = keep_versions.or(before.settings.keep_versions);
             }
-            wanted.name = wanted.name.filter(|name| name != self.name());
+            configuration.name = configuration.name.filter(|name| name != self.name());
             if facts.is_some() {
-                wanted.apply_metadata_cas(&before)?;
+                configuration.apply_metadata_cas(&before)?;
             }
-            Ok(wanted)
+            Ok(configuration)
         });
-        let new_name = wanted.as_ref().ok().and_then(|wanted| wanted.name.clone());
-        let steps = match (wanted, &present) {
+        let new_name = configuration
+            .as_ref()
+            .ok()
+            .and_then(|configuration| configuration.name.clone());
+        let steps = match (configuration, &current) {
             (Err(error), _) => Err(error),
-            (Ok(wanted), Some(present)) => {
-                self.check_permissions(&call, present, &wanted).await?;
+            (Ok(configuration), Some(current)) => {
+                self.check_permissions(&call, current, &configuration).await?;
                 call.based_on = Some(Precondition::Unchanged {
-                    secret: present.facts.secret,
-                    revision: present.facts.revision,
+                    secret: current.facts.secret,
+                    revision: current.facts.revision,
                 });
-                present.steps(&mut call, place, wanted)
+                current.steps(&mut call, name_key, configuration)
             }
-            (Ok(wanted), None) => {
-                authorize_creation(&call, &wanted).await?;
-                call.based_on = Some(Precondition::StillThere { place, secret: None });
-                creation_step(&call, self.name(), place, wanted).map(|step| vec![step])
+            (Ok(configuration), None) => {
+                authorize_creation(&call, &configuration).await?;
+                call.based_on = Some(Precondition::StillThere {
+                    place: name_key,
+                    secret: None,
+                });
+                creation_step(&call, self.name(), name_key, configuration).map(|step| vec![step])
             }
         };
         let steps = match steps {
             Ok(steps) => steps,
-            Err(error) => return Err(call.audit_failure(place, error).await),
+            Err(error) => return Err(call.audit_failure(name_key, error).await),
         };
-        let answer = call.propose_steps(steps).await?;
-        match answer.outcome {
+        let response = call.propose_steps(steps).await?;
+        match response.outcome {
             Outcome::Done(_) => Ok(ChangeResult {
-                secret: present.map(|present| present.facts.secret),
+                secret: current.map(|current| current.facts.secret),
                 name: new_name.unwrap_or_else(|| self.name().clone()),
                 version: None,
-                applied: LogPosition::from(&answer),
+                applied: LogPosition::from(&response),
             }),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }
@@ -144,13 +150,15 @@ impl ChangeAttempt<'_> {
     async fn check_permissions(
         &self,
         call: &Call<'_>,
-        present: &CurrentSecret,
-        wanted: &SecretConfiguration,
+        current: &CurrentSecret,
+        configuration: &SecretConfiguration,
     ) -> Result<(), OperationError> {
-        if wanted.version_settings_differ(&SecretConfiguration::of(&present.facts)) || wanted.name.is_some() {
+        if configuration.version_settings_differ(&SecretConfiguration::of(&current.facts))
+            || configuration.name.is_some()
+        {
             call.require(Right::Delete, None).await?;
         }
-        if let Some(name) = &wanted.name {
+        if let Some(name) = &configuration.name {
             call.require(Right::Get, None).await?;
             if !self.caller.current_grants().allows(Right::Put, name) {
                 return call.deny(None).await;
@@ -163,17 +171,17 @@ impl ChangeAttempt<'_> {
     async fn read_current(
         &self,
         call: &Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
     ) -> Result<Option<CurrentSecret>, OperationError> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
-        if let Some(found) = &call.found
-            && !found.is_unchanged(&view)?
+        if let Some(secret_by_id) = &call.found
+            && !secret_by_id.is_unchanged(&view)?
         {
             return Err(OperationError::Changing);
         }
-        let Some(secret) = view.secret_at(&place)? else {
+        let Some(secret) = view.secret_at(&name_key)? else {
             return Ok(None);
         };
         let Some(record) = view.secret(&secret)? else {
@@ -198,39 +206,39 @@ impl CurrentSecret {
     fn steps(
         &self,
         call: &mut Call<'_>,
-        place: NameKey,
-        mut wanted: SecretConfiguration,
+        name_key: NameKey,
+        mut configuration: SecretConfiguration,
     ) -> Result<Vec<Step>, OperationError> {
         let Self { facts, now_ms } = self;
-        wanted.metadata.changed_ms = facts.metadata.changed_ms;
+        configuration.metadata.changed_ms = facts.metadata.changed_ms;
         let without_protection = |settings: &SecretSettings| SecretSettings {
             protected: false,
             ..settings.clone()
         };
-        let is_told = wanted.metadata != facts.metadata
-            || wanted.name.is_some()
-            || without_protection(&wanted.settings) != without_protection(&facts.settings);
-        if is_told {
-            wanted.metadata.changed_ms = *now_ms;
+        let is_modified = configuration.metadata != facts.metadata
+            || configuration.name.is_some()
+            || without_protection(&configuration.settings) != without_protection(&facts.settings);
+        if is_modified {
+            configuration.metadata.changed_ms = *now_ms;
         }
-        let metadata = match wanted.metadata == facts.metadata {
+        let metadata = match configuration.metadata == facts.metadata {
             true => None,
-            false => Some(wanted.metadata.seal(&call.keyring, facts.secret)?),
+            false => Some(configuration.metadata.seal(&call.keyring, facts.secret)?),
         };
         let mut steps = vec![call.step(Operation::Configure {
-            at: by_name_key(place),
+            at: by_name_key(name_key),
             metadata,
-            settings: Some(wanted.settings).filter(|settings| *settings != facts.settings),
+            settings: Some(configuration.settings).filter(|settings| *settings != facts.settings),
         })];
-        if let Some(name) = &wanted.name {
+        if let Some(name) = &configuration.name {
             check_new(name)?;
             call.detail = Some(format!("to {}", audit_name(name)));
-            let moving = Operation::Move {
-                at: by_name_key(place),
+            let rename = Operation::Move {
+                at: by_name_key(name_key),
                 to: call.keyring.name_key(name),
                 name: call.keyring.encrypt_name(facts.secret, name),
             };
-            steps.push(call.step_as(Action::Move, moving));
+            steps.push(call.step_as(Action::Move, rename));
         }
         Ok(steps)
     }
@@ -253,18 +261,18 @@ impl Operations {
         call.require(Right::Put, None).await?;
         authorize_creation(&call, &configuration).await?;
         self.wait_briefly_for_version(FETCH, deadline).await?;
-        let place = call.keyring.name_key(name);
-        let answer = call.propose_steps(vec![creation_step(&call, name, place, configuration)?]);
-        let answer = answer.await?;
-        let applied = LogPosition::from(&answer);
-        single_step_result(answer.outcome)??;
-        let changed = ChangeResult {
+        let name_key = call.keyring.name_key(name);
+        let response = call.propose_steps(vec![creation_step(&call, name, name_key, configuration)?]);
+        let response = response.await?;
+        let applied = LogPosition::from(&response);
+        single_step_result(response.outcome)??;
+        let change_result = ChangeResult {
             secret: None,
             name: name.clone(),
             version: None,
             applied,
         };
-        self.read_after_change(caller, &changed, deadline).await
+        self.read_after_change(caller, &change_result, deadline).await
     }
 
     /// Fails as [`Self::create`] would for the caller's permissions, the name or the metadata, but creates nothing.
@@ -283,8 +291,11 @@ impl Operations {
 }
 
 /// Creating a secret with version settings requires the same permission as adding them later.
-async fn authorize_creation(call: &Call<'_>, wanted: &SecretConfiguration) -> Result<(), OperationError> {
-    if wanted.version_settings_differ(&SecretConfiguration::default()) {
+async fn authorize_creation(
+    call: &Call<'_>,
+    configuration: &SecretConfiguration,
+) -> Result<(), OperationError> {
+    if configuration.version_settings_differ(&SecretConfiguration::default()) {
         call.require(Right::Delete, None).await?;
     }
     Ok(())
@@ -294,22 +305,22 @@ async fn authorize_creation(call: &Call<'_>, wanted: &SecretConfiguration) -> Re
 fn creation_step(
     call: &Call<'_>,
     name: &FullName,
-    place: NameKey,
-    wanted: SecretConfiguration,
+    name_key: NameKey,
+    configuration: SecretConfiguration,
 ) -> Result<Step, OperationError> {
     check_new(name)?;
     let secret = SecretId(random_bytes());
-    let metadata = match wanted.metadata.is_empty() {
+    let metadata = match configuration.metadata.is_empty() {
         true => None,
-        false => Some(wanted.metadata.seal(&call.keyring, secret)?),
+        false => Some(configuration.metadata.seal(&call.keyring, secret)?),
     };
     Ok(call.step(Operation::Create {
-        place,
+        place: name_key,
         secret,
         create: Create {
             name: call.keyring.encrypt_name(secret, name),
             metadata,
-            settings: wanted.settings,
+            settings: configuration.settings,
         },
     }))
 }

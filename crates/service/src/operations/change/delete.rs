@@ -44,14 +44,14 @@ impl ChangeAttempt<'_> {
     pub(super) async fn restore(&self) -> Result<ChangeResult, OperationError> {
         let mut call = self.begin_call(Action::Restore).await?;
         call.require(Right::Delete, None).await?;
-        let place = call.keyring.name_key(self.name());
+        let name_key = call.keyring.name_key(self.name());
         if !call.targets_deleted_secret() {
-            return Err(call.audit_failure(place, OperationError::NotDeleted).await);
+            return Err(call.audit_failure(name_key, OperationError::NotDeleted).await);
         }
         let (secret, applied) = self.read_secret(&mut call).await?;
         let mut steps = vec![call.step(Operation::Restore {
             secret: secret.secret,
-            place,
+            place: name_key,
         })];
         steps.extend(self.restore_versions(&call, &secret, applied).await?);
         self.commit(&call, steps).await
@@ -64,30 +64,34 @@ impl ChangeAttempt<'_> {
         secret: &SecretView,
         applied: LogPosition,
     ) -> Result<Vec<Step>, OperationError> {
-        let at = by_name_key(call.keyring.name_key(self.name()));
+        let secret_ref = by_name_key(call.keyring.name_key(self.name()));
         let is_restored = |version: &&VersionView| is_scheduled(version, applied.time_ms);
-        let restored: Vec<&VersionView> = secret.versions.iter().filter(is_restored).collect();
+        let scheduled_versions: Vec<&VersionView> = secret.versions.iter().filter(is_restored).collect();
         let change = VersionChange::Undelete;
         let (action, verb) = audit_action_and_verb(change);
         let mut steps = Vec::new();
-        for batch in restored.chunks(CHANGED_VERSIONS_MAX) {
+        for batch in scheduled_versions.chunks(CHANGED_VERSIONS_MAX) {
             let versions: Vec<Version> = batch.iter().map(|version| version.version).collect();
             let detail = Some(detail(verb, &versions));
             steps.push(call.step_with_detail(
                 action,
                 detail,
-                Operation::ChangeKnownVersions { at, versions, change },
+                Operation::ChangeKnownVersions {
+                    at: secret_ref,
+                    versions,
+                    change,
+                },
             ));
         }
         let mut active = None;
-        for version in restored.iter().rev().take(REACTIVATION_CANDIDATES_MAX) {
+        for version in scheduled_versions.iter().rev().take(REACTIVATION_CANDIDATES_MAX) {
             // A version that was disabled before its deletion comes back disabled.
             if !matches!(version.state, VersionState::Deleted { .. }) {
                 continue;
             }
-            let sealed = version.metadata.as_ref();
+            let ciphertext = version.metadata.as_ref();
             let mut metadata = call
-                .decrypt_version_metadata(secret.secret, sealed, applied.index)
+                .decrypt_version_metadata(secret.secret, ciphertext, applied.index)
                 .await??;
             if metadata.was_active {
                 metadata.was_active = false;
@@ -97,7 +101,13 @@ impl ChangeAttempt<'_> {
         }
         if let Some(version) = active.filter(|_| active > secret.active) {
             call.require(Right::Activate, Some(version)).await?;
-            steps.push(call.step_as(Action::Activate, Operation::Activate { at, version }));
+            steps.push(call.step_as(
+                Action::Activate,
+                Operation::Activate {
+                    at: secret_ref,
+                    version,
+                },
+            ));
         }
         Ok(steps)
     }
@@ -137,7 +147,7 @@ impl Operations {
         loop {
             match self.delete_once(caller, name, deadline).await {
                 Err(OperationError::Changing) => tries.wait(deadline).await?,
-                deleted => return deleted,
+                result => return result,
             }
         }
     }
@@ -150,10 +160,10 @@ impl Operations {
     ) -> Result<bool, OperationError> {
         let mut call = Call::begin(self, caller, Action::Delete, Subject::Secret(name), deadline).await?;
         call.require(Right::Delete, None).await?;
-        let place = call.keyring.name_key(name);
-        let occupants = SecretsAtName::read(&mut call, place).await?;
-        let steps = occupants.steps(&call, |at| Operation::Delete {
-            at,
+        let name_key = call.keyring.name_key(name);
+        let secrets = SecretsAtName::read(&mut call, name_key).await?;
+        let steps = secrets.steps(&call, |secret_ref| Operation::Delete {
+            at: secret_ref,
             recoverable_ms: None,
         });
         match call.propose_steps(steps).await?.outcome {

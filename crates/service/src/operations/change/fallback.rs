@@ -6,43 +6,43 @@ use conclave_cluster::{
     model::{Version, VersionState},
 };
 
-/// The version that becomes active when `change` is applied to `changed`, if that is a different one.
-/// `was_active`: `changed` was active until it was hidden.
+/// The version that becomes active when `change` is applied to `target`, if that is a different one.
+/// `was_active`: `target` was active until it was hidden.
 pub(super) fn next_active(
     secret: &SecretView,
-    changed: &VersionView,
+    target: &VersionView,
     change: VersionChange,
     was_active: bool,
 ) -> Option<Version> {
     let active = secret.active?;
     let is_enabled = |version: &VersionView| version.state == VersionState::Enabled;
-    let is_back = is_enabled_by(change, changed);
-    if is_back == is_enabled(changed) {
+    let is_back = is_enabled_by(change, target);
+    if is_back == is_enabled(target) {
         return None;
     }
     let others = || {
         secret
             .versions
             .iter()
-            .filter(|version| version.version != changed.version && is_enabled(version))
+            .filter(|version| version.version != target.version && is_enabled(version))
     };
-    let below = others()
+    let next_lower = others()
         .map(|version| version.version)
         .filter(|version| *version < active)
         .max();
     if !is_back {
         // Hiding another version never changes the active one, even if that is hidden too.
-        return below.filter(|_| changed.version == active);
+        return next_lower.filter(|_| target.version == active);
     }
     let is_read = others().any(|version| version.version == active);
     let is_hidden_in_vault = secret
         .versions
         .iter()
         .any(|version| version.version == active && version.state == DELETED_BY_USER);
-    let returns = changed.version > active && was_active;
+    let returns = target.version > active && was_active;
     let steps_in =
-        changed.version < active && below < Some(changed.version) && !is_read && !is_hidden_in_vault;
-    (returns || steps_in).then_some(changed.version)
+        target.version < active && next_lower < Some(target.version) && !is_read && !is_hidden_in_vault;
+    (returns || steps_in).then_some(target.version)
 }
 
 /// Whether a version is enabled after a change.

@@ -101,8 +101,8 @@ impl Operations {
         change: Change<'_>,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        let changing = self.change_target(caller, target.into(), change, deadline);
-        changing.await.map(drop)
+        let change_result = self.change_target(caller, target.into(), change, deadline);
+        change_result.await.map(drop)
     }
 
     /// As [`Self::change`], and returns the secret as it is afterwards.
@@ -113,10 +113,10 @@ impl Operations {
         change: Change<'_>,
         deadline: Instant,
     ) -> Result<SecretDetails, OperationError> {
-        let changed = self
+        let change_result = self
             .change_target(caller, target.into(), change, deadline)
             .await?;
-        self.read_after_change(caller, &changed, deadline).await
+        self.read_after_change(caller, &change_result, deadline).await
     }
 
     async fn change_target(
@@ -126,12 +126,12 @@ impl Operations {
         change: Change<'_>,
         deadline: Instant,
     ) -> Result<ChangeResult, OperationError> {
-        let mut aiming = TargetResolver::new(self, caller, target, deadline);
+        let mut resolver = TargetResolver::new(self, caller, target, deadline);
         loop {
-            let aim = aiming.next().await?;
-            let changed = self.change_once(caller, &aim, change.clone(), deadline).await;
-            if !TargetResolver::must_retry(&changed) {
-                return changed;
+            let target = resolver.next().await?;
+            let change_result = self.change_once(caller, &target, change.clone(), deadline).await;
+            if !TargetResolver::must_retry(&change_result) {
+                return change_result;
             }
         }
     }
@@ -139,41 +139,41 @@ impl Operations {
     async fn change_once(
         &self,
         caller: &Caller,
-        aim: &ResolvedTarget<'_>,
+        target: &ResolvedTarget<'_>,
         change: Change<'_>,
         deadline: Instant,
     ) -> Result<ChangeResult, OperationError> {
-        let changing = ChangeAttempt {
+        let attempt = ChangeAttempt {
             operations: self,
             caller,
-            aim,
+            aim: target,
             deadline,
         };
         match change {
-            Change::Delete(versions) => changing.delete_versions(versions).await,
+            Change::Delete(versions) => attempt.delete_versions(versions).await,
             Change::Undelete(versions) => {
-                changing
+                attempt
                     .change_versions(versions, UNDELETE, InvalidVersionPolicy::LeftOut)
                     .await
             }
             Change::Destroy(versions) => {
                 let change = VersionChange::Destroy;
-                changing
+                attempt
                     .change_versions(versions, change, InvalidVersionPolicy::LeftOut)
                     .await
             }
             Change::All(versions, change) => {
-                changing
+                attempt
                     .change_versions(versions, change, InvalidVersionPolicy::Refused)
                     .await
             }
-            Change::Configure(configure) => changing.configure(configure).await,
-            Change::Switch { which, change } => changing.change_version_state(which, change).await,
+            Change::Configure(configure) => attempt.configure(configure).await,
+            Change::Switch { which, change } => attempt.change_version_state(which, change).await,
             Change::ConfigureVersion { which, configure } => {
-                changing.configure_version(which, configure).await
+                attempt.configure_version(which, configure).await
             }
-            Change::Remove { recoverable_ms } => changing.soft_delete(recoverable_ms).await,
-            Change::Restore => changing.restore().await,
+            Change::Remove { recoverable_ms } => attempt.soft_delete(recoverable_ms).await,
+            Change::Restore => attempt.restore().await,
         }
     }
 
@@ -182,23 +182,23 @@ impl Operations {
     async fn read_after_change(
         &self,
         caller: &Caller,
-        changed: &ChangeResult,
+        change_result: &ChangeResult,
         deadline: Instant,
     ) -> Result<SecretDetails, OperationError> {
-        let ChangeResult { name, applied, .. } = changed;
+        let ChangeResult { name, applied, .. } = change_result;
         let call = Call::begin(self, caller, Action::Info, Subject::Secret(name), deadline).await?;
-        let waited = call.wait_applied(applied.index).await;
-        waited.map_err(|_| OperationError::OutcomeUnknown)?;
+        let wait_result = call.wait_applied(applied.index).await;
+        wait_result.map_err(|_| OperationError::OutcomeUnknown)?;
         let view = self.cluster.view();
-        let secret = match changed.secret {
+        let secret = match change_result.secret {
             Some(secret) => Some(secret),
             None => view.secret_at(&call.keyring.name_key(name))?,
         };
-        let seen = secret.map(|secret| view.secret_view_at(&secret, applied.time_ms));
-        match seen.transpose()?.flatten() {
-            Some(seen) => Ok(SecretDetails {
-                changed: changed.version,
-                ..call.secret_details(name, &seen, *applied).await?
+        let secret_view = secret.map(|secret| view.secret_view_at(&secret, applied.time_ms));
+        match secret_view.transpose()?.flatten() {
+            Some(secret_view) => Ok(SecretDetails {
+                changed: change_result.version,
+                ..call.secret_details(name, &secret_view, *applied).await?
             }),
             None => Ok(SecretDetails {
                 secret: SecretFacts::destroyed(
@@ -208,7 +208,7 @@ impl Operations {
                     applied.time_ms,
                 ),
                 versions: Vec::new(),
-                changed: changed.version,
+                changed: change_result.version,
             }),
         }
     }
@@ -233,8 +233,8 @@ impl<'c> ChangeAttempt<'c> {
         if !call.targets_deleted_secret() {
             return Ok(());
         }
-        let place = call.keyring.name_key(self.name());
-        Err(call.audit_failure(place, OperationError::Deleted).await)
+        let name_key = call.keyring.name_key(self.name());
+        Err(call.audit_failure(name_key, OperationError::Deleted).await)
     }
 
     fn name(&self) -> &'c FullName {
@@ -244,7 +244,7 @@ impl<'c> ChangeAttempt<'c> {
     /// The result of a change that keeps the secret's name.
     fn result_at(&self, applied: LogPosition) -> ChangeResult {
         ChangeResult {
-            secret: self.aim.found.as_ref().map(|found| found.secret()),
+            secret: self.aim.found.as_ref().map(|secret_by_id| secret_by_id.secret()),
             name: self.name().clone(),
             version: None,
             applied,

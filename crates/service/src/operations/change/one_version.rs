@@ -62,7 +62,7 @@ impl ChangeAttempt<'_> {
     /// Changes the state of one version.
     pub(super) async fn change_version_state(
         &self,
-        which: VersionRef,
+        version_ref: VersionRef,
         change: VersionChange,
     ) -> Result<ChangeResult, OperationError> {
         let (action, verb) = audit_action_and_verb(change);
@@ -75,107 +75,118 @@ impl ChangeAttempt<'_> {
             | VersionChange::UndeleteFor { .. }
             | VersionChange::Destroy => Right::Delete,
         };
-        call.require(right, version_number(which)).await?;
-        let present = self.read_version(&mut call, which).await?;
-        let CurrentVersion { secret, version, .. } = &present;
+        call.require(right, version_number(version_ref)).await?;
+        let current = self.read_version(&mut call, version_ref).await?;
+        let CurrentVersion { secret, version, .. } = &current;
         let number = version.version;
-        let place = call.keyring.name_key(self.name());
+        let name_key = call.keyring.name_key(self.name());
         let is_deleted = matches!(
             version.state,
             VersionState::Deleted { .. } | VersionState::DeletedDisabled { .. }
         );
         if is_deleted && change == VersionChange::Enable {
             // A deleted version must be restored, not enabled.
-            return Err(call.audit_failure(place, OperationError::NotAvailable).await);
+            return Err(call.audit_failure(name_key, OperationError::NotAvailable).await);
         }
-        let metadata = present.metadata(&call, version).await?;
+        let metadata = current.metadata(&call, version).await?;
         let next = next_active(secret, version, change, metadata.was_active);
         if next.is_some() {
             call.require(Right::Activate, next).await?;
         }
-        let left = secret
+        let old_active = secret
             .active
             .filter(|&active| next.is_some_and(|next| next < active));
         let mut steps = Vec::new();
-        if let Some(left) = secret
+        if let Some(old_version) = secret
             .versions
             .iter()
-            .find(|version| Some(version.version) == left)
-            && left.state != VersionState::Destroyed
-            && left.version != number
+            .find(|version| Some(version.version) == old_active)
+            && old_version.state != VersionState::Destroyed
+            && old_version.version != number
         {
-            let mut metadata = present.metadata(&call, left).await?;
+            let mut metadata = current.metadata(&call, old_version).await?;
             metadata.was_active = true;
-            steps.push(self.metadata_step(&call, secret, left.version, &metadata)?);
+            steps.push(self.metadata_step(&call, secret, old_version.version, &metadata)?);
         }
         let then = VersionMetadata {
-            was_active: !is_enabled_by(change, version) && (metadata.was_active || left == Some(number)),
+            was_active: !is_enabled_by(change, version)
+                && (metadata.was_active || old_active == Some(number)),
             ..metadata.clone()
         };
-        if present.needs_new_limits(change) {
-            if has_expired(version, present.applied.time_ms) {
+        if current.needs_new_limits(change) {
+            if has_expired(version, current.applied.time_ms) {
                 // Reviving a version changes when it expires, which `activate` does not permit.
                 call.require(Right::Delete, Some(number)).await?;
             }
-            steps.push(self.reset_limits_step(&call, &present, then).await?);
+            steps.push(self.reset_limits_step(&call, &current, then).await?);
         } else if then != metadata && change != VersionChange::Destroy {
             steps.push(self.metadata_step(&call, secret, number, &then)?);
         }
         call.detail = Some(detail(verb, &[number]));
         steps.push(call.step(Operation::ChangeVersions {
-            at: by_name_key(place),
+            at: by_name_key(name_key),
             versions: vec![number],
             change,
             spare_active: false,
             refuse_destroyed: true,
         }));
         steps.extend(next.map(|version| {
-            let at = by_name_key(place);
-            call.step_as(Action::Activate, Operation::Activate { at, version })
+            let secret_ref = by_name_key(name_key);
+            call.step_as(
+                Action::Activate,
+                Operation::Activate {
+                    at: secret_ref,
+                    version,
+                },
+            )
         }));
-        let changed = self.commit(&call, steps).await?;
+        let change_result = self.commit(&call, steps).await?;
         Ok(ChangeResult {
             version: Some(number),
-            ..changed
+            ..change_result
         })
     }
 
     /// Changes one version's metadata and limits.
     pub(super) async fn configure_version(
         &self,
-        which: VersionRef,
+        version_ref: VersionRef,
         configure: &ConfigureVersionFn<'_>,
     ) -> Result<ChangeResult, OperationError> {
         let mut call = self.begin_call(Action::Configure).await?;
-        call.require(Right::Put, version_number(which)).await?;
-        let present = self.read_version(&mut call, which).await?;
-        let place = call.keyring.name_key(self.name());
+        call.require(Right::Put, version_number(version_ref)).await?;
+        let current = self.read_version(&mut call, version_ref).await?;
+        let name_key = call.keyring.name_key(self.name());
         // Decrypt all metadata regardless of permissions, because unchanged fields are written back.
-        let metadata = present.metadata(&call, &present.version).await?;
-        let facts = VersionFacts::new(&present.version, metadata, present.applied.time_ms);
+        let metadata = current.metadata(&call, &current.version).await?;
+        let facts = VersionFacts::new(&current.version, metadata, current.applied.time_ms);
         let before = VersionConfiguration::of(&facts);
-        let sealed = configure(&facts).and_then(|mut wanted| {
-            if wanted != before {
-                wanted.metadata.changed_ms = present.applied.time_ms;
+        let update = configure(&facts).and_then(|mut configuration| {
+            if configuration != before {
+                configuration.metadata.changed_ms = current.applied.time_ms;
             }
-            let metadata = match wanted.metadata == facts.metadata {
+            let metadata = match configuration.metadata == facts.metadata {
                 true => None,
-                false => Some(wanted.metadata.seal(&call.keyring, present.secret.secret)?),
+                false => Some(
+                    configuration
+                        .metadata
+                        .seal(&call.keyring, current.secret.secret)?,
+                ),
             };
-            Ok((wanted, metadata))
+            Ok((configuration, metadata))
         });
-        let (wanted, metadata) = match sealed {
-            Ok(sealed) => sealed,
-            Err(error) => return Err(call.audit_failure(place, error).await),
+        let (configuration, metadata) = match update {
+            Ok(update) => update,
+            Err(error) => return Err(call.audit_failure(name_key, error).await),
         };
         let without_words = |configuration: &VersionConfiguration| VersionConfiguration {
             metadata: VersionMetadata::default(),
             ..configuration.clone()
         };
-        if without_words(&wanted) != without_words(&before) {
+        if without_words(&configuration) != without_words(&before) {
             call.require(Right::Delete, Some(facts.version)).await?;
         }
-        let expiry = Some(wanted.expires_ms).filter(|expires_ms| *expires_ms != before.expires_ms);
+        let expiry = Some(configuration.expires_ms).filter(|expires_ms| *expires_ms != before.expires_ms);
         if expiry.is_some() {
             let store = self
                 .operations
@@ -183,36 +194,36 @@ impl ChangeAttempt<'_> {
                 .await?;
             let latest_ms = store
                 .lifetime_ms
-                .map(|lifetime_ms| present.applied.time_ms.saturating_add(lifetime_ms));
+                .map(|lifetime_ms| current.applied.time_ms.saturating_add(lifetime_ms));
             let is_after = |limit_ms: Option<u64>| {
-                limit_ms.is_some_and(|limit_ms| wanted.expires_ms.is_none_or(|ms| ms > limit_ms))
+                limit_ms.is_some_and(|limit_ms| configuration.expires_ms.is_none_or(|ms| ms > limit_ms))
             };
             if is_after(before.expires_ms) && is_after(latest_ms) {
                 let reason = "the version cannot expire later than the mount's delete_version_after allows";
                 let error = OperationError::PreconditionFailed(reason.to_owned());
-                return Err(call.audit_failure(place, error).await);
+                return Err(call.audit_failure(name_key, error).await);
             }
         }
-        let disclosures_left = Some(wanted.disclosures_left);
+        let disclosures_left = Some(configuration.disclosures_left);
         let mut steps = vec![call.step(Operation::ConfigureVersion {
-            at: by_name_key(place),
+            at: by_name_key(name_key),
             version: facts.version,
             metadata,
             lifetime_ms: (expiry == Some(None)).then_some(None),
-            disclosures_left: disclosures_left.filter(|left| *left != before.disclosures_left),
-            on_end: Some(wanted.on_end).filter(|on_end| *on_end != before.on_end),
+            disclosures_left: disclosures_left.filter(|remaining| *remaining != before.disclosures_left),
+            on_end: Some(configuration.on_end).filter(|on_end| *on_end != before.on_end),
         })];
         if let Some(Some(expires_ms)) = expiry {
             steps.push(call.step(Operation::SetExpiry {
-                at: by_name_key(place),
+                at: by_name_key(name_key),
                 which: VersionRef::Number(facts.version),
                 expires_ms,
             }));
         }
-        let changed = self.commit(&call, steps).await?;
+        let change_result = self.commit(&call, steps).await?;
         Ok(ChangeResult {
             version: Some(facts.version),
-            ..changed
+            ..change_result
         })
     }
 
@@ -220,17 +231,17 @@ impl ChangeAttempt<'_> {
     async fn read_version(
         &self,
         call: &mut Call<'_>,
-        which: VersionRef,
+        version_ref: VersionRef,
     ) -> Result<CurrentVersion, OperationError> {
         self.operations
             .wait_briefly_for_version(FETCH, self.deadline)
             .await?;
         self.require_not_deleted(call).await?;
         let (secret, applied) = self.read_secret(call).await?;
-        let Some(version) = select_version(&secret, which) else {
-            let place = call.keyring.name_key(self.name());
+        let Some(version) = select_version(&secret, version_ref) else {
+            let name_key = call.keyring.name_key(self.name());
             let missing = OperationError::VersionNotFound;
-            return Err(call.audit_failure(place, missing).await);
+            return Err(call.audit_failure(name_key, missing).await);
         };
         Ok(CurrentVersion {
             version: version.clone(),
@@ -248,28 +259,33 @@ impl ChangeAttempt<'_> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
-        let place = call.keyring.name_key(self.name());
+        let name_key = call.keyring.name_key(self.name());
         let secret = match &call.found {
-            Some(found) if !found.is_unchanged(&view)? => return Err(OperationError::Changing),
-            Some(found) => Some(found.secret()),
-            None => view.secret_at(&place)?,
+            Some(secret_by_id) if !secret_by_id.is_unchanged(&view)? => return Err(OperationError::Changing),
+            Some(secret_by_id) => Some(secret_by_id.secret()),
+            None => view.secret_at(&name_key)?,
         };
         let now_ms = view.time_ms().max(freshness.time_ms);
-        let seen = secret.map(|secret| view.secret_view_at(&secret, now_ms));
-        let Some(seen) = seen.transpose()?.flatten() else {
-            return Err(call.audit_failure(place, OperationError::NotFound).await);
+        let secret_view = secret.map(|secret| view.secret_view_at(&secret, now_ms));
+        let Some(secret_view) = secret_view.transpose()?.flatten() else {
+            return Err(call.audit_failure(name_key, OperationError::NotFound).await);
         };
-        call.check_name(self.name(), seen.secret, &seen.name, freshness.index)
-            .await?;
+        call.check_name(
+            self.name(),
+            secret_view.secret,
+            &secret_view.name,
+            freshness.index,
+        )
+        .await?;
         call.based_on = Some(Precondition::Unchanged {
-            secret: seen.secret,
-            revision: seen.revision,
+            secret: secret_view.secret,
+            revision: secret_view.revision,
         });
         let applied = LogPosition {
             index: freshness.index,
             time_ms: now_ms,
         };
-        Ok((seen, applied))
+        Ok((secret_view, applied))
     }
 
     /// Builds the step that sets a version's metadata and leaves its limits unchanged.
@@ -295,25 +311,25 @@ impl ChangeAttempt<'_> {
     async fn reset_limits_step(
         &self,
         call: &Call<'_>,
-        present: &CurrentVersion,
+        current: &CurrentVersion,
         metadata: VersionMetadata,
     ) -> Result<Step, OperationError> {
-        let CurrentVersion { secret, version, .. } = present;
-        let place = call.keyring.name_key(self.name());
+        let CurrentVersion { secret, version, .. } = current;
+        let name_key = call.keyring.name_key(self.name());
         let metadata = VersionMetadata {
             expires_at: String::new(),
             ..metadata
         };
         let settings = &secret.settings;
-        let renewing = Operation::ConfigureVersion {
-            at: by_name_key(place),
+        let operation = Operation::ConfigureVersion {
+            at: by_name_key(name_key),
             version: version.version,
             metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
-            lifetime_ms: Some(self.new_lifetime_ms(call, &place).await?),
+            lifetime_ms: Some(self.new_lifetime_ms(call, &name_key).await?),
             disclosures_left: Some(settings.default_disclosures),
             on_end: Some(settings.default_on_end),
         };
-        Ok(call.step_as(Action::Configure, renewing))
+        Ok(call.step_as(Action::Configure, operation))
     }
 
     /// Proposes the steps as one command.
@@ -322,9 +338,9 @@ impl ChangeAttempt<'_> {
         call: &Call<'_>,
         steps: Vec<Step>,
     ) -> Result<ChangeResult, OperationError> {
-        let answer = call.propose_steps(steps).await?;
-        match answer.outcome {
-            Outcome::Done(_) => Ok(self.result_at(LogPosition::from(&answer))),
+        let response = call.propose_steps(steps).await?;
+        match response.outcome {
+            Outcome::Done(_) => Ok(self.result_at(LogPosition::from(&response))),
             Outcome::Refused { refusal, .. } => Err(refusal.into()),
         }
     }
@@ -337,9 +353,9 @@ impl CurrentVersion {
         call: &Call<'_>,
         version: &VersionView,
     ) -> Result<VersionMetadata, OperationError> {
-        let sealed = version.metadata.as_ref();
-        let opened = call.decrypt_version_metadata(self.secret.secret, sealed, self.applied.index);
-        Ok(opened.await??)
+        let ciphertext = version.metadata.as_ref();
+        let decryption = call.decrypt_version_metadata(self.secret.secret, ciphertext, self.applied.index);
+        Ok(decryption.await??)
     }
 
     /// Whether a version that becomes readable again gets the secret's default limits. Limits that are still running stay,
@@ -362,13 +378,13 @@ pub(super) fn has_expired(version: &VersionView, now_ms: u64) -> bool {
 }
 
 /// The selected version, if it exists.
-fn select_version(secret: &SecretView, which: VersionRef) -> Option<&VersionView> {
+fn select_version(secret: &SecretView, version_ref: VersionRef) -> Option<&VersionView> {
     let versions = &secret.versions;
-    let numbered = |number: Version| versions.iter().find(|version| version.version == number);
-    match which {
-        VersionRef::Number(number) => numbered(number),
-        VersionRef::Active => numbered(secret.active?),
-        VersionRef::Highest => numbered(secret.used.highest()?),
+    let find_version = |number: Version| versions.iter().find(|version| version.version == number);
+    match version_ref {
+        VersionRef::Number(number) => find_version(number),
+        VersionRef::Active => find_version(secret.active?),
+        VersionRef::Highest => find_version(secret.used.highest()?),
         VersionRef::Latest => versions
             .iter()
             .rfind(|version| version.state != VersionState::Destroyed),

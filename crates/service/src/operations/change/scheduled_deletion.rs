@@ -21,31 +21,34 @@ pub(super) struct SecretsAtName {
 impl SecretsAtName {
     /// Reads them, and makes the call fail with [`OperationError::Changing`] if a secret takes or leaves the name
     /// before the call is applied.
-    pub(super) async fn read(call: &mut Call<'_>, place: NameKey) -> Result<Self, OperationError> {
+    pub(super) async fn read(call: &mut Call<'_>, name_key: NameKey) -> Result<Self, OperationError> {
         let cluster = &call.operations.cluster;
         cluster.read_barrier(call.deadline).await?;
         let view = cluster.view();
-        let record = view.name_key_secrets(&place)?.unwrap_or_default();
-        let mut scheduled = Vec::new();
+        let record = view.name_key_secrets(&name_key)?.unwrap_or_default();
+        let mut scheduled_secrets = Vec::new();
         for secret in record.tombstones.iter().filter_map(|tombstone| tombstone.secret) {
             // A renamed secret leaves a tombstone too.
-            let was_deleted_here =
-                |former: &SecretRecord| former.deleted.is_some_and(|deletion| deletion.place == place);
-            if let Some(former) = view.secret(&secret)?.filter(was_deleted_here) {
-                scheduled.push((secret, former));
+            let had_this_name = |secret_record: &SecretRecord| {
+                secret_record
+                    .deleted
+                    .is_some_and(|deletion| deletion.place == name_key)
+            };
+            if let Some(secret_record) = view.secret(&secret)?.filter(had_this_name) {
+                scheduled_secrets.push((secret, secret_record));
             }
         }
         // Older state machine versions know neither this precondition nor scheduled deletions.
         if cluster.state_machine_version() >= FETCH {
             call.based_on = Some(Precondition::StillThere {
-                place,
+                place: name_key,
                 secret: record.secret,
             });
         }
         Ok(Self {
-            place,
+            place: name_key,
             has_current: record.secret.is_some(),
-            scheduled,
+            scheduled: scheduled_secrets,
         })
     }
 

@@ -64,36 +64,40 @@ impl ChangeAttempt<'_> {
         let mut call = self.begin_call(action).await?;
         // The unencrypted part of an audit entry has no room for several versions, so the detail lists them.
         call.detail = Some(detail(verb, &versions));
-        let one = versions.first().copied().filter(|_| versions.len() == 1);
-        call.require(Right::Delete, one).await?;
+        let only_version = versions.first().copied().filter(|_| versions.len() == 1);
+        call.require(Right::Delete, only_version).await?;
         self.operations
             .wait_briefly_for_version(FETCH, self.deadline)
             .await?;
         self.require_not_deleted(&call).await?;
-        let place = call.keyring.name_key(self.name());
+        let name_key = call.keyring.name_key(self.name());
         if change == VersionChange::Destroy && matches!(unfit, InvalidVersionPolicy::LeftOut) {
-            return self.destroy_versions(&mut call, place, &versions).await;
+            return self.destroy_versions(&mut call, name_key, &versions).await;
         }
         let change = match change {
             VersionChange::UndeleteFor { .. } => VersionChange::UndeleteFor {
-                lifetime_ms: self.new_lifetime_ms(&call, &place).await?,
+                lifetime_ms: self.new_lifetime_ms(&call, &name_key).await?,
             },
             change => change,
         };
-        let at = by_name_key(place);
+        let secret_ref = by_name_key(name_key);
         let operation = match unfit {
-            InvalidVersionPolicy::LeftOut => Operation::ChangeKnownVersions { at, versions, change },
+            InvalidVersionPolicy::LeftOut => Operation::ChangeKnownVersions {
+                at: secret_ref,
+                versions,
+                change,
+            },
             InvalidVersionPolicy::Refused => Operation::ChangeVersions {
-                at,
+                at: secret_ref,
                 versions,
                 change,
                 spare_active: false,
                 refuse_destroyed: false,
             },
         };
-        let answer = call.propose(operation).await?;
-        let applied = LogPosition::from(&answer);
-        single_step_result(answer.outcome)??;
+        let response = call.propose(operation).await?;
+        let applied = LogPosition::from(&response);
+        single_step_result(response.outcome)??;
         Ok(self.result_at(applied))
     }
 
@@ -101,17 +105,17 @@ impl ChangeAttempt<'_> {
     async fn destroy_versions(
         &self,
         call: &mut Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
         versions: &[Version],
     ) -> Result<ChangeResult, OperationError> {
-        let occupants = SecretsAtName::read(call, place).await?.with_any_of(versions);
-        if occupants.has_scheduled() {
+        let secrets = SecretsAtName::read(call, name_key).await?.with_any_of(versions);
+        if secrets.has_scheduled() {
             self.operations
                 .wait_briefly_for_version(CHECKED_RETENTION, self.deadline)
                 .await?;
         }
-        let steps = occupants.steps(call, |at| Operation::ChangeKnownVersions {
-            at,
+        let steps = secrets.steps(call, |secret_ref| Operation::ChangeKnownVersions {
+            at: secret_ref,
             versions: versions.to_vec(),
             change: VersionChange::Destroy,
         });
@@ -122,14 +126,14 @@ impl ChangeAttempt<'_> {
     pub(super) async fn new_lifetime_ms(
         &self,
         call: &Call<'_>,
-        place: &NameKey,
+        name_key: &NameKey,
     ) -> Result<Option<u64>, OperationError> {
         let store = self
             .operations
             .current_store_settings(call, &self.name().store_path())
             .await?;
         let view = self.operations.cluster.view();
-        let secret = view.secret_at(place)?;
+        let secret = view.secret_at(name_key)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         Ok(store.lifetime_ms(record.and_then(|record| record.settings.default_lifetime_ms)))
     }
@@ -142,10 +146,10 @@ impl ChangeAttempt<'_> {
             .wait_briefly_for_version(FETCH, self.deadline)
             .await?;
         self.require_not_deleted(&call).await?;
-        let place = call.keyring.name_key(self.name());
+        let name_key = call.keyring.name_key(self.name());
         self.operations.cluster.read_barrier(self.deadline).await?;
         let view = self.operations.cluster.view();
-        let secret = view.secret_at(&place)?;
+        let secret = view.secret_at(&name_key)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         let record = secret.zip(record);
         let active = record.as_ref().and_then(|(_, record)| record.active);
@@ -159,14 +163,14 @@ impl ChangeAttempt<'_> {
         }
         // Without an active version this only audits the attempt. It is rejected if the secret does not
         // exist.
-        let answer = call.propose(Operation::ChangeKnownVersions {
-            at: by_name_key(place),
+        let response = call.propose(Operation::ChangeKnownVersions {
+            at: by_name_key(name_key),
             versions,
             change: USER_DELETION,
         });
-        let answer = answer.await?;
-        let applied = LogPosition::from(&answer);
-        single_step_result(answer.outcome)??;
+        let response = response.await?;
+        let applied = LogPosition::from(&response);
+        single_step_result(response.outcome)??;
         Ok(self.result_at(applied))
     }
 }

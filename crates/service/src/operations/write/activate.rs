@@ -44,14 +44,14 @@ impl Operations {
     ) -> Result<(), OperationError> {
         let call = Call::begin(self, caller, Action::Activate, Subject::Secret(name), deadline).await?;
         call.require(Right::Activate, Some(version)).await?;
-        let activated = self.propose_activation(&call, name, version, cas).await;
+        let result = self.propose_activation(&call, name, version, cas).await;
         #[cfg(feature = "planted-faults")]
         if conclave_raft::planted::is_planted("early-acknowledgement")
-            && let Err(OperationError::NoMajority | OperationError::OutcomeUnknown) = activated
+            && let Err(OperationError::NoMajority | OperationError::OutcomeUnknown) = result
         {
             return Ok(());
         }
-        activated
+        result
     }
 
     async fn propose_activation(
@@ -61,17 +61,20 @@ impl Operations {
         version: Version,
         cas: CasCondition,
     ) -> Result<(), OperationError> {
-        let place = call.keyring.name_key(name);
-        let precondition = cas.precondition(place);
+        let name_key = call.keyring.name_key(name);
+        let precondition = cas.precondition(name_key);
         if precondition.is_some() {
             self.wait_briefly_for_version(FETCH, call.deadline).await?;
-        } else if self.requires_cas(call, name, place).await? {
+        } else if self.requires_cas(call, name, name_key).await? {
             return Err(call
-                .audit_failure(place, OperationError::CheckAndSetRequired)
+                .audit_failure(name_key, OperationError::CheckAndSetRequired)
                 .await);
         }
-        let at = by_name_key(place);
-        let mut step = call.step(Operation::Activate { at, version });
+        let secret_ref = by_name_key(name_key);
+        let mut step = call.step(Operation::Activate {
+            at: secret_ref,
+            version,
+        });
         step.preconditions.extend(precondition);
         match single_step_result(call.propose_steps(vec![step]).await?.outcome)? {
             Ok(_) => Ok(()),
@@ -87,7 +90,7 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: NameKey,
+        name_key: NameKey,
     ) -> Result<bool, OperationError> {
         let store = name.store_path();
         let settings = self.current_store_settings(call, &store).await?;
@@ -96,7 +99,7 @@ impl Operations {
             return Ok(true);
         }
         let view = self.cluster.view();
-        let secret = view.secret_at(&place)?;
+        let secret = view.secret_at(&name_key)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         Ok(record.is_some_and(|record| record.settings.check_and_set_required))
     }

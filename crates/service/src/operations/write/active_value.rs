@@ -25,13 +25,13 @@ pub(super) struct ActiveValue {
 impl ActiveValue {
     /// Fails if the derived value would lose this one's expiry or read limit.
     pub(super) fn check_limits(&self, gets_end: bool, gets_count: bool) -> Result<(), OperationError> {
-        let lost = match (self.has_end && !gets_end, self.is_counted && !gets_count) {
+        let restriction = match (self.has_end && !gets_end, self.is_counted && !gets_count) {
             (_, true) => "has a read limit",
             (true, _) => "has an expiry",
             (false, false) => return Ok(()),
         };
         let reason = format!(
-            "the active version {lost}, which a value derived from it would lose; write a complete \
+            "the active version {restriction}, which a value derived from it would lose; write a complete \
                  value instead"
         );
         Err(OperationError::Invalid(reason))
@@ -48,26 +48,37 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: NameKey,
+        name_key: NameKey,
         check: impl Fn(Option<Version>, bool) -> Result<(), OperationError>,
     ) -> Result<ActiveValue, OperationError> {
         let freshness = self.cluster.read_barrier(call.deadline).await?;
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
-        let found = match EncryptedVersion::active(&view, &place, now_ms, check)? {
-            Ok(found) => found,
-            Err(reason) => return Err(call.audit_failure(place, reason).await),
+        let encrypted_version = match EncryptedVersion::active(&view, &name_key, now_ms, check)? {
+            Ok(encrypted_version) => encrypted_version,
+            Err(reason) => return Err(call.audit_failure(name_key, reason).await),
         };
-        call.check_name(name, found.secret, &found.name, freshness.index)
-            .await?;
-        let open = |keyring: &Keyring| keyring.decrypt_value(found.secret, &found.value, &found.digest);
+        call.check_name(
+            name,
+            encrypted_version.secret,
+            &encrypted_version.name,
+            freshness.index,
+        )
+        .await?;
+        let open = |keyring: &Keyring| {
+            keyring.decrypt_value(
+                encrypted_version.secret,
+                &encrypted_version.value,
+                &encrypted_version.digest,
+            )
+        };
         Ok(ActiveValue {
             value: call.with_keys(freshness.index, open).await?,
-            secret: found.secret,
-            version: found.version,
-            revision: found.revision,
-            is_counted: found.is_counted,
-            has_end: found.has_end,
+            secret: encrypted_version.secret,
+            version: encrypted_version.version,
+            revision: encrypted_version.revision,
+            is_counted: encrypted_version.is_counted,
+            has_end: encrypted_version.has_end,
         })
     }
 }
@@ -89,11 +100,11 @@ impl EncryptedVersion {
     /// unavailable value.
     fn active(
         view: &StateView,
-        place: &NameKey,
+        name_key: &NameKey,
         now_ms: u64,
         check: impl Fn(Option<Version>, bool) -> Result<(), OperationError>,
     ) -> io::Result<Result<Self, OperationError>> {
-        let Some(secret) = view.secret_at(place)? else {
+        let Some(secret) = view.secret_at(name_key)? else {
             return Ok(Err(OperationError::NotFound));
         };
         let Some(record) = view.secret(&secret)? else {
@@ -111,9 +122,9 @@ impl EncryptedVersion {
         let is_counted = limits.is_some_and(|version| version.disclosures_left.is_some());
         let has_end = limits.is_some_and(|version| version.expires_ms.is_some());
         let digest = available.and_then(|version| version.digest);
-        let found = view.encrypted_value(&secret, version)?.zip(digest);
+        let value_and_digest = view.encrypted_value(&secret, version)?.zip(digest);
         Ok(
-            found.map_or(Err(OperationError::NotAvailable), |(value, digest)| {
+            value_and_digest.map_or(Err(OperationError::NotAvailable), |(value, digest)| {
                 Ok(Self {
                     secret,
                     name: record.name,

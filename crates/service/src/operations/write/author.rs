@@ -12,10 +12,10 @@ const IDENTITY_CHARACTERS_MAX: usize = 256;
 pub(super) fn with_author(metadata: VersionMetadata, caller: &Caller, operation: &str) -> VersionMetadata {
     let actor = match caller.principal.kind() {
         PrincipalKind::Token => {
-            let holder = caller.principal.name();
-            holder
+            let principal_name = caller.principal.name();
+            principal_name
                 .rsplit_once('/')
-                .map_or(holder, |(display_name, _)| display_name)
+                .map_or(principal_name, |(display_name, _)| display_name)
         }
         _ => caller.principal.as_str(),
     };
@@ -43,7 +43,7 @@ pub(super) fn with_author(metadata: VersionMetadata, caller: &Caller, operation:
 pub(super) fn write_operation(caller: &Caller, creates_secret: bool) -> &'static str {
     match &caller.asked {
         _ if creates_secret => "create",
-        Some(asked) if asked.operation == "patch" => "patch",
+        Some(request) if request.operation == "patch" => "patch",
         _ => "update",
     }
 }

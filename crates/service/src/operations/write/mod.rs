@@ -68,12 +68,12 @@ impl Operations {
         if let NewValue::Value(value) = &new.value {
             self.check_size(value)?;
         }
-        let mut aiming = TargetResolver::new(self, caller, target.into(), deadline);
+        let mut resolver = TargetResolver::new(self, caller, target.into(), deadline);
         loop {
-            let aim = aiming.next().await?;
-            let written = self.write_once(caller, &aim, &new, rules, deadline).await;
-            if !TargetResolver::must_retry(&written) {
-                return written;
+            let target = resolver.next().await?;
+            let write_result = self.write_once(caller, &target, &new, rules, deadline).await;
+            if !TargetResolver::must_retry(&write_result) {
+                return write_result;
             }
         }
     }
@@ -81,34 +81,34 @@ impl Operations {
     async fn write_once(
         &self,
         caller: &Caller,
-        aim: &ResolvedTarget<'_>,
+        target: &ResolvedTarget<'_>,
         new: &NewVersion<'_>,
         rules: &WriteRules,
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
-        let name = &*aim.name;
-        let call = Call::begin_for_target(self, caller, Action::Put, aim, deadline).await?;
+        let name = &*target.name;
+        let call = Call::begin_for_target(self, caller, Action::Put, target, deadline).await?;
         call.require(Right::Put, None).await?;
         if rules.activation == Activation::Always {
             call.require(Right::Activate, None).await?;
         }
         self.wait_briefly_for_version(FETCH, deadline).await?;
-        let place = call.keyring.name_key(name);
+        let name_key = call.keyring.name_key(name);
         if call.targets_deleted_secret() {
-            return Err(call.audit_failure(place, OperationError::Deleted).await);
+            return Err(call.audit_failure(name_key, OperationError::Deleted).await);
         }
-        let follows = rules.follows.precondition(place);
+        let cas_precondition = rules.follows.precondition(name_key);
         #[cfg(feature = "planted-faults")]
-        let follows = if conclave_raft::planted::is_planted("check-then-set") {
-            self.check_cas_local(&place, rules.follows)?;
+        let cas_precondition = if conclave_raft::planted::is_planted("check-then-set") {
+            self.check_cas_local(&name_key, rules.follows)?;
             None
         } else {
-            follows
+            cas_precondition
         };
         let mut tries = Backoff::default();
         loop {
             let mut terms = PutOptions {
-                preconditions: follows.into_iter().collect(),
+                preconditions: cas_precondition.into_iter().collect(),
                 metadata: Some(&new.metadata).filter(|metadata| !metadata.is_empty()),
                 about: new.about,
                 on_creation: new.on_creation,
@@ -117,49 +117,53 @@ impl Operations {
             let is_made_of_it = matches!(new.value, NewValue::Of(_));
             let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
             // Other writes are optimistic. These inspect the secret first, or start over after any conflict.
-            if rules.obeys_store && (takes_turns || aim.found.is_some()) {
+            if rules.obeys_store && (takes_turns || target.found.is_some()) {
                 terms.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
             }
-            let _turn = match takes_turns {
-                true => Some(self.changes.lock_name_key(&place, deadline).await?),
+            let _guard = match takes_turns {
+                true => Some(self.changes.lock_name_key(&name_key, deadline).await?),
                 false => None,
             };
-            let made;
+            let derived_value;
             let value = match &new.value {
                 NewValue::Value(value) => value,
                 NewValue::Of(make) => {
-                    let by_store = terms.store.is_some_and(|store| store.check_and_set_required);
-                    let check = |active, by_secret| rules.follows.check(active, by_store || by_secret);
-                    let present = self.read_active_value(&call, name, place, check).await?;
+                    let store_requires_cas = terms.store.is_some_and(|store| store.check_and_set_required);
+                    let check = |active, secret_requires_cas| {
+                        rules
+                            .follows
+                            .check(active, store_requires_cas || secret_requires_cas)
+                    };
+                    let active_value = self.read_active_value(&call, name, name_key, check).await?;
                     // Only a read limit is checked. An old expiry can remain after the secret's settings
                     // changed.
-                    let limits = present.check_limits(true, false);
-                    let changed = limits.and_then(|()| make(present.value)).and_then(|value| {
+                    let limits = active_value.check_limits(true, false);
+                    let new_value = limits.and_then(|()| make(active_value.value)).and_then(|value| {
                         self.check_size(&value)?;
                         Ok(value)
                     });
-                    made = match changed {
+                    derived_value = match new_value {
                         Ok(value) => value,
-                        Err(error) => return Err(call.audit_failure(place, error).await),
+                        Err(error) => return Err(call.audit_failure(name_key, error).await),
                     };
-                    let (secret, version) = (present.secret, present.version);
-                    let is_active = CasCondition::Version(version).precondition(place);
+                    let (secret, version) = (active_value.secret, active_value.version);
+                    let is_active = CasCondition::Version(version).precondition(name_key);
                     terms.preconditions.extend(is_active);
                     terms
                         .preconditions
                         .push(Precondition::Available { secret, version });
-                    &made
+                    &derived_value
                 }
             };
-            match self.try_put(&call, name, place, value, rules, &terms).await? {
-                Ok(stored) => return self.read_after_write(&call, name, stored).await,
-                Err(StepRejection::Precondition { number: 0 }) if follows.is_some() => {
+            match self.try_put(&call, name, name_key, value, rules, &terms).await? {
+                Ok(put_result) => return self.read_after_write(&call, name, put_result).await,
+                Err(StepRejection::Precondition { number: 0 }) if cas_precondition.is_some() => {
                     return Err(OperationError::CheckAndSet);
                 }
                 Err(StepRejection::Changed) => {}
                 // The version that the new value was computed from is no longer active.
                 Err(StepRejection::Precondition { .. }) if is_made_of_it => {}
-                Err(refusal) => return Err(refusal.into()),
+                Err(rejection) => return Err(rejection.into()),
             }
             tries.wait(deadline).await?;
         }
@@ -167,11 +171,11 @@ impl Operations {
 
     /// A planted fault: checks against local state, which can change before the write applies.
     #[cfg(feature = "planted-faults")]
-    fn check_cas_local(&self, place: &NameKey, follows: CasCondition) -> Result<(), OperationError> {
+    fn check_cas_local(&self, name_key: &NameKey, cas: CasCondition) -> Result<(), OperationError> {
         let view = self.cluster.view();
-        let secret = view.secret_at(place)?;
+        let secret = view.secret_at(name_key)?;
         let record = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
-        follows.check(record.and_then(|record| record.active), false)
+        cas.check(record.and_then(|record| record.active), false)
     }
 
     /// Creates and activates a version with this number. Requires `create-version`.
@@ -253,11 +257,11 @@ impl Operations {
             // Boxed to keep the future of setec's put small.
             terms.store = Some(Box::pin(self.current_store_settings(call, &name.store_path())).await?);
         }
-        let place = call.keyring.name_key(name);
-        match self.try_put(call, name, place, value, rules, &terms).await? {
-            Ok(stored) => Ok(stored.put),
+        let name_key = call.keyring.name_key(name);
+        match self.try_put(call, name, name_key, value, rules, &terms).await? {
+            Ok(put_result) => Ok(put_result.put),
             Err(StepRejection::Changed) => Err(OperationError::Overloaded),
-            Err(refusal) => Err(refusal.into()),
+            Err(rejection) => Err(rejection.into()),
         }
     }
 
@@ -280,13 +284,16 @@ impl Operations {
 
 impl CasCondition {
     /// This condition as a precondition of the command.
-    fn precondition(self, place: NameKey) -> Option<Precondition> {
+    fn precondition(self, name_key: NameKey) -> Option<Precondition> {
         let version = match self {
             Self::Anything => return None,
             Self::Nothing => None,
             Self::Version(version) => Some(version),
         };
-        Some(Precondition::ActiveIs { place, version })
+        Some(Precondition::ActiveIs {
+            place: name_key,
+            version,
+        })
     }
 
     /// Checks this condition against a known active version.

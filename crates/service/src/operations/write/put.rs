@@ -71,130 +71,131 @@ pub(super) struct PutResult {
 impl Operations {
     /// Encrypts a value for the secret under this name, or for a new one, and proposes the put. Local state
     /// may be stale, so it retries if the state machine finds another secret. Returns [`StepRejection::Changed`]
-    /// after repeated conflicts. `place` is the name key of `name`.
+    /// after repeated conflicts. `name_key` is the name key of `name`.
     pub(super) async fn try_put(
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: NameKey,
+        name_key: NameKey,
         value: &Plaintext,
         rules: &WriteRules,
         terms: &PutOptions<'_>,
     ) -> Result<Result<PutResult, StepRejection>, OperationError> {
-        let lies_there = || -> Result<_, OperationError> { Ok(self.cluster.view().secret_at(&place)?) };
-        let mut present = lies_there()?;
+        let find_id = || -> Result<_, OperationError> { Ok(self.cluster.view().secret_at(&name_key)?) };
+        let mut existing_id = find_id()?;
         let mut is_optimistic = rules.obeys_store && terms.store.is_none();
         for attempt in 0..MAX_ATTEMPTS {
-            if present.is_none()
+            if existing_id.is_none()
                 && let Err(error) = name.check_new()
             {
                 // An existing secret may keep a name that is invalid for new ones, and this node may not know
                 // it yet.
                 self.cluster.read_barrier(call.deadline).await?;
-                present = lies_there()?;
-                if present.is_none() {
+                existing_id = find_id()?;
+                if existing_id.is_none() {
                     return Err(OperationError::Invalid(error.to_string()));
                 }
             }
             let (store, store_unchanged) = match (rules.obeys_store, terms.store) {
                 (true, Some(store)) => (Some(store), None),
                 (true, None) => {
-                    let (store, unchanged) = self.local_store_settings(place)?;
-                    (Some(store), is_optimistic.then_some(unchanged))
+                    let (store, precondition) = self.local_store_settings(name_key)?;
+                    (Some(store), is_optimistic.then_some(precondition))
                 }
-                (false, _) => self.opted_in_settings(call, place).await?,
+                (false, _) => self.opted_in_settings(call, name_key).await?,
             };
             let lacks_check_and_set = store.is_some_and(|store| store.check_and_set_required)
                 && rules.follows == CasCondition::Anything;
             if lacks_check_and_set && is_optimistic {
                 // No command would verify this rejection, and the requirement may have been lifted.
                 self.cluster.read_barrier(call.deadline).await?;
-                (is_optimistic, present) = (false, lies_there()?);
+                (is_optimistic, existing_id) = (false, find_id()?);
                 continue;
             }
             if lacks_check_and_set {
                 return Err(call
-                    .audit_failure(place, OperationError::CheckAndSetRequired)
+                    .audit_failure(name_key, OperationError::CheckAndSetRequired)
                     .await);
             }
-            let obeyed = match (present, &store) {
+            let effective_settings = match (existing_id, &store) {
                 (None, _) => EffectiveSettings::default(),
                 (Some(secret), None) if attempt == 0 && store_unchanged.is_some() => {
-                    let obeyed = self.version_limit(call, place, secret, Freshness::Local).await?;
-                    is_optimistic = obeyed.secret_revision.is_some();
-                    obeyed
+                    let effective_settings = self
+                        .version_limit(call, name_key, secret, Freshness::Local)
+                        .await?;
+                    is_optimistic = effective_settings.secret_revision.is_some();
+                    effective_settings
                 }
                 (Some(secret), None) => {
-                    self.version_limit(call, place, secret, Freshness::Current)
+                    self.version_limit(call, name_key, secret, Freshness::Current)
                         .await?
                 }
                 (Some(secret), Some(store)) => {
-                    let mut obeyed = self.effective_settings(call, secret, rules, store).await?;
+                    let mut effective_settings = self.effective_settings(call, secret, rules, store).await?;
                     if !rules.obeys_store && store.keep_versions.is_none() {
                         // setec has no default retention, and must not lift that of the API that created the secret.
                         let limit = self
-                            .version_limit(call, place, secret, Freshness::Current)
+                            .version_limit(call, name_key, secret, Freshness::Current)
                             .await?;
-                        obeyed.settings = limit.settings;
+                        effective_settings.settings = limit.settings;
                     }
-                    obeyed
+                    effective_settings
                 }
             };
             let store = store.unwrap_or_default();
-            let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
-            let looked_at = match self.prepare_write(call, present, secret, rules, terms).await {
-                Ok(looked_at) => looked_at,
+            let secret = existing_id.unwrap_or_else(|| SecretId(random_bytes()));
+            let snapshot = match self.prepare_write(call, existing_id, secret, rules, terms).await {
+                Ok(snapshot) => snapshot,
                 Err(_) if is_optimistic => {
                     // The hook for a new secret failed, but the secret may exist by now.
                     self.cluster.read_barrier(call.deadline).await?;
-                    (is_optimistic, present) = (false, lies_there()?);
+                    (is_optimistic, existing_id) = (false, find_id()?);
                     continue;
                 }
-                Err(error) => return Err(call.audit_failure(place, error).await),
+                Err(error) => return Err(call.audit_failure(name_key, error).await),
             };
-            let create = present.is_none().then(|| Create {
+            let create = existing_id.is_none().then(|| Create {
                 name: call.keyring.encrypt_name(secret, name),
-                metadata: looked_at.as_ref().and_then(|new| new.metadata.clone()),
+                metadata: snapshot.as_ref().and_then(|new| new.metadata.clone()),
                 settings: SecretSettings {
                     keep_versions: store.keep_versions.or(rules.keep_versions),
                     ..SecretSettings::default()
                 },
             });
-            let looked_at = looked_at.filter(|_| present.is_some());
-            if let (Some(looked_at), Some((_, revision))) = (&looked_at, &obeyed.settings)
-                && looked_at.revision != *revision
+            let snapshot = snapshot.filter(|_| existing_id.is_some());
+            if let (Some(snapshot), Some((_, revision))) = (&snapshot, &effective_settings.settings)
+                && snapshot.revision != *revision
             {
                 // The two reads saw different revisions.
                 continue;
             }
-            let (settings, settings_revision) = obeyed.settings.unzip();
+            let (settings, settings_revision) = effective_settings.settings.unzip();
             // The revision that the secret must still have when the command applies.
-            let revision = looked_at
+            let revision = snapshot
                 .as_ref()
-                .map(|looked_at| looked_at.revision)
+                .map(|snapshot| snapshot.revision)
                 .or(settings_revision)
-                .or(obeyed.secret_revision.filter(|_| is_optimistic));
+                .or(effective_settings.secret_revision.filter(|_| is_optimistic));
             let secret_unchanged = revision.map(|revision| Precondition::Unchanged { secret, revision });
-            let told = looked_at
-                .as_ref()
-                .and_then(|looked_at| looked_at.metadata.clone());
-            let limits = NewVersionLimits::new(rules, &store, present.map(|_| obeyed.lifetime_ms));
-            let operation = write_operation(call.caller, present.is_none());
+            let secret_metadata = snapshot.as_ref().and_then(|snapshot| snapshot.metadata.clone());
+            let limits =
+                NewVersionLimits::new(rules, &store, existing_id.map(|_| effective_settings.lifetime_ms));
+            let operation = write_operation(call.caller, existing_id.is_none());
             let metadata = with_author(
                 terms.metadata.cloned().unwrap_or_default(),
                 call.caller,
                 operation,
             );
-            let (sealed, digest) = call.keyring.encrypt_value(secret, value);
+            let (ciphertext, digest) = call.keyring.encrypt_value(secret, value);
             let mut put = call.step(Operation::Put(Put {
-                place,
+                place: name_key,
                 secret,
                 create,
                 number: rules.number,
                 activation: rules.activation,
                 same_value: rules.same_value,
                 check_and_set: None,
-                value: sealed,
+                value: ciphertext,
                 digest,
                 metadata: Some(metadata.seal(&call.keyring, secret)?),
                 lifetime_ms: limits.lifetime_ms,
@@ -206,38 +207,38 @@ impl Operations {
             // Usually there is only the put, and a step is large.
             let mut steps = Vec::with_capacity(terms.before.len() + 1);
             steps.extend_from_slice(&terms.before);
-            if settings.is_none() && told.is_none() {
+            if settings.is_none() && secret_metadata.is_none() {
                 put.preconditions.extend(secret_unchanged);
             } else {
                 // Configure first, because the put destroys the versions over the limit.
-                let mut configuring = call.step_as(
+                let mut configure_step = call.step_as(
                     Action::Configure,
                     Operation::Configure {
-                        at: by_name_key(place),
-                        metadata: told,
+                        at: by_name_key(name_key),
+                        metadata: secret_metadata,
                         settings,
                     },
                 );
-                configuring.preconditions.extend(secret_unchanged);
-                steps.push(configuring);
+                configure_step.preconditions.extend(secret_unchanged);
+                steps.push(configure_step);
             }
             let position = steps.len();
             steps.push(put);
-            let previous = looked_at.and_then(|looked_at| looked_at.previous);
+            let previous = snapshot.and_then(|snapshot| snapshot.previous);
             if let Some(version) = previous.filter(|_| rules.disable_previous) {
                 // Disable after the put, which may be derived from that version. One that is not enabled
                 // stays as it is.
-                let disabling = Operation::ChangeKnownVersions {
-                    at: by_name_key(place),
+                let disable = Operation::ChangeKnownVersions {
+                    at: by_name_key(name_key),
                     versions: vec![version],
                     change: VersionChange::Disable,
                 };
-                steps.push(call.step_as(Action::Configure, disabling));
+                steps.push(call.step_as(Action::Configure, disable));
             }
-            let answer = call.propose_steps(steps).await?;
-            let applied = LogPosition::from(&answer);
-            let refusal = match answer.outcome {
-                Outcome::Done(answers) => match answers.into_iter().nth(position) {
+            let response = call.propose_steps(steps).await?;
+            let applied = LogPosition::from(&response);
+            let rejection = match response.outcome {
+                Outcome::Done(results) => match results.into_iter().nth(position) {
                     Some(StepResult::Version {
                         version,
                         stored,
@@ -260,20 +261,20 @@ impl Operations {
                 } if usize::from(step) != position => StepRejection::Changed,
                 Outcome::Refused { refusal, .. } => refusal,
             };
-            match refusal {
+            match rejection {
                 StepRejection::Changed | StepRejection::OtherSecret { .. } if is_optimistic => {
                     // Nothing was audited, and the next attempt is counted again.
                     self.refund_audit_entry(call.caller);
                     call.wait_applied(applied.index).await?;
-                    (is_optimistic, present) = (false, lies_there()?);
+                    (is_optimistic, existing_id) = (false, find_id()?);
                 }
-                StepRejection::OtherSecret { secret } => present = Some(secret),
-                StepRejection::NotFound if present.is_some() => present = None,
+                StepRejection::OtherSecret { secret } => existing_id = Some(secret),
+                StepRejection::NotFound if existing_id.is_some() => existing_id = None,
                 StepRejection::Changed => {
                     self.cluster.read_barrier(call.deadline).await?;
-                    present = lies_there()?;
+                    existing_id = find_id()?;
                 }
-                refusal => return Ok(Err(refusal)),
+                rejection => return Ok(Err(rejection)),
             }
         }
         Ok(Err(StepRejection::Changed))
@@ -283,27 +284,27 @@ impl Operations {
     async fn prepare_write(
         &self,
         call: &Call<'_>,
-        present: Option<SecretId>,
+        existing_id: Option<SecretId>,
         secret: SecretId,
         rules: &WriteRules,
         terms: &PutOptions<'_>,
     ) -> Result<Option<SecretSnapshot>, OperationError> {
-        let on_creation = terms.on_creation.filter(|_| present.is_none());
+        let on_creation = terms.on_creation.filter(|_| existing_id.is_none());
         let has_hooks = on_creation.is_some() || terms.about.is_some();
         if !rules.disable_previous && !has_hooks {
             return Ok(None);
         }
         let view = self.cluster.view();
         let index = view.applied_index().unwrap_or(0);
-        let record = match present {
-            Some(present) => view.secret(&present)?,
+        let record = match existing_id {
+            Some(existing_id) => view.secret(&existing_id)?,
             None => None,
         };
         let metadata = match has_hooks {
             false => None,
             true => {
-                let sealed = record.as_ref().and_then(|record| record.metadata.as_ref());
-                let before = call.decrypt_metadata(secret, sealed, index).await??;
+                let ciphertext = record.as_ref().and_then(|record| record.metadata.as_ref());
+                let before = call.decrypt_metadata(secret, ciphertext, index).await??;
                 let mut then = before.clone();
                 for hook in on_creation.into_iter().chain(terms.about) {
                     hook(&mut then)?;
@@ -357,7 +358,7 @@ impl Operations {
     async fn version_limit(
         &self,
         call: &Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
         secret: SecretId,
         freshness: Freshness,
     ) -> Result<EffectiveSettings, OperationError> {
@@ -377,7 +378,7 @@ impl Operations {
         if freshness == Freshness::Current {
             self.cluster.read_barrier(call.deadline).await?;
         }
-        let (store, _) = self.local_store_settings(place)?;
+        let (store, _) = self.local_store_settings(name_key)?;
         let view = self.cluster.view();
         let Some(record) = view.secret(&secret)? else {
             return Ok(EffectiveSettings::default());
@@ -386,14 +387,14 @@ impl Operations {
         let metadata = call
             .decrypt_metadata(secret, record.metadata.as_ref(), index)
             .await;
-        let kept = match metadata {
+        let limit = match metadata {
             Ok(Ok(metadata)) => store
                 .version_limit(metadata.keep_versions)
                 .or(Some(WriteRules::KEEP_VERSIONS)),
             // Unreadable metadata is no reason to reject a write that does not touch it.
             Ok(Err(_)) | Err(_) => store.keep_versions,
         };
-        Ok(EffectiveSettings::raising_limit(kept, &record))
+        Ok(EffectiveSettings::raising_limit(limit, &record))
     }
 
     /// Reads the version that was just stored, and its secret. The write is committed, so no error here may
@@ -402,11 +403,11 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        stored: PutResult,
+        put_result: PutResult,
     ) -> Result<WriteResult, OperationError> {
-        let PutResult { secret, put, applied } = stored;
-        let waited = call.wait_applied(applied.index).await;
-        waited.map_err(|_| OperationError::OutcomeUnknown)?;
+        let PutResult { secret, put, applied } = put_result;
+        let wait_result = call.wait_applied(applied.index).await;
+        wait_result.map_err(|_| OperationError::OutcomeUnknown)?;
         let view = self.cluster.view();
         let version = match view.version(&secret, put.version)? {
             None => VersionFacts::destroyed(put.version, applied.time_ms),
@@ -422,8 +423,10 @@ impl Operations {
         let facts = match view.secret(&secret)? {
             None => SecretFacts::destroyed(name, secret, Some(put.version), applied.time_ms),
             Some(record) => {
-                let sealed = record.metadata.as_ref();
-                let metadata = call.visible_metadata(name, secret, sealed, applied.index).await;
+                let ciphertext = record.metadata.as_ref();
+                let metadata = call
+                    .visible_metadata(name, secret, ciphertext, applied.index)
+                    .await;
                 let metadata = metadata.unwrap_or_else(|error| {
                     tracing::warn!(target: LOG_TARGET, %secret, %error, "failed to read the secret's metadata; the write's response omits it");
                     SecretMetadata::default()
@@ -446,16 +449,17 @@ struct NewVersionLimits {
 }
 
 impl NewVersionLimits {
-    /// `present` is `None` for a new secret, and otherwise has the store's TTL if that applies. A version
-    /// that expires by the store's TTL is soft-deleted, unless the write specifies another action.
-    fn new(rules: &WriteRules, store: &StoreSettings, present: Option<Option<u64>>) -> Self {
-        let by_store_ms = match rules.lifetime_ms {
+    /// `effective_ms` is `None` for a new secret, and otherwise has the store's TTL if that applies. A
+    /// version that expires by the store's TTL is soft-deleted, unless the write specifies another action.
+    fn new(rules: &WriteRules, store: &StoreSettings, effective_ms: Option<Option<u64>>) -> Self {
+        let store_ms = match rules.lifetime_ms {
             Some(_) => store.lifetime_ms,
-            None => present.unwrap_or(store.lifetime_ms),
+            None => effective_ms.unwrap_or(store.lifetime_ms),
         };
-        let is_by_store = by_store_ms.is_some_and(|ms| rules.lifetime_ms.is_none_or(|own_ms| ms < own_ms));
+        let is_by_store =
+            store_ms.is_some_and(|ms| rules.lifetime_ms.is_none_or(|requested_ms| ms < requested_ms));
         Self {
-            lifetime_ms: by_store_ms.into_iter().chain(rules.lifetime_ms).min(),
+            lifetime_ms: store_ms.into_iter().chain(rules.lifetime_ms).min(),
             on_end: rules.on_end.or(is_by_store.then_some(EndAction::Delete)),
         }
     }

@@ -51,9 +51,9 @@ impl BackedUpVersion {
             .version
             .ok_or("the secret has no active version in the backup; choose one with --version")?;
         // A destroyed value stays in the state for a short time.
-        let found = rows.record.filter(VersionRecord::has_value).zip(rows.value);
+        let record_and_value = rows.record.filter(VersionRecord::has_value).zip(rows.value);
         let (mut record, value) =
-            found.ok_or_else(|| format!("the backup has no version {}", version.get()))?;
+            record_and_value.ok_or_else(|| format!("the backup has no version {}", version.get()))?;
         record.metadata = None;
         Ok(Self {
             secret,
@@ -100,7 +100,7 @@ impl Operations {
         let checkpoint = verify_statement(statement, &view, &keyring, force)?;
         let is_named = keyring
             .decrypt_name(old.secret, &old.name)
-            .is_ok_and(|stored| stored == *name);
+            .is_ok_and(|stored_name| stored_name == *name);
         let digest = old.record.digest.as_ref().filter(|_| is_named);
         let value = digest.and_then(|digest| keyring.decrypt_value(old.secret, &old.value, digest).ok());
         let value = value.ok_or_else(|| invalid("the version does not decrypt as one of this secret"))?;
@@ -114,11 +114,11 @@ impl Operations {
         let current_name = current_name.map_err(|error| OperationError::Damaged(error.to_string()))?;
         if let Some(current) = current_name.filter(|current| current != name) {
             let subject = Subject::Secret(&current);
-            let mut renamed = Call::begin(self, reader, Action::Info, subject, deadline).await?;
-            renamed.require(Right::Get, Some(old.version)).await?;
-            renamed.detail = Some(format!("recovery from a backup to {}", audit_name(name)));
-            let look = MetadataRead::Secret(SecretRef::Id(old.secret));
-            renamed.execute(Operation::Look(look)).await?;
+            let mut current_name_call = Call::begin(self, reader, Action::Info, subject, deadline).await?;
+            current_name_call.require(Right::Get, Some(old.version)).await?;
+            current_name_call.detail = Some(format!("recovery from a backup to {}", audit_name(name)));
+            let read = MetadataRead::Secret(SecretRef::Id(old.secret));
+            current_name_call.execute(Operation::Look(read)).await?;
         }
 
         let now_ms = view.time_ms().max(freshness.time_ms);
@@ -127,27 +127,29 @@ impl Operations {
             digest.is_some_and(|digest| keyring.check_digest(old.secret, value.as_bytes(), digest).is_ok())
         };
         let current = view.version(&old.secret, old.version)?.filter(has_this_value);
-        let fate = fate(secret.as_ref(), current.as_ref(), now_ms);
+        let obstacle = fate(secret.as_ref(), current.as_ref(), now_ms);
         let number = old.version.get();
-        if let Some(fate) = fate.filter(|_| !force) {
+        if let Some(obstacle) = obstacle.filter(|_| !force) {
             return Err(invalid(&format!(
-                "version {number} {fate}; to bring its value back anyway, use --force"
+                "version {number} {obstacle}; to bring its value back anyway, use --force"
             )));
         }
         let record = current.unwrap_or_else(|| old.record.clone());
         let (time, entry) = (format_time_ms(checkpoint.roots.time_ms), checkpoint.entry);
-        let forced = fate
-            .map(|fate| format!(", although it {fate}"))
+        let force_note = obstacle
+            .map(|obstacle| format!(", although it {obstacle}"))
             .unwrap_or_default();
-        let left_ms = record
+        let remaining_ms = record
             .expires_ms
             .map(|expires_ms| expires_ms.saturating_sub(now_ms));
         Ok(RecoveredValue {
             value,
-            lifetime_ms: left_ms.filter(|left_ms| *left_ms > 0),
-            disclosures: record.disclosures_left.map(|left| left.max(1)),
+            lifetime_ms: remaining_ms.filter(|remaining_ms| *remaining_ms > 0),
+            disclosures: record.disclosures_left.map(|remaining| remaining.max(1)),
             record,
-            detail: format!("recovered version {number} from the backup of {time} (entry {entry}){forced}"),
+            detail: format!(
+                "recovered version {number} from the backup of {time} (entry {entry}){force_note}"
+            ),
         })
     }
 
@@ -157,11 +159,11 @@ impl Operations {
         &self,
         writer: &Caller,
         name: &FullName,
-        recovered: &RecoveredValue,
+        recovery: &RecoveredValue,
         mut rules: WriteRules,
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
-        self.check_size(&recovered.value)?;
+        self.check_size(&recovery.value)?;
         let mut call = Call::begin(self, writer, Action::Put, Subject::Secret(name), deadline).await?;
         call.require(Right::Put, None).await?;
         match rules.activation {
@@ -169,31 +171,31 @@ impl Operations {
             Activation::WhenNoneActive | Activation::Never => rules.activation = Activation::Never,
         }
         self.wait_briefly_for_version(FETCH, deadline).await?;
-        call.detail = Some(recovered.detail.clone());
-        let place = call.keyring.name_key(name);
+        call.detail = Some(recovery.detail.clone());
+        let name_key = call.keyring.name_key(name);
         // Naming the active version satisfies a secret or mount that requires check-and-set.
         let view = self.cluster.view();
-        let secret = view.secret_at(&place)?;
+        let secret = view.secret_at(&name_key)?;
         let secret = secret.map(|secret| view.secret(&secret)).transpose()?.flatten();
         drop(view);
         let active = secret.and_then(|secret| secret.active);
         rules.follows = active.map_or(CasCondition::Nothing, CasCondition::Version);
         rules.same_value = SameValue::Store;
-        (rules.lifetime_ms, rules.disclosures) = (recovered.lifetime_ms, recovered.disclosures);
+        (rules.lifetime_ms, rules.disclosures) = (recovery.lifetime_ms, recovery.disclosures);
         let has_limit = rules.lifetime_ms.is_some() || rules.disclosures.is_some();
-        rules.on_end = has_limit.then_some(recovered.record.on_end);
+        rules.on_end = has_limit.then_some(recovery.record.on_end);
         let mut options = PutOptions {
-            preconditions: rules.follows.precondition(place).into_iter().collect(),
+            preconditions: rules.follows.precondition(name_key).into_iter().collect(),
             ..PutOptions::default()
         };
         if rules.obeys_store {
             options.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
         }
         match self
-            .try_put(&call, name, place, &recovered.value, &rules, &options)
+            .try_put(&call, name, name_key, &recovery.value, &rules, &options)
             .await?
         {
-            Ok(stored) => self.read_after_write(&call, name, stored).await,
+            Ok(put_result) => self.read_after_write(&call, name, put_result).await,
             Err(StepRejection::Precondition { .. } | StepRejection::Changed) => Err(OperationError::Changing),
             Err(rejection) => Err(rejection.into()),
         }
@@ -207,9 +209,9 @@ fn verify_statement(
     keyring: &Keyring,
     accepts_leaked_key: bool,
 ) -> Result<Checkpoint, OperationError> {
-    let claimed = Checkpoint::read_unverified(statement).ok();
-    let claimed = claimed.filter(|claimed| claimed.backup.is_some());
-    let origin = claimed
+    let unverified_checkpoint = Checkpoint::read_unverified(statement).ok();
+    let unverified_checkpoint = unverified_checkpoint.filter(|checkpoint| checkpoint.backup.is_some());
+    let origin = unverified_checkpoint
         .ok_or_else(|| invalid("statement: is not the signature of a backup"))?
         .origin;
     let log = Log::of(view, keyring)?;

@@ -41,8 +41,8 @@ impl Operations {
     /// is one command, so a single-read value is used up only if it arrives.
     ///
     /// Requires `get` on the source, `delete` too for a move, and `put` and `activate` on the destination.
-    /// Each name comes with the caller as authorized for it. `about` inspects the destination's metadata
-    /// ([`crate::operations::NewVersion::about`]).
+    /// Each name comes with the caller as authorized for it. `metadata_hook` inspects the destination's
+    /// metadata ([`crate::operations::NewVersion::about`]).
     ///
     /// # Errors
     /// [`OperationError::NotFound`], [`OperationError::VersionNotFound`] and [`OperationError::NotAvailable`]
@@ -52,11 +52,11 @@ impl Operations {
         source: (&Caller, &FullName),
         destination: (&Caller, &FullName),
         transfer: Transfer<'_>,
-        about: Option<&MetadataHook<'_>>,
+        metadata_hook: Option<&MetadataHook<'_>>,
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
         let hooks = MetadataHooks {
-            about,
+            about: metadata_hook,
             on_creation: None,
         };
         self.transfer_with(source, destination, transfer, hooks, deadline)
@@ -101,7 +101,7 @@ impl Operations {
             {
                 // A concurrent request changed the source.
                 Err(OperationError::Changing) => tries.wait(deadline).await?,
-                written => return written,
+                write_result => return write_result,
             }
         }
     }
@@ -114,85 +114,94 @@ impl Operations {
         hooks: MetadataHooks<'_>,
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
-        let mut reading = Call::begin(self, reader, Action::Get, Subject::Secret(from), deadline).await?;
-        reading.require(Right::Get, None).await?;
-        let mut deleting = match transfer {
+        let mut read_call = Call::begin(self, reader, Action::Get, Subject::Secret(from), deadline).await?;
+        read_call.require(Right::Get, None).await?;
+        let mut delete_call = match transfer {
             Transfer::Copy => None,
             Transfer::Move { deleter } => {
                 let (action, subject) = (Action::DeleteVersion, Subject::Secret(from));
-                let deleting = Call::begin(self, deleter, action, subject, deadline).await?;
-                deleting.require(Right::Delete, None).await?;
-                Some(deleting)
+                let delete_call = Call::begin(self, deleter, action, subject, deadline).await?;
+                delete_call.require(Right::Delete, None).await?;
+                Some(delete_call)
             }
         };
-        let mut writing = Call::begin(self, writer, Action::Put, Subject::Secret(to), deadline).await?;
-        writing.require(Right::Put, None).await?;
-        writing.require(Right::Activate, None).await?;
+        let mut write_call = Call::begin(self, writer, Action::Put, Subject::Secret(to), deadline).await?;
+        write_call.require(Right::Put, None).await?;
+        write_call.require(Right::Activate, None).await?;
         self.wait_briefly_for_version(FETCH, deadline).await?;
-        let place = writing.keyring.name_key(to);
-        let store = self.current_store_settings(&writing, &to.store_path()).await?;
+        let destination_key = write_call.keyring.name_key(to);
+        let store = self.current_store_settings(&write_call, &to.store_path()).await?;
         if store.check_and_set_required {
-            let required = OperationError::CheckAndSetRequired;
-            return Err(writing.audit_failure(place, required).await);
+            let error = OperationError::CheckAndSetRequired;
+            return Err(write_call.audit_failure(destination_key, error).await);
         }
-        let _turn = self.changes.lock_name_key(&place, deadline).await?;
+        let _guard = self.changes.lock_name_key(&destination_key, deadline).await?;
         // Any active version will do, because the command names it.
-        let any = |_, _| Ok(());
-        let source_place = reading.keyring.name_key(from);
-        let present = self.read_active_value(&reading, from, source_place, any).await?;
-        self.check_size(&present.value)?;
+        let accept_any = |_, _| Ok(());
+        let source_key = read_call.keyring.name_key(from);
+        let active_value = self
+            .read_active_value(&read_call, from, source_key, accept_any)
+            .await?;
+        self.check_size(&active_value.value)?;
         // A read limit is no obstacle: the transfer spends one of the source's reads.
-        if let Err(error) = present.check_limits(store.lifetime_ms.is_some(), true) {
-            return Err(writing.audit_failure(place, error).await);
+        if let Err(error) = active_value.check_limits(store.lifetime_ms.is_some(), true) {
+            return Err(write_call.audit_failure(destination_key, error).await);
         }
-        reading.detail = Some(format!("to {}", audit_name(to)));
-        if let Some(deleting) = &mut deleting {
-            deleting.detail.clone_from(&reading.detail);
+        read_call.detail = Some(format!("to {}", audit_name(to)));
+        if let Some(delete_call) = &mut delete_call {
+            delete_call.detail.clone_from(&read_call.detail);
         }
-        writing.detail = Some(format!("from {}", audit_name(from)));
-        writing.based_on = Some(Precondition::Unchanged {
-            secret: present.secret,
-            revision: present.revision,
+        write_call.detail = Some(format!("from {}", audit_name(from)));
+        write_call.based_on = Some(Precondition::Unchanged {
+            secret: active_value.secret,
+            revision: active_value.revision,
         });
         let terms = PutOptions {
             store: Some(store),
             about: hooks.about,
             on_creation: hooks.on_creation,
-            before: source_steps(&reading, deleting.as_ref(), from, present.version),
+            before: source_steps(&read_call, delete_call.as_ref(), from, active_value.version),
             ..PutOptions::default()
         };
         let rules = WriteRules::activating(Some(WriteRules::KEEP_VERSIONS)).following(CasCondition::Anything);
         match self
-            .try_put(&writing, to, place, &present.value, &rules, &terms)
+            .try_put(
+                &write_call,
+                to,
+                destination_key,
+                &active_value.value,
+                &rules,
+                &terms,
+            )
             .await?
         {
-            Ok(stored) => {
-                let written = self.read_after_write(&writing, to, stored).await;
+            Ok(put_result) => {
+                let write_result = self.read_after_write(&write_call, to, put_result).await;
                 let time_ms = self.cluster.view().time_ms();
-                self.record_read(reader, present.secret, present.version, time_ms);
-                written
+                self.record_read(reader, active_value.secret, active_value.version, time_ms);
+                write_result
             }
-            Err(refusal) => Err(refusal.into()),
+            Err(rejection) => Err(rejection.into()),
         }
     }
 }
 
 /// The steps that read the source and, for a move, delete its version.
 fn source_steps(
-    reading: &Call<'_>,
-    deleting: Option<&Call<'_>>,
+    read_call: &Call<'_>,
+    delete_call: Option<&Call<'_>>,
     from: &FullName,
     version: Version,
 ) -> Vec<Step> {
-    let at = by_name_key(reading.keyring.name_key(from));
-    let mut steps = vec![reading.step(Operation::Disclose {
-        at,
+    let secret_ref = by_name_key(read_call.keyring.name_key(from));
+    let mut steps = vec![read_call.step(Operation::Disclose {
+        at: secret_ref,
         which: VersionRef::Number(version),
         unless_active_is: None,
     })];
-    steps.extend(deleting.map(|deleting| {
-        deleting.step(Operation::ChangeKnownVersions {
-            at,
+    steps.extend(delete_call.map(|delete_call| {
+        delete_call.step(Operation::ChangeKnownVersions {
+            at: secret_ref,
             versions: vec![version],
             change: USER_DELETION,
         })

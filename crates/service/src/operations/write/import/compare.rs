@@ -65,49 +65,51 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// `buried` has the version numbers of deleted secrets of the same name. `has_value` checks a value
-    /// against a digest. `now_ms` is state time.
+    /// `deleted_numbers` has the version numbers of deleted secrets of the same name. `has_value` checks a
+    /// value against a digest. `now_ms` is state time.
     pub(super) fn new(
-        there: &ImportedSecret,
-        here: Option<&LocalSecret>,
-        buried: &NumberRanges,
+        source: &ImportedSecret,
+        local: Option<&LocalSecret>,
+        deleted_numbers: &NumberRanges,
         now_ms: u64,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) -> Self {
-        let mut compared = Self::default();
-        match (&there.versions, here) {
-            (ImportedVersions::Only(_), None) if buried.is_empty() => compared.is_another = true,
-            (ImportedVersions::Only(_), None) => compared.add_conflict("it was deleted here"),
-            (ImportedVersions::Only(version), Some(here)) => {
-                compared.compare_unversioned(version, here, has_value)
+        let mut comparison = Self::default();
+        match (&source.versions, local) {
+            (ImportedVersions::Only(_), None) if deleted_numbers.is_empty() => comparison.is_another = true,
+            (ImportedVersions::Only(_), None) => comparison.add_conflict("it was deleted here"),
+            (ImportedVersions::Only(version), Some(local)) => {
+                comparison.compare_unversioned(version, local, has_value)
             }
             (ImportedVersions::Numbered(versions), None) => {
-                compared.missing = versions.keys().copied().collect();
+                comparison.missing = versions.keys().copied().collect();
             }
-            (ImportedVersions::Numbered(versions), Some(here)) => {
+            (ImportedVersions::Numbered(versions), Some(local)) => {
                 for (number, version) in versions {
-                    compared.compare_version(*number, version, here, now_ms, &has_value);
+                    comparison.compare_version(*number, version, local, now_ms, &has_value);
                 }
-                compared.report_local_only(&there.source, versions, here);
-                compared.compare_active(there.active, versions, here);
+                comparison.report_local_only(&source.source, versions, local);
+                comparison.compare_active(source.active, versions, local);
             }
         }
-        compared.report_deleted_secret_versions(buried);
-        compared
+        comparison.report_deleted_secret_versions(deleted_numbers);
+        comparison
             .missing
-            .sort_by_key(|number| (Some(*number) == there.active, *number));
-        match here {
-            None => compared.copies_metadata = true,
+            .sort_by_key(|number| (Some(*number) == source.active, *number));
+        match local {
+            None => comparison.copies_metadata = true,
             // An unversioned source has no metadata, so keep what another source provided.
-            Some(here) if matches!(&there.versions, ImportedVersions::Only(only) if here.is_copy_of_another(only)) =>
+            Some(local) if matches!(&source.versions, ImportedVersions::Only(only) if local.is_copy_of_another(only)) =>
                 {}
-            Some(here) => {
-                let is_active = |version: Version| [here.active, there.active].contains(&Some(version));
-                compared.to_follow.sort_by_key(|(version, _)| is_active(*version));
-                compared.compare_metadata(there, here);
+            Some(local) => {
+                let is_active = |version: Version| [local.active, source.active].contains(&Some(version));
+                comparison
+                    .to_follow
+                    .sort_by_key(|(version, _)| is_active(*version));
+                comparison.compare_metadata(source, local);
             }
         }
-        compared
+        comparison
     }
 
     fn add_conflict(&mut self, reason: impl Into<String>) {
@@ -116,17 +118,17 @@ impl Comparison {
 
     fn compare_unversioned(
         &mut self,
-        there: &ImportedVersion,
-        here: &LocalSecret,
+        source: &ImportedVersion,
+        local: &LocalSecret,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
-        let Some(active) = here.active.and_then(|active| here.versions.get(&active)) else {
-            return match here.used.is_empty() {
+        let Some(active) = local.active.and_then(|active| local.versions.get(&active)) else {
+            return match local.used.is_empty() {
                 true => self.is_another = true,
                 false => self.add_conflict("its value was deleted here"),
             };
         };
-        let is_same = there.value.as_ref().zip(active.digest.as_ref());
+        let is_same = source.value.as_ref().zip(active.digest.as_ref());
         let is_same = is_same.is_some_and(|(value, digest)| has_value(value, digest));
         if is_hidden(active.state) {
             // A user deleted it locally, so the source's value is irrelevant.
@@ -135,7 +137,7 @@ impl Comparison {
             // The values match, so their origin is irrelevant.
         } else if active.metadata.imported.is_empty() {
             self.add_conflict("it has another value here");
-        } else if here.is_copy_of_another(there) {
+        } else if local.is_copy_of_another(source) {
             self.add_conflict("it has another value here, which was copied from elsewhere");
         } else {
             self.is_another = true;
@@ -145,34 +147,34 @@ impl Comparison {
     fn compare_version(
         &mut self,
         number: Version,
-        there: &ImportedVersion,
-        here: &LocalSecret,
+        source: &ImportedVersion,
+        local: &LocalSecret,
         now_ms: u64,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
-        if !here.used.contains(number) {
+        if !local.used.contains(number) {
             self.missing.push(number);
             return;
         }
-        let present = here.versions.get(&number);
-        let present = present.filter(|present| present.state != VersionState::Destroyed);
-        let is_readable = there.state == ImportedState::Enabled;
-        let Some(present) = present else {
+        let local_version = local.versions.get(&number);
+        let local_version = local_version.filter(|version| version.state != VersionState::Destroyed);
+        let is_readable = source.state == ImportedState::Enabled;
+        let Some(local_version) = local_version else {
             if is_readable {
                 self.add_conflict(format!(
                     "version {number} has no value here, but is readable at the source"
                 ));
-            } else if there.state != ImportedState::Destroyed {
+            } else if source.state != ImportedState::Destroyed {
                 self.only_numbers.push(number);
             }
             return;
         };
-        let is_copy = !there.written.is_empty() && present.metadata.imported == there.written;
+        let is_copy = !source.written.is_empty() && local_version.metadata.imported == source.written;
         if !is_readable {
-            self.handle_hidden_at_source(number, there.state, present, is_copy);
+            self.handle_hidden_at_source(number, source.state, local_version, is_copy);
             return;
         }
-        match (&there.value, &present.digest) {
+        match (&source.value, &local_version.digest) {
             _ if is_copy => {}
             (None, _) => self.unsure.push(number),
             (Some(value), Some(digest)) if has_value(value, digest) => self.to_note.push(number),
@@ -181,31 +183,33 @@ impl Comparison {
                 return;
             }
         }
-        let has_ended = present.expires_ms.is_some_and(|expires_ms| expires_ms <= now_ms);
-        if is_copy && present.expires_ms != there.expires_ms {
+        let has_ended = local_version
+            .expires_ms
+            .is_some_and(|expires_ms| expires_ms <= now_ms);
+        if is_copy && local_version.expires_ms != source.expires_ms {
             self.add_conflict(format!("version {number} has a different expiry time here"));
-        } else if is_copy && present.metadata.hidden_there {
+        } else if is_copy && local_version.metadata.hidden_there {
             self.to_follow.push((number, VersionChange::Enable));
-        } else if is_hidden(present.state) && !has_ended {
+        } else if is_hidden(local_version.state) && !has_ended {
             self.add_conflict(format!(
                 "version {number} is deleted or disabled here, but not at the source"
             ));
         }
-        if present.metadata.description != there.description {
-            self.handle_description_mismatch(number, &present.metadata, is_copy);
+        if local_version.metadata.description != source.description {
+            self.handle_description_mismatch(number, &local_version.metadata, is_copy);
         }
     }
 
     /// Handles a differing description. A readable source version's description is copied whenever the
     /// version is marked or restored.
-    fn handle_description_mismatch(&mut self, number: Version, here: &VersionMetadata, is_copy: bool) {
-        let is_said_here = match is_copy {
-            true => here.changed_ms > 0,
-            false => !here.description.is_empty(),
+    fn handle_description_mismatch(&mut self, number: Version, local: &VersionMetadata, is_copy: bool) {
+        let is_set_locally = match is_copy {
+            true => local.changed_ms > 0,
+            false => !local.description.is_empty(),
         };
-        if is_said_here {
+        if is_set_locally {
             self.add_conflict(format!("version {number} has another description here"));
-        } else if is_copy && !here.hidden_there {
+        } else if is_copy && !local.hidden_there {
             self.to_note.push(number);
         }
     }
@@ -214,15 +218,15 @@ impl Comparison {
     fn handle_hidden_at_source(
         &mut self,
         number: Version,
-        there: ImportedState,
-        here: &LocalVersion,
+        source_state: ImportedState,
+        local: &LocalVersion,
         is_copy: bool,
     ) {
-        match change_to_hide(there, here.state) {
+        match change_to_hide(source_state, local.state) {
             _ if !is_copy => self.add_conflict(format!(
                 "version {number} has a value here, but is not readable at the source"
             )),
-            Some(_) if here.metadata.hidden_there && !is_hidden(here.state) => {
+            Some(_) if local.metadata.hidden_there && !is_hidden(local.state) => {
                 self.add_conflict(format!(
                     "version {number} was restored here, but not at the source"
                 ));
@@ -234,11 +238,14 @@ impl Comparison {
 
     /// Reports versions of a locally deleted secret. A number is never reused, and the deletion must not be
     /// undone.
-    fn report_deleted_secret_versions(&mut self, buried: &NumberRanges) {
-        let deleted = self.missing.iter().filter(|number| buried.contains(**number));
-        let deleted: Vec<String> = deleted.map(Version::to_string).collect();
-        if !deleted.is_empty() {
-            let versions = deleted.join(", ");
+    fn report_deleted_secret_versions(&mut self, deleted_numbers: &NumberRanges) {
+        let numbers = self
+            .missing
+            .iter()
+            .filter(|number| deleted_numbers.contains(**number));
+        let numbers: Vec<String> = numbers.map(Version::to_string).collect();
+        if !numbers.is_empty() {
+            let versions = numbers.join(", ");
             self.add_conflict(format!("it was deleted here, and version {versions} with it"));
         }
     }
@@ -248,52 +255,56 @@ impl Comparison {
     fn report_local_only(
         &mut self,
         source: &str,
-        there: &BTreeMap<Version, ImportedVersion>,
-        here: &LocalSecret,
+        source_versions: &BTreeMap<Version, ImportedVersion>,
+        local: &LocalSecret,
     ) {
-        let only_here = here.versions.iter().filter(|(number, version)| {
+        let local_only = local.versions.iter().filter(|(number, version)| {
             version.state != VersionState::Destroyed
                 && !version.metadata.imported.starts_with(source)
-                && !there.contains_key(number)
+                && !source_versions.contains_key(number)
         });
-        let only_here: Vec<String> = only_here.map(|(number, _)| number.to_string()).collect();
-        if !only_here.is_empty() {
-            self.add_conflict(format!("only here: version {}", only_here.join(", ")));
+        let local_only: Vec<String> = local_only.map(|(number, _)| number.to_string()).collect();
+        if !local_only.is_empty() {
+            self.add_conflict(format!("only here: version {}", local_only.join(", ")));
         }
     }
 
     fn compare_active(
         &mut self,
-        there: Option<Version>,
+        source_active: Option<Version>,
         versions: &BTreeMap<Version, ImportedVersion>,
-        here: &LocalSecret,
+        local: &LocalSecret,
     ) {
-        let Some(active) = there.filter(|active| here.active != Some(*active)) else {
+        let Some(active) = source_active.filter(|active| local.active != Some(*active)) else {
             return;
         };
-        let follows = |version: Version, comes_back: bool| {
-            let is_it = |(following, change): &(Version, VersionChange)| {
-                *following == version && (*change == VersionChange::Enable) == comes_back
+        let has_state_change = |version: Version, comes_back: bool| {
+            let is_it = |(number, change): &(Version, VersionChange)| {
+                *number == version && (*change == VersionChange::Enable) == comes_back
             };
             self.to_follow.iter().any(is_it)
         };
-        let is_hidden_there = |number: Version| {
+        let is_hidden_at_source = |number: Version| {
             let version = versions.get(&number);
             version.is_some_and(|version| version.state != ImportedState::Enabled)
         };
         if self.missing.contains(&active) {
             // It is activated when it is created.
-        } else if is_hidden_there(active) && here.active.is_some_and(is_hidden_there) {
+        } else if is_hidden_at_source(active) && local.active.is_some_and(is_hidden_at_source) {
             // Readers get nothing on either side, and a hidden version cannot be activated.
-        } else if here.active.is_some_and(|here| follows(here, false)) || follows(active, true) {
+        } else if local
+            .active
+            .is_some_and(|local_active| has_state_change(local_active, false))
+            || has_state_change(active, true)
+        {
             self.to_activate = Some(active);
         } else {
-            let pair = here.versions.get(&active).zip(versions.get(&active));
-            let is_copy = pair.is_some_and(|(here, there)| {
-                !there.written.is_empty() && here.metadata.imported == there.written
+            let pair = local.versions.get(&active).zip(versions.get(&active));
+            let is_copy = pair.is_some_and(|(local, source)| {
+                !source.written.is_empty() && local.metadata.imported == source.written
             });
             let is_same_value = is_copy || self.to_note.contains(&active);
-            let here = match here.active {
+            let local_active = match local.active {
                 None => "no version".to_owned(),
                 Some(version) => format!("version {version}"),
             };
@@ -305,23 +316,23 @@ impl Comparison {
                 }
             };
             self.add_conflict(format!(
-                "{here} is active here, version {active} there ({advice})"
+                "{local_active} is active here, version {active} there ({advice})"
             ));
         }
     }
 
-    fn compare_metadata(&mut self, there: &ImportedSecret, here: &LocalSecret) {
-        let (wanted, present) = (
-            CopiedFields::new(&there.metadata, &there.settings),
-            CopiedFields::new(&here.metadata, &here.settings),
+    fn compare_metadata(&mut self, source: &ImportedSecret, local: &LocalSecret) {
+        let (source_fields, local_fields) = (
+            CopiedFields::new(&source.metadata, &source.settings),
+            CopiedFields::new(&local.metadata, &local.settings),
         );
-        let is_unfinished = here.metadata.imported == UNFINISHED;
-        if wanted == present && !is_unfinished {
+        let is_unfinished = local.metadata.imported == UNFINISHED;
+        if source_fields == local_fields && !is_unfinished {
             return;
         }
-        if is_unfinished || here.metadata.imported == present.fingerprint() || here.has_no_metadata() {
+        if is_unfinished || local.metadata.imported == local_fields.fingerprint() || local.has_no_metadata() {
             self.copies_metadata = true;
-        } else if wanted.said == present.said {
+        } else if source_fields.said == local_fields.said {
             self.add_conflict("it has different version settings here");
         } else {
             self.add_conflict("its metadata is not the same here");
@@ -333,8 +344,8 @@ impl LocalSecret {
     /// Whether its active version was imported from another source than this unversioned value.
     fn is_copy_of_another(&self, only: &ImportedVersion) -> bool {
         let active = self.active.and_then(|active| self.versions.get(&active));
-        let imported = active.map_or("", |active| active.metadata.imported.as_str());
-        !imported.is_empty() && imported != only.written
+        let import_marker = active.map_or("", |active| active.metadata.imported.as_str());
+        !import_marker.is_empty() && import_marker != only.written
     }
 
     /// Whether it never had metadata or settings. The version limit is ignored, because the first write sets
@@ -395,8 +406,8 @@ fn is_hidden(state: VersionState) -> bool {
 }
 
 /// The reversible change that makes a local version as unreadable as it is at the source.
-fn change_to_hide(there: ImportedState, here: VersionState) -> Option<VersionChange> {
-    match (there, here) {
+fn change_to_hide(source_state: ImportedState, local_state: VersionState) -> Option<VersionChange> {
+    match (source_state, local_state) {
         (
             ImportedState::Destroyed | ImportedState::Deleted | ImportedState::Recoverable,
             VersionState::Enabled | VersionState::Disabled,
@@ -644,7 +655,7 @@ mod tests {
     fn a_local_change_is_a_conflict() {
         let both = &[(1, Enabled, None), (2, Enabled, None)];
         let (one, two) = ((1, ENABLED, "at 1", 1), (2, ENABLED, "at 2", 2));
-        for (active, versions, said) in [
+        for (active, versions, message) in [
             (2, vec![one, two, (3, ENABLED, "", 3)], "only here: version 3"),
             (1, vec![one, two], "version 1 is active here, version 2 there"),
             (
@@ -659,8 +670,8 @@ mod tests {
             ),
         ] {
             let compared = compare(&source_secret(2, both), Some(&local_secret(active, &versions)));
-            assert_eq!(compared.differences.len(), 1, "{said}: {compared:?}");
-            assert!(compared.differences[0].contains(said), "{compared:?}");
+            assert_eq!(compared.differences.len(), 1, "{message}: {compared:?}");
+            assert!(compared.differences[0].contains(message), "{compared:?}");
         }
     }
 

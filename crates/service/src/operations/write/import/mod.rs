@@ -131,12 +131,12 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        there: &ImportedSecret,
+        source: &ImportedSecret,
         is_trial: bool,
         deadline: Instant,
     ) -> Result<ImportProgress, OperationError> {
-        let imported = self.import_retrying(caller, name, there, is_trial, true, deadline);
-        imported.await?.ok_or(OperationError::Denied)
+        let progress = self.import_retrying(caller, name, source, is_trial, true, deadline);
+        progress.await?.ok_or(OperationError::Denied)
     }
 
     /// Like [`Self::import`], for a caller who may not read the secret. Returns `None`, and changes nothing, if a value would
@@ -145,11 +145,11 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        there: &ImportedSecret,
+        source: &ImportedSecret,
         is_trial: bool,
         deadline: Instant,
     ) -> Result<Option<ImportProgress>, OperationError> {
-        self.import_retrying(caller, name, there, is_trial, false, deadline)
+        self.import_retrying(caller, name, source, is_trial, false, deadline)
             .await
     }
 
@@ -157,12 +157,12 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        there: &ImportedSecret,
+        source: &ImportedSecret,
         is_trial: bool,
         may_compare: bool,
         deadline: Instant,
     ) -> Result<Option<ImportProgress>, OperationError> {
-        for (number, version) in there.versions.all() {
+        for (number, version) in source.versions.all() {
             if let Some(value) = &version.value
                 && let Err(error) = self.check_size(value)
             {
@@ -173,12 +173,12 @@ impl Operations {
         let mut tries = Backoff::default();
         loop {
             match self
-                .import_once(caller, name, there, is_trial, may_compare, deadline)
+                .import_once(caller, name, source, is_trial, may_compare, deadline)
                 .await
             {
                 // A concurrent request changed the secret.
                 Err(OperationError::Changing) => tries.wait(deadline).await?,
-                imported => return imported,
+                progress => return progress,
             }
         }
     }
@@ -187,7 +187,7 @@ impl Operations {
         &self,
         caller: &Caller,
         name: &FullName,
-        there: &ImportedSecret,
+        source: &ImportedSecret,
         is_trial: bool,
         may_compare: bool,
         deadline: Instant,
@@ -198,73 +198,78 @@ impl Operations {
             call.require(right, None).await?;
         }
         self.wait_briefly_for_version(FETCH, deadline).await?;
-        let place = call.keyring.name_key(name);
-        let _turn = self.changes.lock_name_key(&place, deadline).await?;
+        let name_key = call.keyring.name_key(name);
+        let _guard = self.changes.lock_name_key(&name_key, deadline).await?;
         let LocalState {
             present,
             buried,
             applied,
-        } = self.local_state(&call, name, place).await?;
+        } = self.local_state(&call, name, name_key).await?;
         if present.is_none() {
-            let checked = name.check_new();
-            checked.map_err(|error| OperationError::Invalid(error.to_string()))?;
+            let name_check = name.check_new();
+            name_check.map_err(|error| OperationError::Invalid(error.to_string()))?;
         }
         call.based_on = Some(match &present {
-            Some(present) => Precondition::Unchanged {
-                secret: present.secret,
-                revision: present.revision,
+            Some(local) => Precondition::Unchanged {
+                secret: local.secret,
+                revision: local.revision,
             },
-            None => Precondition::StillThere { place, secret: None },
+            None => Precondition::StillThere {
+                place: name_key,
+                secret: None,
+            },
         });
-        if let Some(present) = &present {
-            self.load_digest_keys(&mut call, present, applied.index).await?;
+        if let Some(local) = &present {
+            self.load_digest_keys(&mut call, local, applied.index).await?;
         }
         let has_compared = AtomicBool::new(false);
         let has_value = |value: &Plaintext, digest: &ValueDigest| {
             has_compared.store(true, Ordering::Relaxed);
-            let secret = present.as_ref().map(|present| present.secret);
+            let secret = present.as_ref().map(|local| local.secret);
             secret.is_some_and(|secret| {
-                let checked = call.keyring.check_digest(secret, value.as_bytes(), digest);
-                checked.is_ok()
+                let digest_check = call.keyring.check_digest(secret, value.as_bytes(), digest);
+                digest_check.is_ok()
             })
         };
-        let comparison = Comparison::new(there, present.as_ref(), &buried, applied.time_ms, has_value);
+        let comparison = Comparison::new(source, present.as_ref(), &buried, applied.time_ms, has_value);
         if !may_compare && has_compared.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let making = ImportPlan::new(there, present.as_ref(), &comparison);
-        if is_trial || !comparison.differences.is_empty() || making.is_empty() {
-            let would_change = is_trial && making.would_change();
+        let plan = ImportPlan::new(source, present.as_ref(), &comparison);
+        if is_trial || !comparison.differences.is_empty() || plan.is_empty() {
+            let is_changed = is_trial && plan.would_change();
             // Comparing values allows guessing them, so the audit entry shows it.
-            if present.is_some() && there.versions.have_values() {
+            if present.is_some() && source.versions.have_values() {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
-            audit_comparison(&call, place).await?;
+            audit_comparison(&call, name_key).await?;
             return Ok(Some(ImportProgress {
-                is_changed: would_change,
+                is_changed,
                 ..comparison.into()
             }));
         }
         call.detail = Some("imported".to_owned());
-        let steps = making.steps(&call, name, place, applied.time_ms)?;
-        let answer = call.propose_steps(steps).await?;
-        let done = match answer.outcome {
-            Outcome::Done(done) => done,
+        let steps = plan.steps(&call, name, name_key, applied.time_ms)?;
+        let response = call.propose_steps(steps).await?;
+        let results = match response.outcome {
+            Outcome::Done(results) => results,
             Outcome::Refused { refusal, .. } => return Err(refusal.into()),
         };
-        let mut made = created_versions(done);
-        made.sort_unstable();
-        let (is_changed, mut only_numbers) = (making.has_other_changes(), making.versions_without_value());
+        let mut new_versions = created_versions(results);
+        new_versions.sort_unstable();
+        let (is_changed, mut only_numbers) = (plan.has_other_changes(), plan.versions_without_value());
         only_numbers.extend(&comparison.only_numbers);
         only_numbers.sort_unstable();
         let missing = comparison.missing.iter().copied();
         Ok(Some(ImportProgress {
-            missing: missing.filter(|missing| !made.contains(missing)).collect(),
-            unsure: making.remaining_versions(),
+            missing: missing
+                .filter(|missing| !new_versions.contains(missing))
+                .collect(),
+            unsure: plan.remaining_versions(),
             differences: Vec::new(),
             only_numbers,
             is_changed,
-            made,
+            made: new_versions,
         }))
     }
 
@@ -273,7 +278,7 @@ impl Operations {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: NameKey,
+        name_key: NameKey,
     ) -> Result<LocalState, OperationError> {
         let freshness = self.cluster.read_barrier(call.deadline).await?;
         let view = self.cluster.view();
@@ -281,49 +286,50 @@ impl Operations {
             index: freshness.index,
             time_ms: view.time_ms().max(freshness.time_ms),
         };
-        let place = view.name_key_secrets(&place)?.unwrap_or_default();
-        let mut buried = NumberRanges::default();
-        for tombstone in &place.tombstones {
-            buried.extend(&tombstone.used);
+        let name_record = view.name_key_secrets(&name_key)?.unwrap_or_default();
+        let mut deleted_numbers = NumberRanges::default();
+        for tombstone in &name_record.tombstones {
+            deleted_numbers.extend(&tombstone.used);
         }
-        let seen = place.secret;
-        let seen = seen.map(|secret| view.secret_view_at(&secret, applied.time_ms));
-        let Some(seen) = seen.transpose()?.flatten() else {
+        let secret_id = name_record.secret;
+        let secret_view = secret_id.map(|secret| view.secret_view_at(&secret, applied.time_ms));
+        let Some(secret_view) = secret_view.transpose()?.flatten() else {
             return Ok(LocalState {
                 present: None,
-                buried,
+                buried: deleted_numbers,
                 applied,
             });
         };
-        call.check_name(name, seen.secret, &seen.name, applied.index)
+        call.check_name(name, secret_view.secret, &secret_view.name, applied.index)
             .await?;
-        let metadata = call.decrypt_metadata(seen.secret, seen.metadata.as_ref(), applied.index);
+        let metadata =
+            call.decrypt_metadata(secret_view.secret, secret_view.metadata.as_ref(), applied.index);
         let metadata = metadata.await??;
         let mut versions = BTreeMap::new();
-        for version in &seen.versions {
-            let sealed = version.metadata.as_ref();
-            let metadata = call.decrypt_version_metadata(seen.secret, sealed, applied.index);
-            let record = view.version(&seen.secret, version.version)?;
-            let present = LocalVersion {
+        for version in &secret_view.versions {
+            let ciphertext = version.metadata.as_ref();
+            let metadata = call.decrypt_version_metadata(secret_view.secret, ciphertext, applied.index);
+            let record = view.version(&secret_view.secret, version.version)?;
+            let local_version = LocalVersion {
                 state: version.state,
                 expires_ms: version.expires_ms,
                 metadata: metadata.await??,
                 digest: record.and_then(|record| record.digest),
             };
-            versions.insert(version.version, present);
+            versions.insert(version.version, local_version);
         }
-        let present = LocalSecret {
-            secret: seen.secret,
-            revision: seen.revision,
+        let local = LocalSecret {
+            secret: secret_view.secret,
+            revision: secret_view.revision,
             metadata,
-            settings: seen.settings,
-            active: seen.active,
-            used: seen.used,
+            settings: secret_view.settings,
+            active: secret_view.active,
+            used: secret_view.used,
             versions,
         };
         Ok(LocalState {
-            present: Some(present),
-            buried,
+            present: Some(local),
+            buried: deleted_numbers,
             applied,
         })
     }
@@ -332,10 +338,10 @@ impl Operations {
     async fn load_digest_keys(
         &self,
         call: &mut Call<'_>,
-        present: &LocalSecret,
+        local: &LocalSecret,
         index: u64,
     ) -> Result<(), OperationError> {
-        let digests = present.versions.values().filter_map(|version| version.digest);
+        let digests = local.versions.values().filter_map(|version| version.digest);
         let newest = digests.map(|digest| digest.key).max();
         if newest > Some(call.keyring.digest_key()) {
             call.keyring = self.sealer.keyring_as_of(index, call.deadline).await?;
@@ -350,24 +356,24 @@ pub fn source_marker(id: &str) -> String {
 }
 
 /// Audits a comparison.
-async fn audit_comparison(call: &Call<'_>, place: NameKey) -> Result<(), OperationError> {
-    let look = call.step_as(
+async fn audit_comparison(call: &Call<'_>, name_key: NameKey) -> Result<(), OperationError> {
+    let read_step = call.step_as(
         Action::Info,
-        Operation::Look(MetadataRead::Secret(by_name_key(place))),
+        Operation::Look(MetadataRead::Secret(by_name_key(name_key))),
     );
-    match single_step_result(call.propose_steps(vec![look]).await?.outcome)? {
+    match single_step_result(call.propose_steps(vec![read_step]).await?.outcome)? {
         // A lookup of a missing secret is audited too.
         Ok(_) | Err(StepRejection::NotFound) => Ok(()),
-        Err(refusal) => Err(refusal.into()),
+        Err(rejection) => Err(rejection.into()),
     }
 }
 
-fn created_versions(done: Vec<StepResult>) -> Vec<Version> {
-    let made = done.into_iter().filter_map(|done| match done {
+fn created_versions(results: Vec<StepResult>) -> Vec<Version> {
+    let versions = results.into_iter().filter_map(|result| match result {
         StepResult::Version { version, .. } => Some(version),
         _ => None,
     });
-    made.collect()
+    versions.collect()
 }
 
 impl From<Comparison> for ImportProgress {

@@ -59,35 +59,33 @@ impl Operations {
         Box::pin(async move {
             let mut call = Call::begin(self, caller, Action::Delete, Subject::Secret(name), deadline).await?;
             call.require(Right::Delete, None).await?;
-            let place = call.keyring.name_key(name);
-            let _turn = self.changes.lock_name_key(&place, deadline).await?;
-            let present = self.local_state(&call, name, place).await?.present;
-            let verdict = present
-                .as_ref()
-                .map(|present| verdict(present, &source_marker(source)));
-            let verdict = verdict.unwrap_or(PruneVerdict::Deleted);
-            let is_to_delete = verdict == PruneVerdict::Prunable && method != PruneMethod::DryRun;
-            let Some(present) = present.filter(|_| is_to_delete) else {
-                audit_comparison(&call, place).await?;
-                return Ok(verdict);
+            let name_key = call.keyring.name_key(name);
+            let _guard = self.changes.lock_name_key(&name_key, deadline).await?;
+            let local = self.local_state(&call, name, name_key).await?.present;
+            let decision = local.as_ref().map(|local| verdict(local, &source_marker(source)));
+            let decision = decision.unwrap_or(PruneVerdict::Deleted);
+            let is_to_delete = decision == PruneVerdict::Prunable && method != PruneMethod::DryRun;
+            let Some(local) = local.filter(|_| is_to_delete) else {
+                audit_comparison(&call, name_key).await?;
+                return Ok(decision);
             };
             call.based_on = Some(Precondition::Unchanged {
-                secret: present.secret,
-                revision: present.revision,
+                secret: local.secret,
+                revision: local.revision,
             });
             call.detail = Some("pruned by an import".to_owned());
-            let mut steps = mark_steps(&call, place, &present)?;
+            let mut steps = mark_steps(&call, name_key, &local)?;
             if let PruneMethod::ScheduleDeletion(period) = method {
                 steps.push(call.step(Operation::Delete {
-                    at: by_name_key(place),
+                    at: by_name_key(name_key),
                     recoverable_ms: Some(period.as_millis() as u64),
                 }));
             } else {
-                let versions: Vec<Version> = undeleted(&present).map(|(number, _)| *number).collect();
+                let versions: Vec<Version> = undeleted(&local).map(|(number, _)| *number).collect();
                 for versions in versions.chunks(CHANGED_VERSIONS_MAX) {
                     steps.push(change_step(
                         &call,
-                        place,
+                        name_key,
                         versions.to_vec(),
                         USER_DELETION,
                         "pruned",
@@ -95,7 +93,7 @@ impl Operations {
                 }
             }
             match call.propose_steps(steps).await?.outcome {
-                Outcome::Done(_) => Ok(verdict),
+                Outcome::Done(_) => Ok(decision),
                 Outcome::Refused { refusal, .. } => Err(refusal.into()),
             }
         })
@@ -104,20 +102,20 @@ impl Operations {
 
 /// The steps that mark the newest versions as unreadable at the source. If one is readable here later, a user has
 /// restored it, and it is not pruned again.
-fn mark_steps(call: &Call<'_>, place: NameKey, secret: &LocalSecret) -> Result<Vec<Step>, OperationError> {
+fn mark_steps(call: &Call<'_>, name_key: NameKey, secret: &LocalSecret) -> Result<Vec<Step>, OperationError> {
     let mut steps = Vec::new();
     for (number, version) in undeleted(secret).rev().take(VERSIONS_MAX) {
         let mut metadata = version.metadata.clone();
         metadata.hidden_there = true;
-        let marking = Operation::ConfigureVersion {
-            at: by_name_key(place),
+        let operation = Operation::ConfigureVersion {
+            at: by_name_key(name_key),
             version: *number,
             metadata: Some(metadata.seal(&call.keyring, secret.secret)?),
             lifetime_ms: None,
             disclosures_left: None,
             on_end: None,
         };
-        steps.push(call.step_as(Action::Configure, marking));
+        steps.push(call.step_as(Action::Configure, operation));
     }
     Ok(steps)
 }

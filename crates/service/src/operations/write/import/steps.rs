@@ -40,12 +40,12 @@ pub(super) const AUTHOR_OPERATION: &str = "import";
 
 impl<'a> ImportPlan<'a> {
     pub(super) fn new(
-        there: &'a ImportedSecret,
-        present: Option<&'a LocalSecret>,
+        source: &'a ImportedSecret,
+        local: Option<&'a LocalSecret>,
         comparison: &'a Comparison,
     ) -> Self {
-        let to_note = first_batch(&comparison.to_note);
-        let (versions, are_all_there) = match &there.versions {
+        let versions_to_mark = first_batch(&comparison.to_note);
+        let (versions, has_all_versions) = match &source.versions {
             ImportedVersions::Only(version) => {
                 let another = comparison.is_another.then_some((NumberChoice::Next, version));
                 (another.into_iter().collect(), version.is_ready())
@@ -63,23 +63,24 @@ impl<'a> ImportPlan<'a> {
                 let ready = missing().filter(|(_, version)| are_all_ready || version.value.is_some());
                 let ready = ready.map(|(number, version)| (NumberChoice::Exactly(*number), version));
                 let ready: Vec<_> = ready.take(VERSIONS_MAX).collect();
-                let are_all_made = are_all_ready && ready.len() == comparison.missing.len();
-                let are_all_known = comparison.unsure.is_empty() && to_note.len() == comparison.to_note.len();
-                (ready, are_all_made && are_all_known)
+                let are_all_created = are_all_ready && ready.len() == comparison.missing.len();
+                let are_all_known =
+                    comparison.unsure.is_empty() && versions_to_mark.len() == comparison.to_note.len();
+                (ready, are_all_created && are_all_known)
             }
         };
-        let to_follow: &[_] = match are_all_there {
+        let state_changes: &[_] = match has_all_versions {
             true => first_batch(&comparison.to_follow),
             false => &[],
         };
         Self {
-            there,
-            present,
+            there: source,
+            present: local,
             comparison,
             versions,
-            to_note,
-            to_follow,
-            completes: are_all_there && to_follow.len() == comparison.to_follow.len(),
+            to_note: versions_to_mark,
+            to_follow: state_changes,
+            completes: has_all_versions && state_changes.len() == comparison.to_follow.len(),
         }
     }
 
@@ -91,9 +92,10 @@ impl<'a> ImportPlan<'a> {
             to_follow,
             ..
         } = self.comparison;
-        let to_follow = to_follow.iter().map(|(version, _)| version);
-        let left = unsure.iter().chain(&to_note[self.to_note.len()..]);
-        left.chain(to_follow.skip(self.to_follow.len()))
+        let changed_versions = to_follow.iter().map(|(version, _)| version);
+        let remaining = unsure.iter().chain(&to_note[self.to_note.len()..]);
+        remaining
+            .chain(changed_versions.skip(self.to_follow.len()))
             .copied()
             .collect()
     }
@@ -142,14 +144,14 @@ impl<'a> ImportPlan<'a> {
         &self,
         call: &Call<'_>,
         name: &FullName,
-        place: NameKey,
+        name_key: NameKey,
         now_ms: u64,
     ) -> Result<Vec<Step>, OperationError> {
         let secret = self
             .present
-            .map_or_else(|| SecretId(random_bytes()), |present| present.secret);
-        let (in_force, then) = (self.settings_before(), self.settings_after());
-        let during = self.settings_during(&in_force, &then);
+            .map_or_else(|| SecretId(random_bytes()), |local| local.secret);
+        let (old_settings, then) = (self.settings_before(), self.settings_after());
+        let interim_settings = self.settings_during(&old_settings, &then);
         let metadata = self.metadata(now_ms);
         let seal = |metadata: &SecretMetadata| metadata.seal(&call.keyring, secret);
         let mut metadata = metadata.as_ref().map(seal).transpose()?;
@@ -158,63 +160,66 @@ impl<'a> ImportPlan<'a> {
             None => Some(Create {
                 name: call.keyring.encrypt_name(secret, name),
                 metadata: metadata.take(),
-                settings: during.clone(),
+                settings: interim_settings.clone(),
             }),
         };
-        let at = by_name_key(place);
-        let configuring = |metadata, settings| {
-            let configuring = Operation::Configure {
-                at,
+        let secret_ref = by_name_key(name_key);
+        let configure_step = |metadata, settings| {
+            let operation = Operation::Configure {
+                at: secret_ref,
                 metadata,
                 settings,
             };
-            call.step_as(Action::Configure, configuring)
+            call.step_as(Action::Configure, operation)
         };
         let mut steps = Vec::new();
-        if self.present.is_some() && during != in_force {
-            steps.push(configuring(None, Some(during.clone())));
+        if self.present.is_some() && interim_settings != old_settings {
+            steps.push(configure_step(None, Some(interim_settings.clone())));
         }
         if self.versions.is_empty()
             && let Some(create) = create.take()
         {
             steps.push(call.step(Operation::Create {
-                place,
+                place: name_key,
                 secret,
                 create,
             }));
         }
         // Mark versions first, because a new version may destroy an old one.
         for number in self.to_note {
-            steps.extend(self.mark_imported_step(call, place, secret, *number)?);
+            steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
         }
         for (number, _) in self.to_follow {
-            steps.extend(self.mark_imported_step(call, place, secret, *number)?);
+            steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
         }
-        let (mut gone, mut deleted) = (Vec::new(), Vec::new());
+        let (mut destroyed_versions, mut deleted_versions) = (Vec::new(), Vec::new());
         for (number, version) in &self.versions {
-            steps.extend(self.put_steps(call, place, secret, create.take(), *number, version)?);
+            steps.extend(self.put_steps(call, name_key, secret, create.take(), *number, version)?);
             match number {
-                NumberChoice::Exactly(number) if version.value.is_none() => gone.push(*number),
+                NumberChoice::Exactly(number) if version.value.is_none() => destroyed_versions.push(*number),
                 NumberChoice::Exactly(number) if version.state != ImportedState::Enabled => {
-                    deleted.push(*number)
+                    deleted_versions.push(*number)
                 }
                 _ => {}
             }
         }
         let follow = |change: VersionChange| {
             let versions = self.to_follow.iter();
-            let versions = versions.filter(|(_, wanted)| *wanted == change);
+            let versions = versions.filter(|(_, state_change)| *state_change == change);
             let versions: Vec<Version> = versions.map(|(version, _)| *version).collect();
             let (_, verb) = audit_action_and_verb(change);
-            (!versions.is_empty()).then(|| change_step(call, place, versions, change, verb))
+            (!versions.is_empty()).then(|| change_step(call, name_key, versions, change, verb))
         };
         steps.extend(follow(VersionChange::Enable));
         if self.completes {
-            let activating = self.comparison.to_activate.map(|version| {
-                let activating = Operation::Activate { at, version };
-                call.step_as(Action::Activate, activating)
+            let activate_step = self.comparison.to_activate.map(|version| {
+                let operation = Operation::Activate {
+                    at: secret_ref,
+                    version,
+                };
+                call.step_as(Action::Activate, operation)
             });
-            steps.extend(activating);
+            steps.extend(activate_step);
         }
         steps.extend(
             [USER_DELETION, VersionChange::Disable]
@@ -222,15 +227,22 @@ impl<'a> ImportPlan<'a> {
                 .filter_map(follow),
         );
         for (versions, change, verb) in [
-            (deleted, USER_DELETION, "imported as deleted"),
-            (gone, VersionChange::Destroy, "imported without a value"),
+            (deleted_versions, USER_DELETION, "imported as deleted"),
+            (
+                destroyed_versions,
+                VersionChange::Destroy,
+                "imported without a value",
+            ),
         ] {
             if !versions.is_empty() {
-                steps.push(change_step(call, place, versions, change, verb));
+                steps.push(change_step(call, name_key, versions, change, verb));
             }
         }
-        if metadata.is_some() || during != then {
-            steps.push(configuring(metadata, Some(then).filter(|then| during != *then)));
+        if metadata.is_some() || interim_settings != then {
+            steps.push(configure_step(
+                metadata,
+                Some(then).filter(|then| interim_settings != *then),
+            ));
         }
         Ok(steps)
     }
@@ -240,16 +252,16 @@ impl<'a> ImportPlan<'a> {
     fn put_steps(
         &self,
         call: &Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
         secret: SecretId,
         create: Option<Create>,
         number: NumberChoice,
         version: &ImportedVersion,
     ) -> Result<Vec<Step>, OperationError> {
-        let nothing = Plaintext::new(Vec::new());
+        let empty_value = Plaintext::new(Vec::new());
         let (value, digest) = call
             .keyring
-            .encrypt_value(secret, version.value.as_ref().unwrap_or(&nothing));
+            .encrypt_value(secret, version.value.as_ref().unwrap_or(&empty_value));
         let metadata = version
             .value
             .as_ref()
@@ -259,8 +271,8 @@ impl<'a> ImportPlan<'a> {
             NumberChoice::Next => true,
             NumberChoice::Exactly(number) => self.there.active == Some(number),
         };
-        let putting = call.step(Operation::Put(Put {
-            place,
+        let put_step = call.step(Operation::Put(Put {
+            place: name_key,
             secret,
             create,
             number,
@@ -277,19 +289,19 @@ impl<'a> ImportPlan<'a> {
             disclosures: None,
             on_end: Some(version.on_end),
         }));
-        let ending = version.expires_ms.filter(|_| version.value.is_some());
-        let ending = ending.map(|expires_ms| {
-            let which = match number {
+        let expires_ms = version.expires_ms.filter(|_| version.value.is_some());
+        let expiry_step = expires_ms.map(|expires_ms| {
+            let version_ref = match number {
                 NumberChoice::Next => VersionRef::Highest,
                 NumberChoice::Exactly(number) => VersionRef::Number(number),
             };
             call.step(Operation::SetExpiry {
-                at: by_name_key(place),
-                which,
+                at: by_name_key(name_key),
+                which: version_ref,
                 expires_ms,
             })
         });
-        Ok([putting].into_iter().chain(ending).collect())
+        Ok([put_step].into_iter().chain(expiry_step).collect())
     }
 
     /// Builds the step that marks a version as imported, records whether it is readable at the source and, if
@@ -297,30 +309,32 @@ impl<'a> ImportPlan<'a> {
     fn mark_imported_step(
         &self,
         call: &Call<'_>,
-        place: NameKey,
+        name_key: NameKey,
         secret: SecretId,
         number: Version,
     ) -> Result<Option<Step>, OperationError> {
-        let present = self.present.and_then(|present| present.versions.get(&number));
-        let (ImportedVersions::Numbered(there), Some(present)) = (&self.there.versions, present) else {
+        let local_version = self.present.and_then(|local| local.versions.get(&number));
+        let (ImportedVersions::Numbered(source_versions), Some(local_version)) =
+            (&self.there.versions, local_version)
+        else {
             return Ok(None);
         };
-        let mut metadata = present.metadata.clone();
-        let there = &there[&number];
-        metadata.imported.clone_from(&there.written);
-        metadata.hidden_there = there.state != ImportedState::Enabled;
+        let mut metadata = local_version.metadata.clone();
+        let source_version = &source_versions[&number];
+        metadata.imported.clone_from(&source_version.written);
+        metadata.hidden_there = source_version.state != ImportedState::Enabled;
         if !metadata.hidden_there {
-            metadata.description.clone_from(&there.description);
+            metadata.description.clone_from(&source_version.description);
         }
-        let noting = Operation::ConfigureVersion {
-            at: by_name_key(place),
+        let operation = Operation::ConfigureVersion {
+            at: by_name_key(name_key),
             version: number,
             metadata: Some(metadata.seal(&call.keyring, secret)?),
             lifetime_ms: None,
             disclosures_left: None,
             on_end: None,
         };
-        Ok(Some(call.step_as(Action::Configure, noting)))
+        Ok(Some(call.step_as(Action::Configure, operation)))
     }
 
     /// The secret's new metadata, if it changes.
@@ -334,11 +348,11 @@ impl<'a> ImportPlan<'a> {
                 ..SecretMetadata::default()
             }),
             _ if !self.completes || !self.comparison.copies_metadata => None,
-            present => Some(SecretMetadata {
+            local => Some(SecretMetadata {
                 imported: CopiedFields::new(metadata, settings).fingerprint(),
-                changed_ms: present.map_or(0, |_| now_ms),
-                used_by: present.map_or_else(Vec::new, |present| present.metadata.used_by.clone()),
-                others: present.map_or_else(Default::default, |present| present.metadata.others.clone()),
+                changed_ms: local.map_or(0, |_| now_ms),
+                used_by: local.map_or_else(Vec::new, |local| local.metadata.used_by.clone()),
+                others: local.map_or_else(Default::default, |local| local.metadata.others.clone()),
                 ..metadata.clone()
             }),
         }
@@ -346,7 +360,7 @@ impl<'a> ImportPlan<'a> {
 
     fn settings_before(&self) -> SecretSettings {
         self.present
-            .map_or_else(SecretSettings::default, |present| present.settings.clone())
+            .map_or_else(SecretSettings::default, |local| local.settings.clone())
     }
 
     fn settings_after(&self) -> SecretSettings {
@@ -363,9 +377,9 @@ impl<'a> ImportPlan<'a> {
         if self.versions.is_empty() && self.to_follow.is_empty() {
             return base.clone();
         }
-        let used = self.present.map_or(0, |present| present.used.count());
-        let numbers = used + self.versions.len() as u64;
-        let highest = self.present.and_then(|present| present.used.highest());
+        let used_count = self.present.map_or(0, |local| local.used.count());
+        let numbers = used_count + self.versions.len() as u64;
+        let highest = self.present.and_then(|local| local.used.highest());
         // If all versions are newer, the version limit can drop old ones as it did at the source.
         let follow_all = highest.is_some()
             && self.versions.iter().all(|(number, _)| match number {
@@ -373,11 +387,13 @@ impl<'a> ImportPlan<'a> {
                 NumberChoice::Exactly(number) => Some(*number) > highest,
             });
         // If the source's limit is now higher, its older versions must stay here too.
-        let kept_there = self.there.settings.keep_versions;
-        let follows = |keep: u32| {
-            follow_all && kept_there.is_some_and(|there| keep >= there) && self.retains_source_versions(keep)
+        let source_limit = self.there.settings.keep_versions;
+        let matches_source = |keep: u32| {
+            follow_all
+                && source_limit.is_some_and(|limit| keep >= limit)
+                && self.retains_source_versions(keep)
         };
-        let spares_all = |keep: &u32| follows(*keep) || u64::from(*keep) >= numbers;
+        let spares_all = |keep: &u32| matches_source(*keep) || u64::from(*keep) >= numbers;
         SecretSettings {
             keep_versions: base.keep_versions.filter(spares_all),
             default_on_end: base.default_on_end,
@@ -388,45 +404,46 @@ impl<'a> ImportPlan<'a> {
     /// Whether this version limit destroys no version that has a value at the source. A source can have more
     /// versions than its limit, because it drops them only with its next write.
     fn retains_source_versions(&self, keep: u32) -> bool {
-        let ImportedVersions::Numbered(there) = &self.there.versions else {
+        let ImportedVersions::Numbered(source_versions) = &self.there.versions else {
             return true;
         };
-        let mut used = self
+        let mut used_numbers = self
             .present
-            .map_or_else(NumberRanges::default, |present| present.used.clone());
+            .map_or_else(NumberRanges::default, |local| local.used.clone());
         for (number, _) in &self.versions {
             if let NumberChoice::Exactly(number) = number {
-                used.insert(*number);
+                used_numbers.insert(*number);
             }
         }
-        used.nth_highest(keep.saturating_add(1))
+        used_numbers
+            .nth_highest(keep.saturating_add(1))
             .is_none_or(|highest_gone| {
-                let mut gone = there.range(..=highest_gone);
-                gone.all(|(_, version)| version.state == ImportedState::Destroyed)
+                let mut dropped_versions = source_versions.range(..=highest_gone);
+                dropped_versions.all(|(_, version)| version.state == ImportedState::Destroyed)
             })
     }
 }
 
 /// The first items, as many as fit in one command.
-fn first_batch<T>(all: &[T]) -> &[T] {
-    &all[..all.len().min(VERSIONS_MAX)]
+fn first_batch<T>(versions: &[T]) -> &[T] {
+    &versions[..versions.len().min(VERSIONS_MAX)]
 }
 
 /// Builds the step that changes the state of those versions that are retained. The audit detail has `verb`
 /// and their numbers.
 pub(super) fn change_step(
     call: &Call<'_>,
-    place: NameKey,
+    name_key: NameKey,
     versions: Vec<Version>,
     change: VersionChange,
     verb: &str,
 ) -> Step {
     let (action, _) = audit_action_and_verb(change);
     let detail = detail(verb, &versions);
-    let changing = Operation::ChangeKnownVersions {
-        at: by_name_key(place),
+    let operation = Operation::ChangeKnownVersions {
+        at: by_name_key(name_key),
         versions,
         change,
     };
-    call.step_with_detail(action, Some(detail), changing)
+    call.step_with_detail(action, Some(detail), operation)
 }
