@@ -22,7 +22,7 @@ fn warning_for(variables: &[Option<&str>]) -> Option<String> {
     };
     let has_settings = COMPILER_FLAGS
         .split(' ')
-        .all(|needed| flags().any(|flag| flag == needed));
+        .all(|required_flag| flags().any(|flag| flag == required_flag));
     (!has_settings).then(|| {
         format!(
             "this binary was built without the allocator's settings, so it may not release freed memory; \

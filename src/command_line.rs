@@ -35,11 +35,11 @@ impl CommandLine {
         conclave_cli::exec_if_launcher(&arguments);
         match Self::read(&arguments) {
             Ok(line) => line.run(),
-            Err(refused) if wants_json(&arguments) && is_usage_error(&refused) => {
-                report(&CliError::Usage(one_line_message(&refused)), Format::Json)
+            Err(error) if wants_json(&arguments) && is_usage_error(&error) => {
+                report(&CliError::Usage(one_line_message(&error)), Format::Json)
             }
             // clap prints help and version to standard output, and errors to standard error.
-            Err(answered) => answered.exit(),
+            Err(error) => error.exit(),
         }
     }
 
@@ -243,8 +243,8 @@ mod tests {
             let line = arguments(words);
             let error = CommandLine::read(&line).expect_err("it is wrong");
             assert!(wants_json(&line) && is_usage_error(&error));
-            let said = one_line_message(&error);
-            assert!(said.contains(part) && !said.contains("Usage"), "{said}");
+            let message = one_line_message(&error);
+            assert!(message.contains(part) && !message.contains("Usage"), "{message}");
         }
         assert!(!wants_json(&arguments(&["conclave", "get", "--", "--json"])));
         let help = CommandLine::read(&arguments(&["conclave", "--json", "get", "--help"]));

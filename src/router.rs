@@ -45,14 +45,14 @@ pub(crate) fn router_with(app: Arc<AppState>, backends: Backends) -> Router {
         is_by_any_name: conclave_vault_sys::is_health_check,
         respond: conclave_vault_sys::responder(app.clone(), backends),
     };
-    let at_root = GuardedHandler {
+    let root_handler = GuardedHandler {
         entering: MiddlewareSettings {
             by_any_name: true,
             ..middleware_settings(ApiKind::Conclave.as_str(), Some("health"), ApiResponse::text)
         },
         handler: serve_root,
     };
-    let elsewhere = GuardedHandler {
+    let fallback_handler = GuardedHandler {
         entering: middleware_settings(MiddlewareSettings::NO_API, None, ApiResponse::text),
         handler: async || not_found(),
     };
@@ -69,23 +69,23 @@ pub(crate) fn router_with(app: Arc<AppState>, backends: Backends) -> Router {
         .merge(crud::router())
         .merge(tailscale::router())
         .nest_service("/v1", vault)
-        .route("/", any(at_root))
-        .fallback(elsewhere)
+        .route("/", any(root_handler))
+        .fallback(fallback_handler)
         .with_state(app)
 }
 
 fn middleware_settings(
     api: &'static str,
-    counted: Option<&'static str>,
+    metric_action: Option<&'static str>,
     refuse: RejectionRenderer,
 ) -> MiddlewareSettings {
-    let asked = RouteLabels {
+    let labels = RouteLabels {
         api,
-        counted,
+        counted: metric_action,
         action: None,
     };
     MiddlewareSettings {
-        asked,
+        asked: labels,
         refuse,
         by_any_name: false,
     }

@@ -62,12 +62,12 @@ impl Server {
 }
 
 fn runtime(builder: &mut Builder, thread_name: &'static str) -> Result<Runtime, CliError> {
-    let built = builder
+    let build_result = builder
         .thread_name(thread_name)
         .thread_stack_size(STACK_BYTES)
         .enable_all()
         .build();
-    built.map_err(|error| CliError::Other(format!("cannot start the {thread_name} threads: {error}")))
+    build_result.map_err(|error| CliError::Other(format!("cannot start the {thread_name} threads: {error}")))
 }
 
 /// Re-executes this binary with the same arguments. Returns only if that fails.

@@ -190,8 +190,8 @@ fn run_planted_faults(planted: &Planted) -> Result<Verdict, HarnessError> {
     cluster::enter_private_mounts()?;
     let mut lines = Vec::new();
     let mut all_caught = true;
-    let wanted = |name: &str| planted.only.is_empty() || planted.only.iter().any(|only| only == name);
-    for fault in PLANTED_FAULTS.iter().filter(|fault| wanted(fault.name)) {
+    let is_selected = |name: &str| planted.only.is_empty() || planted.only.iter().any(|only| only == name);
+    for fault in PLANTED_FAULTS.iter().filter(|fault| is_selected(fault.name)) {
         eprintln!("planted: {}: {}", fault.name, fault.what);
         let shared = Shared {
             program: planted.shared.clone(),
@@ -244,7 +244,7 @@ fn options(
     seed: u64,
     mixed: bool,
 ) -> Result<RunOptions, HarnessError> {
-    let wanted = |fault: &Fault| {
+    let is_selected = |fault: &Fault| {
         let name = fault.name();
         shared.faults.is_empty()
             || shared
@@ -252,7 +252,7 @@ fn options(
                 .iter()
                 .any(|prefix| name.starts_with(prefix.as_str()))
     };
-    let faults: Vec<Fault> = Fault::all().into_iter().filter(wanted).collect();
+    let faults: Vec<Fault> = Fault::all().into_iter().filter(is_selected).collect();
     if faults.is_empty() {
         return Err(HarnessError(
             "--faults matches no fault; `conclave-jepsen faults` lists their names".to_owned(),

@@ -163,13 +163,13 @@ mod tests {
     /// Applies calls in order and returns their responses.
     fn apply_all(calls: &[Call]) -> Vec<NodeResponse> {
         let mut secret = Secret::default();
-        let mut answers = Vec::new();
+        let mut responses = Vec::new();
         for call in calls {
-            let (answer, next) = secret.apply(call);
-            answers.push(answer);
+            let (response, next) = secret.apply(call);
+            responses.push(response);
             secret = next.unwrap_or(secret);
         }
-        answers
+        responses
     }
 
     fn version(version: u32) -> NodeResponse {

@@ -197,9 +197,9 @@ impl Nemesis {
             };
             let position = damaged.position;
             // A corrupt node may exit, but its log must name the file or the data directory.
-            let said = cluster.log_since(node, damaged.said_bytes);
+            let log = cluster.log_since(node, damaged.said_bytes);
             let data_dir = cluster.data_dir(node).to_string_lossy();
-            let reason = said
+            let reason = log
                 .lines()
                 .rev()
                 .find(|line| line.contains(&damaged.file) || line.contains(&*data_dir));
@@ -209,7 +209,7 @@ impl Nemesis {
                     self.add_note(position, note);
                 }
                 None => {
-                    let last = truncate_line(said.lines().last().unwrap_or_default());
+                    let last = truncate_line(log.lines().last().unwrap_or_default());
                     let file = &damaged.file;
                     self.ended_by_themselves.push(format!(
                         "{ended}, with a flipped byte in {file}, but its log does not name that file: {last}"
@@ -236,9 +236,9 @@ impl Nemesis {
         let leader = known_leader.unwrap_or_else(|| pick(strike.draw, cluster.len()));
         let nodes = targets(&strike.fault, cluster, leader, strike.draw);
         let name = strike.fault.name();
-        let shown: Vec<usize> = nodes.iter().map(|node| node + 1).collect();
+        let node_numbers: Vec<usize> = nodes.iter().map(|node| node + 1).collect();
         let at_s = self.recorder.elapsed().as_secs_f64();
-        eprintln!("{at_s:7.1} s  {name}, nodes {shown:?}");
+        eprintln!("{at_s:7.1} s  {name}, nodes {node_numbers:?}");
         self.done.push(InjectedFault {
             fault: name,
             nodes: nodes.clone(),
@@ -593,12 +593,12 @@ impl Nemesis {
         self.record_unexpected_exits(cluster);
         if cluster.is_running(node) {
             let operator = cluster.operator().with_timeout(VERIFY_TIMEOUT);
-            let found = match operator.verify().await {
+            let outcome = match operator.verify().await {
                 Ok(verification) if verification.agreed => "agreed with the others",
                 Ok(_) => "did not agree with the others",
                 Err(_) => "could not be compared with the others",
             };
-            self.add_note(position, format!("node {} kept running, and {found}", node + 1));
+            self.add_note(position, format!("node {} kept running, and {outcome}", node + 1));
             self.record_unexpected_exits(cluster);
         }
         if cluster.has_set_its_data_aside(node) {

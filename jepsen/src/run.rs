@@ -322,13 +322,13 @@ fn start_clients(
 /// Publishes the current leader: the node that claims leadership in the highest term.
 async fn watch_leader(operator: Client, leader: watch::Sender<Option<usize>>) {
     loop {
-        let mut asked = JoinSet::new();
+        let mut status_requests = JoinSet::new();
         for node in 0..operator.addresses().len() {
             let client = operator.at(node).with_timeout(Duration::from_millis(700));
-            asked.spawn(async move { (node, client.status().await) });
+            status_requests.spawn(async move { (node, client.status().await) });
         }
         let mut newest = None;
-        while let Some(Ok((node, status))) = asked.join_next().await {
+        while let Some(Ok((node, status))) = status_requests.join_next().await {
             let Ok(status) = status else { continue };
             if status.leader_id.is_some() && status.leader_id == status.node_id {
                 newest = newest.max(Some((status.term, node)));

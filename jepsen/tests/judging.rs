@@ -8,7 +8,7 @@ use std::{
 
 #[test]
 fn check_finds_a_single_access_version_that_was_read_twice() {
-    let asked = |id: usize, outcome| Operation {
+    let read_operation = |id: usize, outcome| Operation {
         id,
         process: 0,
         principal: "key:SCW0123456789ABCDEFG".to_owned(),
@@ -24,17 +24,17 @@ fn check_finds_a_single_access_version_that_was_read_twice() {
     let lost = Outcome::Info {
         reason: "timed out".to_owned(),
     };
-    let judged = run_check(vec![asked(0, lost)]);
+    let judged = run_check(vec![read_operation(0, lost)]);
     assert_eq!(judged.status.code(), Some(0), "{judged:?}");
 
-    let answer = NodeResponse::Value { version: 3, value: 7 };
-    let read = Outcome::Ok { answer };
-    let judged = run_check(vec![asked(0, read.clone()), asked(1, read)]);
+    let response = NodeResponse::Value { version: 3, value: 7 };
+    let read = Outcome::Ok { answer: response };
+    let judged = run_check(vec![read_operation(0, read.clone()), read_operation(1, read)]);
     assert_eq!(judged.status.code(), Some(1), "{judged:?}");
-    let said = String::from_utf8_lossy(&judged.stdout);
+    let stdout = String::from_utf8_lossy(&judged.stdout);
     assert!(
-        said.contains("version 3 has 1 uses but was accepted 2 times"),
-        "{said}"
+        stdout.contains("version 3 has 1 uses but was accepted 2 times"),
+        "{stdout}"
     );
 }
 

@@ -19,10 +19,10 @@ type Members = BTreeMap<RaftId, Member>;
 const PENDING_CHANGES_MAX: usize = 64;
 
 /// Audits an action of this node, with the digest of the grants in effect.
-pub(super) fn record(app: &AppState, what: &str) {
+pub(super) fn record(app: &AppState, detail: &str) {
     let caller = Caller::node_itself(&app.cluster_name, &app.node_name);
-    let what = format!("{what}, grants {}", app.grants.status().digest);
-    app.operations.record_own(&caller, &what);
+    let detail = format!("{detail}, grants {}", app.grants.status().digest);
+    app.operations.record_own(&caller, &detail);
 }
 
 /// Audits each unsealing, because from then on the node can decrypt everything.
@@ -47,18 +47,18 @@ pub(super) async fn record_unsealing(app: Arc<AppState>, stop: CancellationToken
 /// Audits membership changes while this node is the leader.
 pub(super) async fn record_membership(app: Arc<AppState>) {
     let (mut status, mut seal) = (app.cluster.status(), app.sealer.status());
-    let (mut known, mut pending) = (Members::new(), Vec::new());
+    let (mut known_members, mut pending) = (Members::new(), Vec::new());
     loop {
         {
             let raft = &status.borrow_and_update().raft;
-            let changes = changes(&known, &raft.members);
+            let changes = changes(&known_members, &raft.members);
             if raft.members_committed && !changes.is_empty() {
                 // The first membership that a node learns is not a change.
-                if raft.role == Role::Leader && !known.is_empty() {
+                if raft.role == Role::Leader && !known_members.is_empty() {
                     pending.extend(changes);
                     pending.truncate(PENDING_CHANGES_MAX);
                 }
-                known.clone_from(&raft.members);
+                known_members.clone_from(&raft.members);
             }
         }
         let has_keys = seal.borrow_and_update().sealed.is_none();
@@ -66,11 +66,11 @@ pub(super) async fn record_membership(app: Arc<AppState>) {
             record(&app, &pending.join(", "));
             pending.clear();
         }
-        let changed = tokio::select! {
+        let change_result = tokio::select! {
             changed = status.changed() => changed,
             changed = seal.changed() => changed,
         };
-        if changed.is_err() {
+        if change_result.is_err() {
             return;
         }
     }
@@ -79,18 +79,21 @@ pub(super) async fn record_membership(app: Arc<AppState>) {
 fn changes(before: &Members, after: &Members) -> Vec<String> {
     let mut changes = Vec::new();
     for (raft_id, member) in after {
-        let was = before.get(raft_id);
-        if was.is_none() {
+        let old_member = before.get(raft_id);
+        if old_member.is_none() {
             changes.push(format!("{} joined as member {raft_id}", member.record.name));
         }
-        match (was.is_some_and(|was| was.voter), member.voter) {
+        match (
+            old_member.is_some_and(|old_member| old_member.voter),
+            member.voter,
+        ) {
             (false, true) => changes.push(format!("member {raft_id} votes")),
             (true, false) => changes.push(format!("member {raft_id} votes no more")),
             _ => {}
         }
     }
-    let gone = before.keys().filter(|raft_id| !after.contains_key(raft_id));
-    changes.extend(gone.map(|raft_id| format!("member {raft_id} is gone")));
+    let removed_ids = before.keys().filter(|raft_id| !after.contains_key(raft_id));
+    changes.extend(removed_ids.map(|raft_id| format!("member {raft_id} is gone")));
     changes
 }
 

@@ -27,13 +27,13 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn serve(
     socket: TcpListener,
     app: Arc<AppState>,
-    entrance: RequestGuard,
+    guard: RequestGuard,
     stop: CancellationToken,
 ) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let entrance = Arc::new(entrance);
+    let guard = Arc::new(guard);
     loop {
-        let accepted = async {
+        let next_connection = async {
             let slot = slots
                 .clone()
                 .acquire_owned()
@@ -41,22 +41,22 @@ pub(super) async fn serve(
                 .expect("the semaphore is never closed");
             (slot, socket.accept().await)
         };
-        let (slot, accepted) = tokio::select! {
+        let (slot, accept_result) = tokio::select! {
             () = stop.cancelled() => return,
-            accepted = accepted => accepted,
+            connection = next_connection => connection,
         };
-        let Ok((stream, _)) = accepted else {
+        let Ok((stream, _)) = accept_result else {
             sleep(Duration::from_millis(50)).await;
             continue;
         };
         let Ok(local) = stream.local_addr() else { continue };
-        let (app, entrance, stop) = (app.clone(), entrance.clone(), stop.clone());
+        let (app, guard, stop) = (app.clone(), guard.clone(), stop.clone());
         tokio::spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {
-                let (app, entrance) = (app.clone(), entrance.clone());
+                let (app, guard) = (app.clone(), guard.clone());
                 // A scrape has no body.
                 let (request, _) = request.into_parts();
-                async move { Ok::<_, Infallible>(handle_request(&request, &app, &entrance, local.ip()).await) }
+                async move { Ok::<_, Infallible>(handle_request(&request, &app, &guard, local.ip()).await) }
             });
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
@@ -74,23 +74,23 @@ pub(super) async fn serve(
 async fn handle_request(
     request: &Parts,
     app: &Arc<AppState>,
-    entrance: &RequestGuard,
+    guard: &RequestGuard,
     local: IpAddr,
 ) -> Response<Full<Bytes>> {
     let text = |status: StatusCode, text: String| {
         let mut response = Response::new(Full::new(Bytes::from(text)));
         *response.status_mut() = status;
-        let plain = header::HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-        response.headers_mut().insert(header::CONTENT_TYPE, plain);
+        let content_type = header::HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
+        response.headers_mut().insert(header::CONTENT_TYPE, content_type);
         response
     };
-    if let Err(refused) = entrance.check(
+    if let Err(rejection) = guard.check(
         &request.uri,
         &request.headers,
         local,
         &app.exposition.certificate_names(),
     ) {
-        return text(refused.status(), format!("{}\n", refused.message()));
+        return text(rejection.status(), format!("{}\n", rejection.message()));
     }
     match (&request.method, request.uri.path()) {
         (&Method::GET, "/metrics") => match app.metrics().await {
@@ -98,10 +98,10 @@ async fn handle_request(
             None => text(StatusCode::INTERNAL_SERVER_ERROR, "internal error\n".to_owned()),
         },
         (_, "/metrics") => {
-            let mut refusal = text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
+            let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".to_owned());
             let get = header::HeaderValue::from_static("GET");
-            refusal.headers_mut().insert(header::ALLOW, get);
-            refusal
+            response.headers_mut().insert(header::ALLOW, get);
+            response
         }
         _ => text(StatusCode::NOT_FOUND, "the metrics are at /metrics\n".to_owned()),
     }

@@ -172,7 +172,7 @@ impl Node {
         backends: Backends,
     ) -> Result<Self, RunError> {
         backends.register();
-        let start = |what: String| move |error: io::Error| RunError::Start(format!("{what}: {error}"));
+        let start = |context: String| move |error: io::Error| RunError::Start(format!("{context}: {error}"));
         create_data_dir(&config).map_err(start(config.data_dir.display().to_string()))?;
         let prometheus = metrics::install().map_err(|error| RunError::Start(error.to_string()))?;
         let certificates = Arc::new(Certificates::default());
@@ -194,18 +194,18 @@ impl Node {
             .map_err(start(format!("metrics.listen {listen}")))?;
 
         // The cluster's tasks and sockets belong to the runtime that starts it.
-        let starting = raft.spawn(Cluster::start(cluster_options(&config, certificates.clone())));
-        let cluster = starting
+        let start_task = raft.spawn(Cluster::start(cluster_options(&config, certificates.clone())));
+        let cluster = start_task
             .await
             .map_err(|error| RunError::Start(error.to_string()))??;
         let bound = Duration::from_millis(config.cluster.staleness_bound_ms);
-        let authorities = config
+        let ca_paths = config
             .tls
             .client_authority
             .iter()
             .chain([&config.tls.node_authority]);
-        let authorities = authorities.cloned().collect();
-        let revocations = Revocations::follow(cluster.clone(), certificates.clone(), authorities, bound)
+        let ca_paths = ca_paths.cloned().collect();
+        let revocations = Revocations::follow(cluster.clone(), certificates.clone(), ca_paths, bound)
             .map_err(start("cannot load the revoked certificates".to_owned()))?;
         let key_files = Arc::new(KeyFiles::new(config.seal.key_file.clone()));
         let external_keys = conclave_seal_providers::configured_slots(&config);
@@ -264,8 +264,8 @@ impl Node {
         let keys_max = config.limits.api_keys;
         let leases = Leases::new(cluster.clone(), sealer.clone(), operations.clone(), keys_max);
         let leases = Arc::new(leases);
-        let keeper: Weak<Leases> = Arc::downgrade(&leases);
-        sealer.register_cache(keeper);
+        let cache: Weak<Leases> = Arc::downgrade(&leases);
+        sealer.register_cache(cache);
         let devices = Arc::new(Devices::new(
             cluster.clone(),
             sealer.clone(),
@@ -301,8 +301,8 @@ impl Node {
         );
         mounts.forget_also(conclave_vault::identity::alias_cleanup_hook(operations.clone()));
         let mounts = Arc::new(mounts);
-        let keeper: Weak<Mounts> = Arc::downgrade(&mounts);
-        sealer.register_cache(keeper);
+        let cache: Weak<Mounts> = Arc::downgrade(&mounts);
+        sealer.register_cache(cache);
         tls.set_cert_roles(mounts.clone());
         let (cluster_name, node_name) = (config.cluster_name.clone(), config.node_name.clone());
         tokio::spawn(sweep(Arc::downgrade(&mounts), cluster_name, node_name));
@@ -362,7 +362,7 @@ impl Node {
             stopping: stop.clone(),
             scaleway,
             limits: config.limits.clone(),
-            crud: CrudSettings::of(&config).map_err(|fault| RunError::Start(fault.to_string()))?,
+            crud: CrudSettings::of(&config).map_err(|error| RunError::Start(error.to_string()))?,
             tailnet: config.tailnet_name().to_owned(),
             node_name: config.node_name.clone(),
             cluster_name: config.cluster_name.clone(),
@@ -386,8 +386,8 @@ impl Node {
             request_guard(&config),
             stop.clone(),
         ));
-        let (measured, stopped) = (app.clone(), stop.clone());
-        listeners.spawn(async move { measured.exposition.run_upkeep(stopped).await });
+        let (upkeep_app, upkeep_stop) = (app.clone(), stop.clone());
+        listeners.spawn(async move { upkeep_app.exposition.run_upkeep(upkeep_stop).await });
         listeners.spawn(audit_events::record_unsealing(app.clone(), stop.clone()));
         listeners.spawn(reloader.clone().follow_grants(stop.clone()));
         listeners.spawn(stale_gauges::run(app.clone(), usage, stop.clone()));
@@ -423,7 +423,7 @@ impl Node {
     async fn run(&self, signals: &mut Signals) -> Result<(), RunError> {
         let mut status = self.app.cluster.status();
         loop {
-            let halted = async {
+            let halt = async {
                 match status.wait_for(|status| status.raft.halted.is_some()).await {
                     Ok(status) => {
                         let reason = status.raft.halted.clone().unwrap_or_default();
@@ -437,7 +437,7 @@ impl Node {
                 }
             };
             tokio::select! {
-                error = halted => return Err(error),
+                error = halt => return Err(error),
                 wanted = signals.next() => match wanted {
                     SignalAction::Reload => self.reloader.reload(),
                     SignalAction::Stop => return Ok(()),
@@ -467,14 +467,14 @@ impl Node {
     /// Writes the pending aggregated audit entries, unless there is no quorum.
     async fn flush_audit(&self, timeout: Duration) {
         let mut status = self.app.cluster.status();
-        let in_vain = async {
+        let quorum_loss = async {
             let is_alone = status.wait_for(|status| status.raft.leader.is_none() || status.quorum_lost);
             drop(is_alone.await);
             sleep(AUDIT_FLUSH_GRACE).await;
         };
         tokio::select! {
             () = self.app.operations.shutdown(Instant::now() + timeout) => {}
-            () = in_vain => tracing::error!(
+            () = quorum_loss => tracing::error!(
                 target: LOG_TARGET,
                 "stopping without a quorum: the last aggregated audit entries (denials and status \
                  requests) are lost"
@@ -487,10 +487,10 @@ impl Node {
 /// cluster.
 async fn watch_development_mark(cluster: Cluster, mark: Arc<AtomicBool>) {
     let mut status = cluster.status();
-    let marked = status
+    let wait_result = status
         .wait_for(|status| status.raft.cluster_id.is_some() && status.dev)
         .await;
-    if marked.is_ok() {
+    if wait_result.is_ok() {
         mark.store(true, Ordering::Release);
         tracing::warn!(target: LOG_TARGET,
             "THIS IS A DEVELOPMENT CLUSTER: any local process that connects without a certificate is \

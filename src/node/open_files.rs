@@ -25,23 +25,23 @@ pub(super) fn ensure_limit(config: &Config) -> Result<(), String> {
 /// Raises the soft limit to the hard limit, and returns the limit in effect. `None` means unlimited.
 fn raise() -> Option<u64> {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
-    let raised = Rlimit {
+    let new_limit = Rlimit {
         current: maximum,
         maximum,
     };
-    match setrlimit(Resource::Nofile, raised) {
+    match setrlimit(Resource::Nofile, new_limit) {
         Ok(()) => maximum,
         Err(_) => current,
     }
 }
 
 fn check(limit: Option<u64>, connections: u64, files_each: u64) -> Result<(), String> {
-    let needed = connections
+    let required_files = connections
         .saturating_mul(files_each)
         .saturating_add(NODE_DESCRIPTORS);
     match limit {
-        Some(limit) if limit < needed => Err(format!(
-            "limits.connections: {connections} connections and the node's own files need {needed} open \
+        Some(limit) if limit < required_files => Err(format!(
+            "limits.connections: {connections} connections and the node's own files need {required_files} open \
              files, but this process is limited to {limit}; raise its hard limit (LimitNOFILE= in \
              systemd, ulimit -Hn) or allow at most {} connections",
             limit.saturating_sub(NODE_DESCRIPTORS) / files_each

@@ -62,9 +62,9 @@ impl Reloader {
         if let Err(error) = &grants {
             tracing::error!(target: LOG_TARGET, error, "the grants were not reloaded");
         }
-        let succeeded = not_reloaded.is_empty() && grants.is_ok();
+        let is_success = not_reloaded.is_empty() && grants.is_ok();
         self.app.not_reloaded.set(not_reloaded);
-        metrics::count_reload(succeeded);
+        metrics::count_reload(is_success);
         if let Ok(config) = config {
             let external_keys = conclave_seal_providers::configured_slots(&config);
             self.seal_source.configure(config.seal.shares, external_keys);
@@ -85,11 +85,11 @@ impl Reloader {
                 () = sleep(GRANTS_POLL_INTERVAL) => {}
             }
             let were_missing = self.app.grants.are_missing();
-            let present = self.config.grants.file.as_deref().and_then(file_state);
-            if present == read && !were_missing {
+            let current_state = self.config.grants.file.as_deref().and_then(file_state);
+            if current_state == read && !were_missing {
                 continue;
             }
-            read = present;
+            read = current_state;
             let before = self.app.grants.status().digest;
             match self.reload_grants(&self.read_config()) {
                 Ok(()) if were_missing || self.app.grants.status().digest != before => {
@@ -164,8 +164,8 @@ impl Reloader {
         ];
         let errors = results
             .into_iter()
-            .filter_map(|(what, result)| Some((what, result.err()?)));
-        not_reloaded.extend(errors.map(|(what, error)| format!("{what} were not reloaded: {error}")));
+            .filter_map(|(label, result)| Some((label, result.err()?)));
+        not_reloaded.extend(errors.map(|(label, error)| format!("{label} were not reloaded: {error}")));
         not_reloaded
     }
 }

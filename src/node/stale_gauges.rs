@@ -18,16 +18,16 @@ const PAUSE_FACTOR: u32 = 50;
 
 /// Updates the gauges once per write interval of usage, or less often if there are many secrets.
 pub(super) async fn run(app: Arc<AppState>, usage: Arc<Usage>, stop: CancellationToken) {
-    let counting = async {
+    let count_loop = async {
         let mut pause = usage.write_interval();
         loop {
             sleep(pause).await;
-            let started = Instant::now();
+            let start_time = Instant::now();
             pause = usage.write_interval();
             match count(&app, &usage).await {
                 Ok(counts) => {
                     counts.publish();
-                    pause = pause.max(started.elapsed() * PAUSE_FACTOR);
+                    pause = pause.max(start_time.elapsed() * PAUSE_FACTOR);
                 }
                 Err(error) => {
                     FindingCounts::withdraw();
@@ -36,7 +36,7 @@ pub(super) async fn run(app: Arc<AppState>, usage: Arc<Usage>, stop: Cancellatio
             }
         }
     };
-    stop.run_until_cancelled(counting).await;
+    stop.run_until_cancelled(count_loop).await;
 }
 
 async fn count(app: &AppState, usage: &Usage) -> Result<FindingCounts, OperationError> {

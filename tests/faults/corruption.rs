@@ -70,11 +70,11 @@ async fn corrupt_files_are_detected_and_named() {
         cluster.spawn(node);
         let ended = cluster.wait_for_exit(node).await;
         assert!(!ended.success(), "{what}: the node exited successfully");
-        let said = log_of(&cluster, node).split_off(before);
+        let log = log_of(&cluster, node).split_off(before);
         let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
         // For a missing file, the error may name the directory instead.
-        let lost = matches!(damage, Corruption::Remove) && said.contains(&*data_dir.to_string_lossy());
-        assert!(said.contains(name) || lost, "{what}: {name} is not named: {said}");
+        let lost = matches!(damage, Corruption::Remove) && log.contains(&*data_dir.to_string_lossy());
+        assert!(log.contains(name) || lost, "{what}: {name} is not named: {log}");
         eprintln!("{what}: rejected, naming {name}");
         fs::remove_dir_all(&data_dir).expect("the corrupt disk is removed");
         copy_directory(&whole, &data_dir);
@@ -96,11 +96,11 @@ async fn corrupt_files_are_detected_and_named() {
     newest.set_len(length - 3).expect("the file is truncated");
     cluster.restart(node).await;
     let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
-    let said = log_of(&cluster, node);
-    let found = said
+    let log = log_of(&cluster, node);
+    let is_logged = log
         .lines()
         .any(|line| line.contains(name) && line.contains("torn tail"));
-    assert!(found, "the truncation of {name} was not logged");
+    assert!(is_logged, "the truncation of {name} was not logged");
 
     // No acknowledged write was lost.
     ledger.assert_nothing_lost(&cluster.client()).await;
@@ -133,11 +133,11 @@ async fn a_corrupt_snapshot_is_never_used() {
         let file = largest_file(&cluster.node(node).data_dir, begins, contains);
         damage.apply(&file);
         cluster.restart(node).await;
-        let said = log_of(&cluster, node);
-        let found = said
+        let log = log_of(&cluster, node);
+        let is_logged = log
             .lines()
             .any(|line| line.contains(said_of_it) && line.contains("snapshots"));
-        assert!(found, "the corruption of {} was not logged", file.display());
+        assert!(is_logged, "the corruption of {} was not logged", file.display());
     }
 
     // Corrupt the snapshot that the leader sends, in a file that it does not share with the database.
@@ -150,11 +150,11 @@ async fn a_corrupt_snapshot_is_never_used() {
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
     cluster.restart(node).await;
     let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
-    let said = log_of(&cluster, leader);
-    let found = said
+    let log = log_of(&cluster, leader);
+    let is_logged = log
         .lines()
         .any(|line| line.contains(name) && line.contains("damaged"));
-    assert!(found, "the corrupt {name} was sent without an error");
+    assert!(is_logged, "the corrupt {name} was sent without an error");
     cluster.assert_digests_agree().await;
 }
 
@@ -169,10 +169,10 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     cluster.kill(node).await;
     let file = corrupt_values_in_table_files(&cluster.node(node).data_dir, Value::Cold).remove(0);
     cluster.restart(node).await;
-    let said = verify(&cluster).expect_err("the changed byte is found");
+    let error = verify(&cluster).expect_err("the changed byte is found");
     let name = file.file_name().and_then(|name| name.to_str()).expect("a name");
-    assert!(said.contains(name), "{name} is not named: {said}");
-    assert!(said.contains(&cluster.node(node).name));
+    assert!(error.contains(name), "{name} is not named: {error}");
+    assert!(error.contains(&cluster.node(node).name));
     assert!(
         !cluster.wait_for_exit(node).await.success(),
         "a corrupt node keeps running"
@@ -191,8 +191,8 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
     cluster.kill(node).await;
     corrupt_stored_value(&cluster.node(node).data_dir);
     cluster.restart(node).await;
-    let said = verify(&cluster).expect_err("the changed row is found");
-    assert!(said.contains(&cluster.node(node).name), "{said}");
+    let error = verify(&cluster).expect_err("the changed row is found");
+    assert!(error.contains(&cluster.node(node).name), "{error}");
     assert!(
         !cluster.wait_for_exit(node).await.success(),
         "a corrupt node keeps running"
@@ -205,18 +205,18 @@ async fn one_changed_byte_in_a_cold_row_is_found_by_verify() {
         !cluster.wait_for_exit(node).await.success(),
         "the node serves data that it knows to be corrupt"
     );
-    let said = log_of(&cluster, node).split_off(before);
-    assert!(said.contains("conclave cluster replace"), "{said}");
+    let log = log_of(&cluster, node).split_off(before);
+    assert!(log.contains("conclave cluster replace"), "{log}");
     // A full rescan does not clear the halt either.
     let rescan = Command::new(*BINARY)
         .args(["server", "--rescan", "--config"])
         .arg(&cluster.node(node).config)
         .output()
         .expect("the command runs");
-    let said = String::from_utf8_lossy(&rescan.stderr);
+    let stderr = String::from_utf8_lossy(&rescan.stderr);
     assert!(
-        !rescan.status.success() && said.contains("do not give the digest"),
-        "{said}"
+        !rescan.status.success() && stderr.contains("do not give the digest"),
+        "{stderr}"
     );
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the corrupt disk is removed");
     cluster.restart(node).await;
@@ -241,10 +241,10 @@ async fn a_node_with_a_corrupt_keyring_halts() {
         !cluster.wait_for_exit(node).await.success(),
         "a corrupt node keeps running"
     );
-    let said = log_of(&cluster, node).split_off(before);
-    assert!(said.contains("the keyring cannot be read"), "{said}");
-    let is_named = |file: &PathBuf| said.contains(&*file.file_name().expect("a name").to_string_lossy());
-    assert!(files.iter().any(is_named), "none of {files:?} is named: {said}");
+    let log = log_of(&cluster, node).split_off(before);
+    assert!(log.contains("the keyring cannot be read"), "{log}");
+    let is_named = |file: &PathBuf| log.contains(&*file.file_name().expect("a name").to_string_lossy());
+    assert!(files.iter().any(is_named), "none of {files:?} is named: {log}");
 
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the corrupt disk is removed");
     cluster.restart(node).await;
@@ -313,7 +313,7 @@ async fn start_with_snapshots() -> TestCluster {
 /// The largest file whose path in the data directory starts with `begins` and whose name contains `contains`.
 fn largest_file(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
     let files = files_below(data_dir).expect("the data directory");
-    let found = files.into_iter().filter(|file| {
+    let candidates = files.into_iter().filter(|file| {
         let within = file
             .strip_prefix(data_dir)
             .expect("the file is in the directory")
@@ -322,7 +322,7 @@ fn largest_file(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
         within.starts_with(begins) && name.contains(contains)
     });
     let size = |file: &PathBuf| fs::metadata(file).expect("the file exists").len();
-    found
+    candidates
         .max_by_key(size)
         .unwrap_or_else(|| panic!("{}: no {begins}…{contains}", data_dir.display()))
 }
@@ -341,8 +341,8 @@ fn verify(cluster: &TestCluster) -> Result<(), String> {
     if output.status.success() {
         return Ok(());
     }
-    let said = [output.stdout, output.stderr].concat();
-    Err(String::from_utf8_lossy(&said).into_owned())
+    let output_bytes = [output.stdout, output.stderr].concat();
+    Err(String::from_utf8_lossy(&output_bytes).into_owned())
 }
 
 /// The kind of stored value to corrupt.
@@ -375,7 +375,7 @@ fn corrupt_values_in_table_files(data_dir: &Path, value: Value) -> Vec<PathBuf> 
         .map(|file| (fs::read(&file).expect("a table"), file))
         .collect();
     let is_large = |row: &[u8]| row.len() > 60 << 10;
-    let wanted: Vec<_> = match value {
+    let target_rows: Vec<_> = match value {
         Value::Cold => rows
             .windows(3)
             .filter(|rows| rows.iter().all(|row| is_large(row)))
@@ -384,7 +384,7 @@ fn corrupt_values_in_table_files(data_dir: &Path, value: Value) -> Vec<PathBuf> 
         Value::Keyring => rows.iter().filter(|row| !is_large(row)).collect(),
     };
     let mut changed = Vec::new();
-    for row in wanted {
+    for row in target_rows {
         let middle = &row[row.len() / 2..][..64];
         for (table, file) in &tables {
             let Some(at) = table.windows(middle.len()).position(|bytes| bytes == middle) else {

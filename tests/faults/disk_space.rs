@@ -110,8 +110,8 @@ async fn low_disk_space_is_handled_and_recovered_from() {
     let reason = refused.text().await.expect("a reason");
     assert!(reason.contains("no space"), "{reason}");
     // Revocation must work, because an attacker may have filled the disks.
-    let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &"5f".repeat(32)]);
-    assert!(said.contains("is revoked"), "{said}");
+    let stdout = cluster.succeed(&["pki", "revoke", "--fingerprint", &"5f".repeat(32)]);
+    assert!(stdout.contains("is revoked"), "{stdout}");
     client.delete("app/key").await.expect("a deletion succeeds");
     (0..3).for_each(|node| figures.set(node, AMPLE_FREE_BYTES));
     eventually("the cluster accepts writes again", TIMEOUT, async || {

@@ -58,20 +58,21 @@ async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: 
         let (tailnet, key) = (tailnet.clone(), secret(&key).to_owned());
         joiners.spawn(async move {
             let machine = TestDevice::new(&format!("joiner-{number}"));
-            let answer = join_at_any_node(&tailnet, &key, &machine).await;
-            (machine, answer)
+            let response = join_at_any_node(&tailnet, &key, &machine).await;
+            (machine, response)
         });
     }
     // Kill the leader after the first response, while the other requests are in flight.
-    let mut answered = vec![joiners.join_next().await.expect("a joiner").expect("it finishes")];
+    let mut attempts = vec![joiners.join_next().await.expect("a joiner").expect("it finishes")];
     cluster.kill(leader).await;
     while let Some(joiner) = joiners.join_next().await {
-        answered.push(joiner.expect("it finishes"));
+        attempts.push(joiner.expect("it finishes"));
     }
-    let (let_in, others): (Vec<_>, Vec<_>) =
-        answered.into_iter().partition(|(_, answer)| answer.status == 200);
-    for (_, answer) in &others {
-        assert_eq!(answer.status, 409, "{}", answer.text());
+    let (let_in, others): (Vec<_>, Vec<_>) = attempts
+        .into_iter()
+        .partition(|(_, response)| response.status == 200);
+    for (_, response) in &others {
+        assert_eq!(response.status, 409, "{}", response.text());
     }
     let [(machine, joined)] = &let_in[..] else {
         panic!("{} were admitted", let_in.len());
@@ -83,8 +84,8 @@ async fn a_single_use_key_admits_one_device(cluster: &mut TestCluster, tailnet: 
         let devices = tailnet.at(node).devices().await;
         assert_eq!(devices.len(), 1, "{devices:?}");
     }
-    let shown = tailnet.get(&path_of(&key)).await.expect(200).json();
-    assert_eq!(shown["invalid"], true, "{shown}");
+    let key_view = tailnet.get(&path_of(&key)).await.expect(200).json();
+    assert_eq!(key_view["invalid"], true, "{key_view}");
 }
 
 /// The node that admitted a device is killed before the device receives the response.
@@ -105,7 +106,7 @@ async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, ta
     })
     .await;
     cluster.kill(edge).await;
-    let heard = asking.await.expect("it finishes");
+    let first_response = asking.await.expect("it finishes");
     let joined = join_at_any_node(&tailnet.at(other), secret(&key), &machine)
         .await
         .expect(200);
@@ -114,14 +115,14 @@ async fn a_lost_join_response_can_be_fetched_again(cluster: &mut TestCluster, ta
         .expect(200);
     assert_eq!(certificate(&joined), certificate(&again));
     // The response may have arrived just before the kill.
-    assert!(heard.is_none_or(|heard| certificate(&heard) == certificate(&joined)));
+    assert!(first_response.is_none_or(|response| certificate(&response) == certificate(&joined)));
     cluster.restart(edge).await;
 }
 
 /// A partitioned node deletes nothing. It rejects a device that another node deleted, except for polls within
 /// the staleness bound.
 async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailnet: &Tailnet) {
-    let (kept, key) = (
+    let (spare_key, key) = (
         tailnet.auth_key(json!({})).await,
         tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await,
     );
@@ -136,17 +137,17 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
 
     cluster.network().partition(&[cut]);
     let deleting = async {
-        let answer = tailnet.at(cut).delete(&path_of(&kept)).await;
-        assert_error(&answer, 503, "");
+        let response = tailnet.at(cut).delete(&path_of(&spare_key)).await;
+        assert_error(&response, 503, "");
     };
     let served = async {
         let device = format!("device/{}", device(&joined));
         tailnet.at(there).delete(&device).await.expect(200);
         let deleted = Instant::now();
-        let asked = device_at(cluster, &identity, cut);
+        let client = device_at(cluster, &identity, cut);
         let mut polls = 0;
         while deleted.elapsed() < STALENESS_BOUND * 2 {
-            if poll_is_not_modified(&asked.with_timeout(Duration::from_millis(500))).await {
+            if poll_is_not_modified(&client.with_timeout(Duration::from_millis(500))).await {
                 polls += 1;
                 let after = deleted.elapsed();
                 assert!(
@@ -156,7 +157,7 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
             }
         }
         eprintln!("polls of a deleted device that the partitioned node answered: {polls}");
-        assert!(asked.get(NAME, None).await.is_err());
+        assert!(client.get(NAME, None).await.is_err());
         for node in [there, 3 - cut - there] {
             assert!(device_at(cluster, &identity, node).get(NAME, None).await.is_err());
         }
@@ -167,9 +168,9 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
         "the node has rejoined and rejects the device",
         TIMEOUT,
         async || {
-            let shown = tailnet.at(cut).get(&path_of(&kept)).await;
+            let response = tailnet.at(cut).get(&path_of(&spare_key)).await;
             match (
-                shown.status,
+                response.status,
                 device_at(cluster, &identity, cut).get(NAME, None).await,
             ) {
                 (200, Err(_)) => Ok(()),
@@ -179,8 +180,12 @@ async fn a_partitioned_node_rejects_deleted_devices(cluster: &TestCluster, tailn
     )
     .await;
     // The unconfirmed deletion may or may not have happened, but all nodes must agree.
-    let shown = join_all((0..3).map(async |node| tailnet.at(node).get(&path_of(&kept)).await.json())).await;
-    assert!(shown.windows(2).all(|pair| pair[0] == pair[1]), "{shown:?}");
+    let key_views =
+        join_all((0..3).map(async |node| tailnet.at(node).get(&path_of(&spare_key)).await.json())).await;
+    assert!(
+        key_views.windows(2).all(|pair| pair[0] == pair[1]),
+        "{key_views:?}"
+    );
 }
 
 /// Keys and devices survive a restart, a snapshot install, a key rotation, and a clock that is an hour off.
@@ -296,16 +301,16 @@ async fn a_device_cannot_impersonate_a_stopped_node(
     tailnet: &Tailnet,
     down: usize,
 ) {
-    let asked = (down + 1) % cluster.len();
-    cluster.stop(asked).await;
-    cluster.restart(asked).await;
+    let target_node = (down + 1) % cluster.len();
+    cluster.stop(target_node).await;
+    cluster.restart(target_node).await;
     let key = fs::read_to_string(cluster.node(down).config.with_file_name("node.key"));
     let key = KeyPair::from_pem(&key.expect("a node's key")).expect("a key pair");
     let request = CertificateParams::default().serialize_request(&key);
     let request = request.expect("a request").pem().expect("by PEM");
-    let auth = tailnet.at(asked).auth_key(json!({})).await;
+    let auth = tailnet.at(target_node).auth_key(json!({})).await;
     let body = json!({ "key": secret(&auth), "csr": request, "name": "posing" });
-    let refused = tailnet.at(asked).send_join(body).await.expect(400);
+    let refused = tailnet.at(target_node).send_join(body).await.expect(400);
     assert!(refused.text().contains("node's public key"), "{}", refused.text());
 }
 
@@ -337,13 +342,13 @@ async fn a_sealed_node_reports_that_it_is_sealed(cluster: &mut TestCluster, tail
     )
     .await;
     let at = tailnet.at(sealed);
-    for answer in [
+    for response in [
         at.get("tailnet/-/keys").await,
         at.get("tailnet/-/devices").await,
         at.post("tailnet/-/keys", json!({ "capabilities": { "devices": {} } }))
             .await,
     ] {
-        assert_error(&answer, 503, "sealed");
+        assert_error(&response, 503, "sealed");
     }
     let joining = at.join(secret(&key), &machine).await.expect(503);
     assert!(joining.text().contains("sealed"), "{}", joining.text());
@@ -365,7 +370,7 @@ async fn join_at_any_node(tailnet: &Tailnet, key: &str, machine: &TestDevice) ->
     loop {
         let body = json!({ "key": key, "csr": machine.request(), "name": machine.name });
         match tailnet.try_to_join(body).await {
-            Some(answer) if ![429, 503].contains(&answer.status) => return answer,
+            Some(response) if ![429, 503].contains(&response.status) => return response,
             other => assert!(Instant::now() < deadline, "{other:?}"),
         }
     }

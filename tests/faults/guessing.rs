@@ -113,14 +113,14 @@ impl Guesser {
                 false => http.post(&url),
             };
             let request = (self.guess)(request, &format!("k{number:010}-{number:040}"));
-            let answer = request.send().await.expect("a response");
-            match answer.status() {
+            let response = request.send().await.expect("a response");
+            match response.status() {
                 StatusCode::UNAUTHORIZED => refused += 1,
                 StatusCode::TOO_MANY_REQUESTS => {
-                    assert!(answer.headers().contains_key("retry-after"), "{}", self.route);
+                    assert!(response.headers().contains_key("retry-after"), "{}", self.route);
                     slowed_down += 1;
                 }
-                status => panic!("{}: {status}: {:?}", self.route, answer.text().await),
+                status => panic!("{}: {status}: {:?}", self.route, response.text().await),
             }
         }
         (refused, slowed_down)

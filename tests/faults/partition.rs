@@ -51,8 +51,8 @@ async fn partition_the_leader(nodes: usize, followers: usize) {
         client.activate(NAME, 2).await.expect("activated");
         (next, next_term)
     };
-    let (answered, (next, next_term)) = tokio::join!(watched, outside);
-    eprintln!("polls answered by partitioned nodes: {answered:?}");
+    let (poll_counts, (next, next_term)) = tokio::join!(watched, outside);
+    eprintln!("polls answered by partitioned nodes: {poll_counts:?}");
 
     // The new leader stays when the partition heals.
     cluster.network().heal();
@@ -96,7 +96,7 @@ async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
     let write = patient.put("app/cut-off", b"never acknowledged");
     let polls = async {
         let impatient = client.with_timeout(Duration::from_millis(500));
-        let mut answered = 0;
+        let mut poll_count = 0;
         while cut.elapsed() < STALENESS_BOUND * 2 {
             if poll_is_not_modified(&impatient).await {
                 let after = cut.elapsed();
@@ -104,19 +104,19 @@ async fn probe_partitioned_node(client: Client, cut: Instant) -> usize {
                     after <= STALENESS_BOUND + DELIVERY_MARGIN,
                     "a poll was answered after {after:?}"
                 );
-                answered += 1;
+                poll_count += 1;
             } else {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }
-        answered
+        poll_count
     };
-    let (disclosure, write, answered) = tokio::join!(disclosure, write, polls);
+    let (disclosure, write, poll_count) = tokio::join!(disclosure, write, polls);
     let health = client.health().await.expect("its health");
     assert_eq!(health.state, HealthState::NoQuorum);
     assert!(disclosure.is_err(), "the partitioned node returned a value");
     assert!(write.is_err(), "it acknowledged a write: {write:?}");
-    answered
+    poll_count
 }
 
 /// Whether a poll returns "not modified".

@@ -39,17 +39,17 @@ async fn third_party_code_verifies_a_mirror_and_detects_tampering() {
     for puts in [0, 300] {
         auditor.put(puts).await;
         let size = auditor.update();
-        let said = read().await;
+        let output = read().await;
         let expected = format!("{size} records, and {leaf} is one of them\n");
-        assert_eq!(String::from_utf8_lossy(&said.stdout), expected, "{said:?}");
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
     }
     let tile = auditor.mirror.join("tile/0/000");
     let mut hashes = fs::read(&tile).expect("a full tile");
     hashes[8_000] ^= 1;
     fs::write(&tile, hashes).expect("it is written");
-    let said = read().await;
-    assert!(!said.status.success(), "{said:?}");
-    let reason = String::from_utf8_lossy(&said.stderr).into_owned();
+    let output = read().await;
+    assert!(!output.status.success(), "{output:?}");
+    let reason = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(reason.contains("inconsistent tile"), "{reason}");
 }
 
@@ -79,11 +79,11 @@ async fn a_mirror_detects_a_conflicting_history() {
     let refused = auditor
         .cluster
         .run(&["audit", "mirror", mirror, "--key", &auditor.key]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert_eq!(refused.status.code(), Some(5), "{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert_eq!(refused.status.code(), Some(5), "{stderr}");
     assert!(
-        said.contains(&other) && said.matches("gone_until_ms").count() == 2,
-        "{said}"
+        stderr.contains(&other) && stderr.matches("gone_until_ms").count() == 2,
+        "{stderr}"
     );
     assert_eq!(fs::read_to_string(&checkpoint).expect("a checkpoint"), other);
     // Verification against that mirror fails too.
@@ -184,10 +184,10 @@ impl Auditor {
     /// Updates the mirror and returns the number of entries in the log.
     fn update(&self) -> u64 {
         let mirror = self.mirror.to_str().expect("a path in UTF-8");
-        let said = self
+        let stdout = self
             .cluster
             .succeed(&["--json", "audit", "mirror", mirror, "--key", &self.key]);
-        let said: Value = serde_json::from_str(&said).expect("JSON");
-        said["size"].as_u64().expect("a size")
+        let summary: Value = serde_json::from_str(&stdout).expect("JSON");
+        summary["size"].as_u64().expect("a size")
     }
 }

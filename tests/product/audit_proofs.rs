@@ -138,10 +138,10 @@ async fn a_bundle_about_one_secret_has_all_of_it_and_nothing_else() {
     let text = fs::read_to_string(&team.path).expect("the bundle");
     assert_eq!(text.matches("conclave_audit_bundle").count(), 11);
     let verify = ["audit", "verify", &team.name(), "--key", &auditor.keys];
-    let said = auditor.cluster.succeed(&verify);
+    let stdout = auditor.cluster.succeed(&verify);
     assert!(
-        said.contains("all records about secret/other/7: 3, each as it was recorded"),
-        "{said}"
+        stdout.contains("all records about secret/other/7: 3, each as it was recorded"),
+        "{stdout}"
     );
     assert!(!has_python() || auditor.verify_in_python(&team).0);
     let last = text.lines().count() - 2;
@@ -288,10 +288,10 @@ async fn a_node_does_not_sign_a_conflicting_history() {
         .cluster
         .run(&["audit", "verify", &bundle.name(), "--key", &auditor.keys]);
     assert_eq!(refused.status.code(), Some(5), "{refused:?}");
-    let said = String::from_utf8_lossy(&refused.stderr);
+    let stderr = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        said.contains("0 of the 1 signers whose keys were given signed it"),
-        "{said}"
+        stderr.contains("0 of the 1 signers whose keys were given signed it"),
+        "{stderr}"
     );
     let url = format!(
         "http://127.0.0.1:{}/metrics",
@@ -348,8 +348,8 @@ mod clients {
         let exported = [&[][..], &["--secret", "prod/db"]].map(|options| auditor.export("bundle", options));
         for bundle in exported.into_iter().chain([archived]) {
             bundle.write();
-            let (is_whole, said) = verify(&bundle);
-            assert!(is_whole, "{said}");
+            let (is_whole, report) = verify(&bundle);
+            assert!(is_whole, "{report}");
             for record in [2, bundle.lines.len() - 2] {
                 let mut less = bundle.clone();
                 less.lines.remove(record);
@@ -491,10 +491,10 @@ mod heavy {
         assert!(auditor.verify_archive(&folder) > records);
         let old_copy = ["audit", "archive", old_copy.to_str().expect("a path in UTF-8")];
         let refused = auditor.cluster.run(&old_copy);
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(
-            !refused.status.success() && said.contains("are archived elsewhere"),
-            "{said}"
+            !refused.status.success() && stderr.contains("are archived elsewhere"),
+            "{stderr}"
         );
 
         // Verification reports the range of a missing bundle.
@@ -542,10 +542,10 @@ async fn the_content_of_an_archive_directory_is_not_trusted() {
         forged.lines.truncate(lines);
         forged.write();
         let refused = auditor.cluster.run(&archive);
-        let said = String::from_utf8_lossy(&refused.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
         assert!(
-            !refused.status.success() && said.contains("cannot append to the archive"),
-            "{said}"
+            !refused.status.success() && stderr.contains("cannot append to the archive"),
+            "{stderr}"
         );
     }
     fs::remove_file(&forged.path).expect("it is removed");
@@ -651,11 +651,11 @@ async fn nodes_archive_automatically_and_fail_over() {
                 let plain = record["opening"]["plain"].as_str();
                 record["action"] == "put" && plain.is_some_and(|plain| plain.contains("prod/db"))
             };
-            let found = records.iter().filter(is_ours).count();
-            if found == puts {
+            let count = records.iter().filter(is_ours).count();
+            if count == puts {
                 Ok(())
             } else {
-                Err(format!("{found} puts in {} entries", records.len()))
+                Err(format!("{count} puts in {} entries", records.len()))
             }
         })
         .await;
@@ -746,15 +746,16 @@ impl Auditor {
     /// Waits for a checkpoint signed by all nodes except `away`.
     async fn wait_for_checkpoint_without(&self, away: &[&str]) {
         eventually("the nodes sign", TIMEOUT, async || {
-            let made = self.cluster.run(&["--json", "audit", "checkpoint"]);
-            let made: Value = serde_json::from_slice(&made.stdout).map_err(|_| format!("{made:?}"))?;
-            let note = made["checkpoint"].as_str().expect("a note");
+            let output = self.cluster.run(&["--json", "audit", "checkpoint"]);
+            let checkpoint: Value =
+                serde_json::from_slice(&output.stdout).map_err(|_| format!("{output:?}"))?;
+            let note = checkpoint["checkpoint"].as_str().expect("a note");
             let signatures = note.lines().filter(|line| line.starts_with("— ")).count();
-            if made["unsigned_by"] == json!(away) {
+            if checkpoint["unsigned_by"] == json!(away) {
                 assert_eq!(signatures, 1 + self.cluster.len() - away.len(), "{note}");
                 Ok(())
             } else {
-                Err(made.to_string())
+                Err(checkpoint.to_string())
             }
         })
         .await;
@@ -791,10 +792,10 @@ impl Auditor {
         let python = python.arg(program).arg(&bundle.path).arg(&self.keys);
         let output = python.args(options).output();
         let output = output.expect("python3 runs");
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         (
             output.status.success(),
-            said + &String::from_utf8_lossy(&output.stderr),
+            stdout + &String::from_utf8_lossy(&output.stderr),
         )
     }
 
@@ -847,7 +848,7 @@ fn files(folder: &Path, ending: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(folder).into_iter().flatten();
     let paths = entries.map(|entry| entry.expect("the directory can be read").path());
     let mut paths: Vec<PathBuf> = paths
-        .filter(|path| path.extension().is_some_and(|found| found == ending))
+        .filter(|path| path.extension().is_some_and(|extension| extension == ending))
         .collect();
     paths.sort();
     paths

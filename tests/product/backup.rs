@@ -38,16 +38,16 @@ mod heavy {
             let follow = ["--json", "audit", "follow", "--state", &place, "--until", until];
             follow.map(str::to_owned)
         };
-        let taken = json(run(&cluster, &["--json", "backup", &backup]).await);
+        let backup_summary = json(run(&cluster, &["--json", "backup", &backup]).await);
         load.wait_for_more(10).await;
         let mut ledger = load.stop().await;
         assert_eq!(ledger.failed, Vec::<String>::new(), "writes continued");
         // A stream consumer receives entries that the restore will discard.
         fs::write(&place, "1\n").expect("a file");
-        let told = text(assert_success(
+        let events = text(assert_success(
             run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
         ));
-        let lost = told
+        let lost = events
             .lines()
             .last()
             .expect("the stream sent many entries")
@@ -58,7 +58,7 @@ mod heavy {
         let verified = json(run(&cluster, &["--json", "backup", "verify", &backup, "--key", key]).await);
         assert_eq!(
             (&verified["digest"], &verified["signed"]),
-            (&taken["digest"], &true.into())
+            (&backup_summary["digest"], &true.into())
         );
         let other =
             "conclave/00000000000000000000000000000000+00000000+AQAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
@@ -111,9 +111,9 @@ mod heavy {
         let restored = json(run(&cluster, &restore).await);
         assert_eq!(
             (&restored["digest"], &restored["entry"]),
-            (&taken["digest"], &taken["entry"])
+            (&backup_summary["digest"], &backup_summary["entry"])
         );
-        assert_ne!(restored["cluster_id"], taken["cluster_id"]);
+        assert_ne!(restored["cluster_id"], backup_summary["cluster_id"]);
 
         // The same seal key unseals the restored node, and the audit log continues.
         cluster.restart(0).await;
@@ -122,12 +122,12 @@ mod heavy {
             &cluster,
             &format!(
                 "restore of cluster {}",
-                taken["cluster_id"].as_str().expect("an id")
+                backup_summary["cluster_id"].as_str().expect("an id")
             ),
         )
         .await;
         // The consumer then receives every entry after the backup, with the restored log's numbers.
-        let told = text(assert_success(
+        let events = text(assert_success(
             run(&cluster, &follow("0s").each_ref().map(String::as_str)).await,
         ));
         let number = |event: &str| {
@@ -137,8 +137,8 @@ mod heavy {
                 .and_then(|id| id.parse::<u64>().ok())
                 .expect("a number")
         };
-        assert!(told.contains("restore of cluster"), "{told}");
-        let first = told.lines().next().expect("an event");
+        assert!(events.contains("restore of cluster"), "{events}");
+        let first = events.lines().next().expect("an event");
         assert!(number(first) > number(&lost) + 1_000_000, "{lost}\n{first}");
         let leaf =
             |event: &str| serde_json::from_str::<Value>(event).expect("an event")["data"]["leaf"].as_u64();
@@ -292,9 +292,9 @@ fn assert_success(output: Output) -> Output {
 
 #[track_caller]
 fn assert_failure(output: Output, code: i32, reason: &str) {
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{said}");
-    assert!(said.contains(reason), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    assert!(stderr.contains(reason), "{stderr}");
 }
 
 fn text(output: Output) -> String {

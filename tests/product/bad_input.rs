@@ -187,8 +187,8 @@ async fn check_bodies(setec: &Setec) {
         b"{\"Name\":\"example\",\"x\":\"\xc3\"}",
         b"\xff",
     ] {
-        let answer = setec.call("get", body.to_vec()).await;
-        assert_rejected(&answer, 400, "UTF-8", "invalid UTF-8");
+        let response = setec.call("get", body.to_vec()).await;
+        assert_rejected(&response, 400, "UTF-8", "invalid UTF-8");
     }
     // Deep nesting, which would overflow a recursive parser's stack.
     let (open, close) = ("[".repeat(200_000), "]".repeat(200_000));
@@ -217,10 +217,10 @@ async fn check_names(setec: &Setec) {
             "delete-version",
             "delete",
         ] {
-            let answer = setec
+            let response = setec
                 .json(method, json!({"Name": name, "Version": 1, "Value": "aGk="}))
                 .await;
-            assert_rejected(&answer, 400, named, method);
+            assert_rejected(&response, 400, named, method);
         }
     }
 }
@@ -229,8 +229,8 @@ async fn check_sizes(cluster: &TestCluster, setec: &Setec) {
     let too_large = STANDARD.encode(vec![0; (1 << 20) + 1]);
     for method in ["put", "create-version"] {
         let body = json!({"Name": "example", "Version": 9, "Value": too_large});
-        let answer = setec.json(method, body).await;
-        assert_rejected(&answer, 400, "1048577 bytes; at most 1048576", method);
+        let response = setec.json(method, body).await;
+        assert_rejected(&response, 400, "1048577 bytes; at most 1048576", method);
     }
     // An oversized body is rejected by its Content-Length, or as soon as the received bytes exceed the limit.
     let limit = 2 << 20;
@@ -294,9 +294,9 @@ async fn invalid_native_requests(setec: &Setec) {
         let request = setec
             .bare_request(reqwest::Method::POST, &format!("/conclave/v1/{path}"))
             .body(body);
-        let answer = send(request).await;
-        assert_eq!(answer.status, 400, "{path} {body}: {}", answer.text());
-        let error = answer.json()["error"].clone();
+        let response = send(request).await;
+        assert_eq!(response.status, 400, "{path} {body}: {}", response.text());
+        let error = response.json()["error"].clone();
         assert_eq!(error["code"], "invalid_request");
         let message = error["message"].as_str().expect("a message");
         assert!(
@@ -309,9 +309,9 @@ async fn invalid_native_requests(setec: &Setec) {
         (reqwest::Method::GET, "/conclave/v1/audit/list"),
         (reqwest::Method::DELETE, "/conclave/v1/health"),
     ] {
-        let answer = send(setec.bare_request(method, path)).await;
+        let response = send(setec.bare_request(method, path)).await;
         assert_eq!(
-            (answer.status, &answer.json()["error"]["code"]),
+            (response.status, &response.json()["error"]["code"]),
             (405, &json!("method_not_allowed"))
         );
     }
@@ -355,11 +355,11 @@ async fn slow_and_half_sent_requests(cluster: &TestCluster) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    let answer = tokio::select! {
-        answer = read_response(&mut from) => answer,
+    let response = tokio::select! {
+        response = read_response(&mut from) => response,
         () = dripping => unreachable!("it never ends"),
     };
-    assert_eq!(answer.expect("a response").0, 408);
+    assert_eq!(response.expect("a response").0, 408);
 
     // The node closes connections whose headers stall or trickle, and idle ones.
     for start in [
@@ -544,10 +544,10 @@ async fn check_certificates(cluster: &TestCluster) {
     }
     // A valid certificate still works.
     let good = write(clients.issue_client(&app, Validity::days(1)).expect("issued"));
-    let answer = Setec::new(cluster, Some(&good))
+    let response = Setec::new(cluster, Some(&good))
         .json("get", json!({"Name": "example"}))
         .await;
-    assert_eq!(answer.status, 200);
+    assert_eq!(response.status, 200);
     assert!(logged() > 0, "the log has the message too");
     let minutes = usize::try_from(began.elapsed().as_secs() / 60).expect("few");
     assert!(
@@ -619,10 +619,10 @@ async fn check_hosts_and_origins(cluster: &TestCluster) {
                 );
                 let mut stream = connect(cluster, identity).await.expect("TLS");
                 stream.write_all(request.as_bytes()).await.expect("sent");
-                let (found, _, text) = read_response(&mut stream).await.expect("a response");
+                let (actual_status, _, text) = read_response(&mut stream).await.expect("a response");
                 let is_told = status == 421 && ["GET /conclave/v1/health", "GET /"].contains(&start);
                 let (status, named) = if is_told { (200, "leader") } else { (status, named) };
-                assert_eq!(found, status, "{start} with {headers:?}: {text}");
+                assert_eq!(actual_status, status, "{start} with {headers:?}: {text}");
                 assert!(text.contains(named), "{start} with {headers:?}: {text}");
             }
         }
@@ -632,8 +632,8 @@ async fn check_hosts_and_origins(cluster: &TestCluster) {
             .expect("a connection");
         let request = format!("GET /metrics HTTP/1.1\r\n{headers}\r\n");
         metrics.write_all(request.as_bytes()).await.expect("sent");
-        let (found, _, text) = read_response(&mut metrics).await.expect("a response");
-        assert_eq!(found, status, "metrics with {headers:?}: {text}");
+        let (actual_status, _, text) = read_response(&mut metrics).await.expect("a response");
+        assert_eq!(actual_status, status, "metrics with {headers:?}: {text}");
     }
     // Same-origin requests and the node's own host names are accepted.
     for headers in [
@@ -741,8 +741,8 @@ mod stress {
                 "{calls} {denied:?} {unknown:?}"
             );
             // A request that is held up beyond the node's request timeout fails.
-            let answer = app.json("get", json!({"Name": "app/key"})).await.expect(200);
-            assert_eq!(answer.value(), (b"value".to_vec(), 1));
+            let response = app.json("get", json!({"Name": "app/key"})).await.expect(200);
+            assert_eq!(response.value(), (b"value".to_vec(), 1));
             calls += 1;
             tokio::time::sleep(REQUEST_INTERVAL).await;
         }
@@ -775,12 +775,12 @@ mod stress {
                     &mut without_right
                 }) += u64::from(record.attempts);
             }
-            let shown = format!("{without_right} of {denied}, {over_the_rate} of {limited}");
-            assert!(without_right <= denied && over_the_rate <= limited, "{shown}");
+            let summary = format!("{without_right} of {denied}, {over_the_rate} of {limited}");
+            assert!(without_right <= denied && over_the_rate <= limited, "{summary}");
             if without_right == denied && over_the_rate == limited {
                 Ok(page.records)
             } else {
-                Err(shown)
+                Err(summary)
             }
         })
         .await;
@@ -828,11 +828,14 @@ mod stress {
 
 /// Asserts a short plain-text error that names the problem and does not echo the request.
 #[track_caller]
-fn assert_rejected(answer: &TestResponse, status: u16, named: &str, what: &str) {
-    let text = answer.text();
-    assert_eq!(answer.status, status, "{what}: {text}");
+fn assert_rejected(response: &TestResponse, status: u16, named: &str, what: &str) {
+    let text = response.text();
+    assert_eq!(response.status, status, "{what}: {text}");
     assert!(text.contains(named), "{what}: {named:?} is not in {text:?}");
-    assert!(answer.header("content-type").starts_with("text/plain"), "{what}");
+    assert!(
+        response.header("content-type").starts_with("text/plain"),
+        "{what}"
+    );
     assert!(
         text.len() <= 200 && text.lines().count() == 1 && !text.contains("example"),
         "{what}: {text}"
@@ -861,7 +864,7 @@ async fn exchange(cluster: &TestCluster, request: &[u8]) -> (u16, String, String
         std::future::pending::<()>().await;
     };
     tokio::select! {
-        answer = read_response(&mut from) => answer.expect("a response"),
+        response = read_response(&mut from) => response.expect("a response"),
         () = sending => unreachable!("it never ends"),
     }
 }

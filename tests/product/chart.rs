@@ -98,16 +98,18 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test]
 async fn the_pod_of_the_leader_has_its_label() {
     let cluster = TestCluster::builder().nodes(3).start().await;
-    let (told, mut labels) = mpsc::unbounded_channel();
+    let (label_sender, mut labels) = mpsc::unbounded_channel();
     let kubernetes = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
-        let told = told.clone();
+        let label_sender = label_sender.clone();
         async move {
             assert_eq!(question.authorization, "Bearer a-token");
             assert_eq!(
                 (question.method.as_str(), question.path.as_str()),
                 ("PATCH", "/api/v1/namespaces/secrets/pods/n/status")
             );
-            told.send(question.body).expect("the test is still running");
+            label_sender
+                .send(question.body)
+                .expect("the test is still running");
             Reply::of("{}")
         }
     });
@@ -138,8 +140,8 @@ async fn the_pod_of_the_leader_has_its_label() {
             .stderr(Stdio::null());
         let mut labelling = command.spawn().expect("it runs");
         let label = timeout(TIMEOUT, labels.recv()).await.expect("it is labelled");
-        let wanted = format!(r#"{{"metadata":{{"labels":{{"conclave/role":"{role}"}}}}}}"#);
-        assert_eq!(label, Some(wanted));
+        let expected = format!(r#"{{"metadata":{{"labels":{{"conclave/role":"{role}"}}}}}}"#);
+        assert_eq!(label, Some(expected));
         // Kubernetes stops the sidecar with SIGTERM, and would wait 30 s if it ignored that.
         let process = Pid::from_raw(labelling.id() as i32).expect("a process ID");
         kill_process(process, Signal::TERM).expect("the signal is sent");

@@ -35,14 +35,14 @@ async fn bench_measures_each_kind_of_request() {
     ];
     let paced = json_of(&succeed(measure(&paced)));
     assert_eq!((&paced["operations"], &paced["errors"]), (&json!(20), &json!(0)));
-    let made = json_of(&succeed(run(cluster.command(), &["list", "--json"], b"")));
-    assert_eq!(made.as_array().map(Vec::len), Some(5), "{made}");
+    let secrets = json_of(&succeed(run(cluster.command(), &["list", "--json"], b"")));
+    assert_eq!(secrets.as_array().map(Vec::len), Some(5), "{secrets}");
 
     let nothing_there = ["get", "--prefix", "nothing/", "--filled", "--warm-up-s", "0"];
     let failed = measure(&nothing_there);
     assert_eq!(code(&failed), 1);
-    let said = String::from_utf8_lossy(&failed.stderr).into_owned();
-    assert!(said.contains("404"), "{said}");
+    let stderr = String::from_utf8_lossy(&failed.stderr).into_owned();
+    assert!(stderr.contains("404"), "{stderr}");
 }
 
 #[tokio::test]
@@ -203,23 +203,23 @@ async fn status_shows_every_node_and_succeeds_if_one_responds() {
     for more in [&[][..], &["--json"]] {
         let none = status_of(dead, "1", more);
         assert_eq!(code(&none), 6, "{none:?}");
-        let shown = String::from_utf8_lossy(&none.stdout);
+        let stdout = String::from_utf8_lossy(&none.stdout);
         assert!(
-            shown.contains("127.0.0.1:9") && shown.contains("127.0.0.1:7"),
-            "{shown}"
+            stdout.contains("127.0.0.1:9") && stdout.contains("127.0.0.1:7"),
+            "{stdout}"
         );
     }
     let one = succeed(status_of(&format!("{dead},{alive}"), "5", &[]));
-    let shown = String::from_utf8(one.stdout).expect("text");
+    let stdout = String::from_utf8(one.stdout).expect("text");
     assert!(
-        shown
+        stdout
             .lines()
             .take(4)
             .filter(|row| row.contains(" unavailable "))
             .count()
             == 2
-            && shown.contains("node-1"),
-        "{shown}"
+            && stdout.contains("node-1"),
+        "{stdout}"
     );
 }
 
@@ -393,8 +393,8 @@ async fn an_empty_value_is_stored_with_a_warning() {
     assert_eq!(code(&refused), 5, "{refused:?}");
     assert_eq!(code(&run(&["info", "app/a"])), 3, "nothing was done");
     let warned = succeed(run(&["put", "app/a"]));
-    let said = String::from_utf8_lossy(&warned.stderr).into_owned();
-    assert!(said.contains("Version 1 is empty"), "{said}");
+    let stderr = String::from_utf8_lossy(&warned.stderr).into_owned();
+    assert!(stderr.contains("Version 1 is empty"), "{stderr}");
     for meant in [
         &["put", "app/a", "--file", "-"][..],
         &["create-version", "app/a", "7", "--file", "/dev/null"],
@@ -411,8 +411,8 @@ async fn new_names_cannot_contain_invisible_characters() {
         for command in [&["put", name][..], &["create-version", name, "3"]] {
             let refused = run(cluster.command(), command, b"value");
             assert_eq!(code(&refused), 5, "{refused:?}");
-            let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-            assert!(said.contains("invisible"), "{said}");
+            let stderr = String::from_utf8_lossy(&refused.stderr).into_owned();
+            assert!(stderr.contains("invisible"), "{stderr}");
         }
         assert_eq!(code(&run(cluster.command(), &["get", name], b"")), 3);
         succeed(run(cluster.command(), &["delete", name, "--yes"], b""));
@@ -475,18 +475,18 @@ async fn a_full_audit_log_blocks_reads_with_refuse_disclosures() {
     let caller = Setec::administrator(&cluster);
     caller.put("app/a", b"value").await;
     let refused = eventually("the audit log is full", TIMEOUT, async || {
-        let answer = caller.json("get", json!({"Name": "app/a"})).await;
-        if answer.status == 200 {
-            Err(String::from_utf8_lossy(&answer.body).into_owned())
+        let response = caller.json("get", json!({"Name": "app/a"})).await;
+        if response.status == 200 {
+            Err(String::from_utf8_lossy(&response.body).into_owned())
         } else {
-            Ok(answer)
+            Ok(response)
         }
     })
     .await;
     assert_eq!(refused.status, 500, "{refused:?}");
     assert_eq!(refused.headers["retry-after"], "30");
-    let said = String::from_utf8_lossy(&refused.body);
-    assert!(said.contains("audit log is full"), "{said}");
+    let body = String::from_utf8_lossy(&refused.body);
+    assert!(body.contains("audit log is full"), "{body}");
     eventually("the status shows why", TIMEOUT, async || {
         let status = cluster.status(0).await.ok_or("the node does not respond")?;
         let is_full = status.audit_bytes >= 65_536 && status.audit_full_in_ms == Some(0);
@@ -507,8 +507,8 @@ async fn a_full_audit_log_blocks_reads_with_refuse_disclosures() {
     let raised = succeed(run(cluster.command(), &raise, b""));
     assert_eq!(raised.stdout, b"1000000 bytes, then refuse-disclosures\n");
     succeed(run(cluster.command(), &["get", "app/a"], b""));
-    let asked = succeed(run(cluster.command(), &["audit", "limit"], b""));
-    assert_eq!(asked.stdout, raised.stdout);
+    let output = succeed(run(cluster.command(), &["audit", "limit"], b""));
+    assert_eq!(output.stdout, raised.stdout);
 }
 
 /// Logs to a file are JSON, unless the human-readable format is configured.
@@ -609,20 +609,20 @@ async fn health_needs_no_certificate_and_fails_for_an_unhealthy_node() {
     let refused = |cluster: &TestCluster| run(cluster.command_as(Some(&expired)), &["health"], b"");
     let failed = refused(&cluster);
     assert_eq!(code(&failed), 4, "{failed:?}");
-    let shown = String::from_utf8_lossy(&failed.stdout).into_owned();
+    let stdout = String::from_utf8_lossy(&failed.stdout).into_owned();
     assert_eq!(
-        shown.matches("refuses the client certificate").count(),
+        stdout.matches("refuses the client certificate").count(),
         3,
-        "{shown}"
+        "{stdout}"
     );
-    let said = String::from_utf8_lossy(&failed.stderr).into_owned();
-    assert!(said.contains("expired on"), "{said}");
+    let stderr = String::from_utf8_lossy(&failed.stderr).into_owned();
+    assert!(stderr.contains("expired on"), "{stderr}");
 
     cluster.kill(0).await;
     for failed in [health(&cluster), refused(&cluster)] {
         assert_eq!(code(&failed), 6, "{failed:?}");
-        let said = String::from_utf8_lossy(&failed.stderr).into_owned();
-        assert!(said.contains(&cluster.api(0)), "{said}");
+        let stderr = String::from_utf8_lossy(&failed.stderr).into_owned();
+        assert!(stderr.contains(&cluster.api(0)), "{stderr}");
     }
 }
 

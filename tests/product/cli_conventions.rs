@@ -150,15 +150,15 @@ async fn a_terminal_gets_questions_names_and_a_progress_bar() {
     environment.env("TERM", "xterm").env("NO_COLOR", "1");
     let key: Value = serde_json::from_str(&cluster.succeed(&["keys", "create", "--json"])).expect("JSON");
     let id = key["id"].as_str().expect("an ID");
-    for (answer, code, is_kept) in [("no", 1, true), ("yes", 0, false)] {
+    for (reply, code, is_kept) in [("no", 1, true), ("yes", 0, false)] {
         let mut terminal = Terminal::start(&environment, &["keys", "delete", id]).await;
-        terminal.answer("to continue: ", answer).await;
-        let (shown, exit_code) = terminal.wait_for_exit().await;
-        assert_eq!(exit_code, code, "{shown}");
+        terminal.answer("to continue: ", reply).await;
+        let (screen, exit_code) = terminal.wait_for_exit().await;
+        assert_eq!(exit_code, code, "{screen}");
         assert_eq!(
             cluster.succeed(&["keys", "list"]).contains(id),
             is_kept,
-            "{shown}"
+            "{screen}"
         );
     }
 

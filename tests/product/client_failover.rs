@@ -61,13 +61,13 @@ async fn a_request_with_an_unknown_outcome_is_retried_only_if_idempotent() {
         let addresses = [first.address, second.address];
         assert!(world.client(&addresses).get("a", None).await.is_ok());
         assert_eq!((first.request_count(), second.request_count()), (1, 1));
-        for answer in [
+        for outcome in [
             world.client(&addresses).create_version("a", 1, b"value").await,
             world.client(&addresses).delete_version("a", 1).await,
         ] {
             assert!(
-                matches!(answer, Err(ClientError::OutcomeUnknown(_))),
-                "{answer:?}"
+                matches!(outcome, Err(ClientError::OutcomeUnknown(_))),
+                "{outcome:?}"
             );
         }
         assert_eq!((first.request_count(), second.request_count()), (3, 1));
@@ -77,7 +77,7 @@ async fn a_request_with_an_unknown_outcome_is_retried_only_if_idempotent() {
 #[tokio::test]
 async fn a_definite_error_is_not_retried() {
     let world = MockCluster::new();
-    for (answer, expected) in [
+    for (response, expected) in [
         (
             "HTTP/1.1 404 Not Found|no such secret",
             ClientError::NotFound("no such secret".into()),
@@ -95,7 +95,7 @@ async fn a_definite_error_is_not_retried() {
             ClientError::Invalid("used".into()),
         ),
     ] {
-        let (first, second) = (world.node(answer).await, world.node(VALUE).await);
+        let (first, second) = (world.node(response).await, world.node(VALUE).await);
         let got = world
             .client(&[first.address, second.address])
             .get("a", None)
@@ -206,11 +206,11 @@ async fn a_certificate_error_is_final_only_if_every_node_rejects_it() {
         let returning = async {
             refusing.refused.notified().await;
             let listener = socket.listen(16).expect("it listens");
-            let answer = if is_stream { STREAM } else { VALUE };
-            world.serve(listener, world.acceptor(None), vec![answer])
+            let response = if is_stream { STREAM } else { VALUE };
+            world.serve(listener, world.acceptor(None), vec![response])
         };
-        let (answer, _node) = tokio::join!(asking, returning);
-        assert_eq!(answer, Ok(Some(3)), "stream: {is_stream}");
+        let (outcome, _node) = tokio::join!(asking, returning);
+        assert_eq!(outcome, Ok(Some(3)), "stream: {is_stream}");
     }
 }
 
@@ -277,15 +277,15 @@ impl MockCluster {
         listener.local_addr().expect("an address")
     }
 
-    /// Starts a node that always sends `answer`: a status line and headers, then `|`, then the body.
-    async fn node(&self, answer: &'static str) -> Node {
-        self.node_with_responses(vec![answer]).await
+    /// Starts a node that always sends `response`: a status line and headers, then `|`, then the body.
+    async fn node(&self, response: &'static str) -> Node {
+        self.node_with_responses(vec![response]).await
     }
 
     /// Starts a node that sends these responses in order, and then repeats the last.
-    async fn node_with_responses(&self, answers: Vec<&'static str>) -> Node {
+    async fn node_with_responses(&self, responses: Vec<&'static str>) -> Node {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a listener");
-        self.serve(listener, self.acceptor(None), answers)
+        self.serve(listener, self.acceptor(None), responses)
     }
 
     /// Starts a node that trusts only an unrelated client CA.
@@ -325,7 +325,7 @@ impl MockCluster {
         TlsAcceptor::from(Arc::new(config))
     }
 
-    fn serve(&self, listener: TcpListener, acceptor: TlsAcceptor, answers: Vec<&'static str>) -> Node {
+    fn serve(&self, listener: TcpListener, acceptor: TlsAcceptor, responses: Vec<&'static str>) -> Node {
         let node = Node {
             address: listener.local_addr().expect("an address"),
             requests: Arc::default(),
@@ -335,7 +335,7 @@ impl MockCluster {
         tokio::spawn(async move {
             loop {
                 let (socket, _) = listener.accept().await.expect("a connection");
-                let (acceptor, requests, answers) = (acceptor.clone(), requests.clone(), answers.clone());
+                let (acceptor, requests, responses) = (acceptor.clone(), requests.clone(), responses.clone());
                 let refused = refused.clone();
                 tokio::spawn(async move {
                     let Ok(mut stream) = acceptor.accept(socket).await else {
@@ -344,11 +344,11 @@ impl MockCluster {
                     };
                     while read_request(&mut stream).await {
                         let earlier = requests.fetch_add(1, Ordering::Relaxed);
-                        let answer = answers[earlier.min(answers.len() - 1)];
-                        if answer == SILENT {
+                        let response = responses[earlier.min(responses.len() - 1)];
+                        if response == SILENT {
                             std::future::pending::<()>().await;
                         }
-                        let Some((head, body)) = answer.split_once('|') else {
+                        let Some((head, body)) = response.split_once('|') else {
                             return;
                         };
                         let text = format!("{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());

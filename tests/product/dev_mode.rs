@@ -123,15 +123,15 @@ async fn dev_starts_a_cluster_and_leaves_no_process_behind() {
     );
 
     // A restart resumes the same cluster, even on other ports. `--fresh` creates a new one.
-    let held = Ports::choose(PortChoice::Free, 12).expect("free ports");
-    let base = held.nodes()[0].api;
+    let reserved_ports = Ports::choose(PortChoice::Free, 12).expect("free ports");
+    let base = reserved_ports.nodes()[0].api;
     let mut dev = DevProcess::start(&folder, &["--port-base", &base.to_string()]);
     let again: DevClusterInfo = serde_json::from_str(&dev.line().await).expect("an announcement");
     assert_eq!(again.cluster_id, announcement.cluster_id);
     assert_eq!(again.root_token, announcement.root_token);
     assert_eq!(self::api_key(&again), api_key);
     assert_eq!(again.nodes[2].api, format!("https://127.0.0.1:{}", base + 20));
-    drop(held);
+    drop(reserved_ports);
     assert!(client(&again, None).get("dev/name", None).await.is_ok());
     dev.interrupt().await;
     let mut dev = DevProcess::start(&folder, &["--fresh", "--nodes", "1", "--root-token", "chosen"]);
@@ -206,8 +206,8 @@ async fn a_shamir_cluster_is_unsealed_after_a_restart() {
         }
         assert_eq!((shares.len(), &announcement.unseal_keys), (5, &shares));
         for node in 0..2 {
-            let kept = client.at(node).get("dev/name", None).await;
-            assert_eq!(kept.expect("an unsealed node").value.as_slice(), b"value");
+            let secret = client.at(node).get("dev/name", None).await;
+            assert_eq!(secret.expect("an unsealed node").value.as_slice(), b"value");
         }
         dev.interrupt().await;
     }
@@ -265,12 +265,12 @@ impl DevProcess {
         match line.expect("text") {
             Some(line) => line,
             None => {
-                let mut said = String::new();
+                let mut stderr = String::new();
                 while let Ok(Some(line)) = self.errors.next_line().await {
-                    said.push_str(&line);
-                    said.push('\n');
+                    stderr.push_str(&line);
+                    stderr.push('\n');
                 }
-                panic!("it exited instead: {said}");
+                panic!("it exited instead: {stderr}");
             }
         }
     }

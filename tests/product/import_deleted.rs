@@ -82,11 +82,11 @@ async fn deleted_versions_are_imported_as_deleted_and_can_be_undeleted() {
         .await
         .expect(204);
     for version in [1, 3] {
-        let found = here
+        let response = here
             .get(&format!("secret/data/a?version={version}"))
             .await
             .expect(200);
-        assert_eq!(found.json()["data"]["data"], json!({"n": version}));
+        assert_eq!(response.json()["data"]["data"], json!({"n": version}));
     }
 
     // Without the option only the version numbers are copied. The report says so, also in a dry run.
@@ -112,10 +112,13 @@ async fn only_needed_versions_are_undeleted_and_leftovers_are_reported() {
         let mut import = there.import(&cluster, &undelete);
         let failed = import.args(["--timeout-s", "3"]).output().await.expect("it runs");
         assert_eq!(failed.status.code(), Some(6), "{failed:?}");
-        let told = String::from_utf8_lossy(&failed.stderr).into_owned();
-        let left: Value = serde_json::from_str(told.lines().next().expect("a line")).expect("JSON");
+        let stderr = String::from_utf8_lossy(&failed.stderr).into_owned();
+        let left: Value = serde_json::from_str(stderr.lines().next().expect("a line")).expect("JSON");
         let left = &left["undeleted"];
-        assert!(left["secret"] == "a" && left["versions"] == json!([1]), "{told}");
+        assert!(
+            left["secret"] == "a" && left["versions"] == json!([1]),
+            "{stderr}"
+        );
     }
     there.state().fails_while_open = false;
 

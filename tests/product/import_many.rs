@@ -47,7 +47,7 @@ mod heavy {
 async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let values = Arc::new(Mutex::new(BTreeSet::new()));
-    let asked = values.clone();
+    let requested_values = values.clone();
     let server = MockProviderServer::start(move |question: ProviderRequest| {
         let data = match question.path.split('?').next().unwrap_or_default() {
             "/v1/auth/token/lookup-self" => Some(json!({})),
@@ -55,7 +55,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
             "/v1/sys/mounts/many/tune" => Some(json!({})),
             "/v1/many/" => Some(json!({"keys": (0..200).map(|name| format!("{name}")).collect::<Vec<_>>()})),
             value => {
-                asked
+                requested_values
                     .lock()
                     .expect("the lock is not poisoned")
                     .insert(value.to_owned());
@@ -86,7 +86,7 @@ async fn kv_version_1_reads_are_limited_by_the_memory_budget() {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a measurement, which needs an idle host"]
 async fn measure_throughput_and_memory() {
-    let secrets = env::var("CONCLAVE_IMPORT_SECRETS").map_or(20_000, |said| said.parse().expect("a number"));
+    let secrets = env::var("CONCLAVE_IMPORT_SECRETS").map_or(20_000, |text| text.parse().expect("a number"));
     let cluster = TestCluster::builder().start().await;
     let many = MockVault::start(secrets).await;
     for (run, outcome) in [("first", "copied_versions"), ("second", "alike")] {
@@ -127,8 +127,8 @@ const SECRETS_PER_FOLDER: usize = 100;
 
 impl MockVault {
     async fn start(secrets: usize) -> Self {
-        let asked = Arc::new(RequestCounts::default());
-        let (answering, text) = (asked.clone(), "x".repeat(200));
+        let request_counts = Arc::new(RequestCounts::default());
+        let (answering, text) = (request_counts.clone(), "x".repeat(200));
         let server = MockProviderServer::start(move |question: ProviderRequest| {
             let data = answering.respond(&question.path, secrets, &text);
             async move {
@@ -140,7 +140,7 @@ impl MockVault {
         });
         Self {
             server: server.await,
-            asked,
+            asked: request_counts,
         }
     }
 
@@ -201,9 +201,9 @@ impl RequestCounts {
 
 /// Paginates names as OpenBao does.
 fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
-    let said = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key));
-    let after = said("after=").unwrap_or_default().replace("%2F", "/");
-    let limit = said("limit=").and_then(|limit| limit.parse().ok());
+    let parameter = |key: &str| query.split('&').find_map(|pair| pair.strip_prefix(key));
+    let after = parameter("after=").unwrap_or_default().replace("%2F", "/");
+    let limit = parameter("limit=").and_then(|limit| limit.parse().ok());
     names.sort_unstable();
     names.retain(|name| *name > after);
     names.truncate(limit.unwrap_or(usize::MAX));
@@ -211,8 +211,8 @@ fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
 }
 
 /// Runs a command to completion. Returns its output and its peak memory in KiB.
-pub async fn run_measuring_memory(mut command: tokio::process::Command, told: &Path) -> (Output, u64) {
-    let file = File::create(told).expect("a new file");
+pub async fn run_measuring_memory(mut command: tokio::process::Command, stdout_path: &Path) -> (Output, u64) {
+    let file = File::create(stdout_path).expect("a new file");
     let mut process: Child = command.stdout(file).spawn().expect("it starts");
     let status = format!("/proc/{}/status", process.id().expect("it runs"));
     let (mut peak_kib, mut often) = (0, interval(Duration::from_millis(50)));
@@ -229,7 +229,7 @@ pub async fn run_measuring_memory(mut command: tokio::process::Command, told: &P
     };
     let output = Output {
         status: ended.expect("the process can be awaited"),
-        stdout: fs::read(told).expect("it exists"),
+        stdout: fs::read(stdout_path).expect("it exists"),
         stderr: Vec::new(),
     };
     (output, peak_kib)

@@ -35,8 +35,8 @@ async fn a_project_is_imported_with_its_history() {
     );
     let there = Scaleway::full(&old).await;
     let here = Scaleway::full(&new).await;
-    let said = json!({"path": "/app", "description": "for the app", "tags": ["b", "a"], "protected": true});
-    let api = there.create("api", said).await;
+    let body = json!({"path": "/app", "description": "for the app", "tags": ["b", "a"], "protected": true});
+    let api = there.create("api", body).await;
     let api = id(&api);
     for value in [b"one", HIDDEN, b"three"] {
         there.add(api, value).await;
@@ -78,7 +78,7 @@ async fn a_project_is_imported_with_its_history() {
     assert_eq!(outcome(&moved, "once")["only_numbers"], json!([1]));
     assert_eq!(there.data(id(&once), "1").await, b"read once");
 
-    let shown = here
+    let listing = here
         .get(&format!(
             "secrets?project_id={}&order_by=name_asc",
             here.project_id
@@ -86,8 +86,8 @@ async fn a_project_is_imported_with_its_history() {
         .await
         .expect(200)
         .json();
-    let [api_here, empty, _] = shown["secrets"].as_array().expect("a list").as_slice() else {
-        panic!("{shown}");
+    let [api_here, empty, _] = listing["secrets"].as_array().expect("a list").as_slice() else {
+        panic!("{listing}");
     };
     for (field, value) in [
         ("path", json!("/app")),
@@ -131,8 +131,11 @@ async fn a_project_is_imported_with_its_history() {
     here.patch(&second_here, json!({"description": "own"}))
         .await
         .expect(200);
-    let told = outcome(&import(project, &["--json"]).await, "app/api").to_string();
-    assert!(told.contains("version 2 has another description"), "{told}");
+    let report_line = outcome(&import(project, &["--json"]).await, "app/api").to_string();
+    assert!(
+        report_line.contains("version 2 has another description"),
+        "{report_line}"
+    );
     assert_eq!(described().await, "own");
     here.patch(&second_here, json!({"description": "new"}))
         .await
@@ -188,19 +191,19 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
             path if path.ends_with("/120/versions") => ("versions", &mut lists[1]),
             _ => ("versions", &mut none),
         };
-        let shown = |number: &u32| {
+        let entry = |number: &u32| {
             let name = number.to_string();
             json!({"id": name, "name": name, "path": "/paged", "revision": number, "status": "deleted"})
         };
-        let shown: Vec<Value> = list
+        let entries: Vec<Value> = list
             .numbers
             .iter()
             // Fewer than the requested 100.
             .skip((page - 1) * 70)
             .take(70)
-            .map(shown)
+            .map(entry)
             .collect();
-        let reply = Reply::of(json!({field: shown, "total_count": list.numbers.len()}));
+        let reply = Reply::of(json!({field: entries, "total_count": list.numbers.len()}));
         if let Some(change) = list.change.take() {
             change(&mut list.numbers);
         }
@@ -221,9 +224,9 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
     assert_eq!(outcome(&versions, "paged/120")["outcome"], "differs");
     for change in [one_goes, another_comes] {
         let shifted = import([Some(change), None]).await;
-        let told = String::from_utf8_lossy(&shifted.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&shifted.stderr).into_owned();
         assert!(
-            shifted.status.code() == Some(1) && told.contains("run it again"),
+            shifted.status.code() == Some(1) && stderr.contains("run it again"),
             "{shifted:?}"
         );
         assert_eq!(outcome(&shifted, "paged/119")["outcome"], "alike");
@@ -235,8 +238,8 @@ async fn lists_that_change_between_pages_are_reported(new: &TestCluster) {
 
 async fn source_failures_are_reported_and_the_import_resumes(new: &TestCluster) {
     let service = MockService::start(new);
-    let import = async |answers: usize, then: Failure| {
-        *service.does.lock().expect("the lock is not poisoned") = (answers, then);
+    let import = async |response_count: usize, then: Failure| {
+        *service.does.lock().expect("the lock is not poisoned") = (response_count, then);
         let more = ["--project", "p", "--at-once", "1", "--timeout-s", "2", "--json"];
         run(new, &service.address, new, "key", &more).await
     };
@@ -250,9 +253,9 @@ async fn source_failures_are_reported_and_the_import_resumes(new: &TestCluster) 
         (Failure::SaysNothing, "unavailable"),
     ] {
         let ended = import(0, then).await;
-        let told = String::from_utf8_lossy(&ended.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&ended.stderr).into_owned();
         assert!(
-            ended.status.code() == Some(6) && told.contains(reason),
+            ended.status.code() == Some(6) && stderr.contains(reason),
             "{ended:?}"
         );
     }

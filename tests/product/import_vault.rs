@@ -47,8 +47,8 @@ async fn a_mount_is_imported_with_its_history() {
         .post("secret/destroy/app/api", json!({"versions": [1]}))
         .await
         .expect(204);
-    let said = json!({"custom_metadata": {"team": "a"}, "max_versions": 7, "cas_required": true});
-    there.post("secret/metadata/app/api", said).await.expect(204);
+    let body = json!({"custom_metadata": {"team": "a"}, "max_versions": 7, "cas_required": true});
+    there.post("secret/metadata/app/api", body).await.expect(204);
     there.put("app/gone", json!({"a": "b"})).await;
     there.delete("secret/data/app/gone").await.expect(204);
     // More data than fits in one request.
@@ -165,8 +165,8 @@ async fn a_mount_is_imported_with_its_history() {
         ("large", "copied"),
         ("odd/50% späce? #1", "alike"),
     ] {
-        let told = outcome(&again, name).to_string();
-        assert!(told.contains(expected), "{name}: {told}");
+        let report_line = outcome(&again, name).to_string();
+        assert!(report_line.contains(expected), "{name}: {report_line}");
     }
     assert_eq!(here.fields("large").await, (json!({"a": "new"}), 4));
     // A version that was copied before its deletion can be undeleted at the destination.
@@ -206,14 +206,14 @@ async fn a_mount_is_imported_with_its_history() {
         ("auth/approle/web", "alike"),
         ("default", "it grants more here"),
     ] {
-        let told = outcome(&later, name).to_string();
-        assert!(told.contains(expected), "{name}: {told}");
+        let report_line = outcome(&later, name).to_string();
+        assert!(report_line.contains(expected), "{name}: {report_line}");
     }
     here.get("auth/approle/role/batch").await.expect(404);
     let longer = json!({"max_lease_ttl": "2h"});
     here.post("sys/auth/approle/tune", longer).await.expect(204);
-    let told = outcome(&import(&["--json"]).await, "auth/approle").to_string();
-    assert!(told.contains("max_lease_ttl=3600"), "{told}");
+    let report_line = outcome(&import(&["--json"]).await, "auth/approle").to_string();
+    assert!(report_line.contains("max_lease_ttl=3600"), "{report_line}");
     here.get("secret/data/large").await.expect(404);
     here.post("secret/undelete/large", json!({"versions": [1, 4]}))
         .await
@@ -272,8 +272,8 @@ async fn a_namespace_is_imported_with_its_mount() {
     here.get("sys/namespaces/team").await.expect(404);
     let moved = import(&[]).await;
     assert!(moved.status.success(), "{moved:?}");
-    let found = here.get("team/apps/kv/data/a").await.expect(200).json();
-    assert_eq!(found["data"]["data"], json!({"b": "c"}));
+    let response = here.get("team/apps/kv/data/a").await.expect(200).json();
+    assert_eq!(response["data"]["data"], json!({"b": "c"}));
     let config = here.get("team/apps/kv/config").await.expect(200).json();
     assert_eq!(config["data"]["max_versions"], 3);
     let again = import(&[]).await;
@@ -296,8 +296,8 @@ async fn a_namespace_is_imported_with_its_mount() {
 
     // A raised `max_versions` at the source is copied too.
     let about = async |keep: u32| {
-        let said = json!({"max_versions": keep});
-        there.post("team/kv/metadata/b", said).await.expect(204);
+        let body = json!({"max_versions": keep});
+        there.post("team/kv/metadata/b", body).await.expect(204);
         for _ in 0..3 {
             let data = json!({"data": {"keep": keep}});
             there.post("team/kv/data/b", data).await.expect(200);
@@ -318,8 +318,8 @@ async fn a_namespace_is_imported_with_its_mount() {
         there.post(&path, data).await.expect(200);
     };
     let keep = async |name: &str, keep: u32| {
-        let (path, said) = (format!("team/kv/metadata/{name}"), json!({"max_versions": keep}));
-        there.post(&path, said).await.expect(204);
+        let (path, body) = (format!("team/kv/metadata/{name}"), json!({"max_versions": keep}));
+        there.post(&path, body).await.expect(204);
     };
     let keeps_from = async |name: &str, oldest: u32| {
         let moved = import(&[]).await;
@@ -479,8 +479,8 @@ async fn a_real_server_is_imported() {
     there
         .call("POST", "secret/destroy/app/api", json!({"versions": [4]}))
         .await;
-    let said = json!({"custom_metadata": {"team": "a"}, "max_versions": 11, "delete_version_after": "100h"});
-    there.call("POST", "secret/metadata/app/api", said).await;
+    let body = json!({"custom_metadata": {"team": "a"}, "max_versions": 11, "delete_version_after": "100h"});
+    there.call("POST", "secret/metadata/app/api", body).await;
     there
         .call(
             "POST",
@@ -521,18 +521,21 @@ async fn a_real_server_is_imported() {
     there
         .call("POST", "sys/policies/acl/mover", json!({"policy": policy}))
         .await;
-    let made = there
+    let response = there
         .call("POST", "auth/token/create", json!({"policies": ["mover"]}))
         .await;
-    let token = made["auth"]["client_token"].as_str().expect("a token");
+    let token = response["auth"]["client_token"].as_str().expect("a token");
 
     let administrator = new.administrator();
     let import = async |more: &[&str]| run(&new, &administrator, &there.address, token, None, more).await;
     let moved = import(&["--json"]).await;
     assert!(moved.status.success(), "{moved:?}");
     for (name, kind) in [("ops", "policy"), ("auth/approle/web", "role")] {
-        let told = outcome(&moved, name);
-        assert!(told["kind"] == kind && told["outcome"] == "copied", "{told}");
+        let report_line = outcome(&moved, name);
+        assert!(
+            report_line["kind"] == kind && report_line["outcome"] == "copied",
+            "{report_line}"
+        );
     }
     assert_eq!(
         outcome(&moved, "app/api"),
@@ -640,8 +643,8 @@ async fn a_real_server_is_imported() {
     assert_eq!(hidden.status.code(), Some(3), "{hidden:?}");
     let old = run(&new, &administrator, &there.address, "root", None, &old).await;
     assert!(old.status.success(), "{old:?}");
-    let found = here.get("old/folder/a").await.expect(200).json();
-    assert_eq!(found["data"], json!({"user": "a", "n": 12}));
+    let response = here.get("old/folder/a").await.expect(200).json();
+    assert_eq!(response["data"], json!({"user": "a", "n": 12}));
 
     there.call("POST", "sys/seal", json!({})).await;
     let sealed = import(&["--timeout-s", "1"]).await;
@@ -686,10 +689,10 @@ async fn wrong_requests_change_nothing(cluster: &TestCluster) {
         if body["secret"].is_null() {
             body["secret"] = "new".into();
         }
-        let answer = send(http.post(&url).body(body.to_string())).await;
+        let response = send(http.post(&url).body(body.to_string())).await;
         assert!(
-            answer.status == status && answer.text().contains(reason),
-            "{body}: {answer:?}"
+            response.status == status && response.text().contains(reason),
+            "{body}: {response:?}"
         );
     }
     assert_eq!(client.list().await, before);
@@ -735,10 +738,10 @@ impl MockOpenBao {
         let address = format!("https://127.0.0.1:{}", port.number());
         let doing = does.clone();
         let serving = port.serve(cluster, move |request| {
-            let answered = lock(&doing).respond(&request);
+            let response = lock(&doing).respond(&request);
             async move {
-                match answered {
-                    Some(answered) => answered,
+                match response {
+                    Some(response) => response,
                     // Longer than any client timeout.
                     None => {
                         tokio::time::sleep(Duration::from_secs(3_600)).await;
@@ -766,7 +769,7 @@ fn lock(does: &Mutex<MockState>) -> MutexGuard<'_, MockState> {
 impl MockState {
     /// Returns `None` to hang and `Some(None)` to disconnect.
     fn respond(&mut self, request: &Request<Bytes>) -> Option<Option<Response<Full<Bytes>>>> {
-        let answer = |status: u16, body: Value| {
+        let json_response = |status: u16, body: Value| {
             let response = Response::builder().status(status);
             Some(Some(
                 response
@@ -778,11 +781,11 @@ impl MockState {
             return None;
         }
         if self.sealed {
-            return answer(503, json!({"errors": ["Vault is sealed"]}));
+            return json_response(503, json!({"errors": ["Vault is sealed"]}));
         }
         if self.busy > 0 {
             self.busy -= 1;
-            return answer(429, json!({"errors": ["request path is rate limited"]}));
+            return json_response(429, json!({"errors": ["request path is rate limited"]}));
         }
         if let Some(left) = &mut self.answers_left {
             if *left == 0 {
@@ -792,22 +795,22 @@ impl MockState {
         }
         let path = request.uri().path();
         if request.headers()["x-vault-token"] != "s.token" {
-            return answer(403, json!({"errors": ["permission denied"]}));
+            return json_response(403, json!({"errors": ["permission denied"]}));
         }
         if self.hidden.iter().any(|hidden| path.ends_with(hidden)) {
             let is_known = path.ends_with("lookup-self") && self.knows_token > 0;
             self.knows_token = self.knows_token.saturating_sub(usize::from(is_known));
             if !is_known {
-                return answer(
+                return json_response(
                     403,
                     json!({"errors": ["1 error occurred:\n\t* permission denied\n\n"]}),
                 );
             }
         }
         if !self.lost.is_empty() && path.ends_with(self.lost) {
-            return answer(404, json!({"errors": []}));
+            return json_response(404, json!({"errors": []}));
         }
-        let data = |data: Value| answer(200, json!({"request_id": "x", "lease_id": "", "data": data}));
+        let data = |data: Value| json_response(200, json!({"request_id": "x", "lease_id": "", "data": data}));
         let version = |number: u32| json!({"created_time": format!("2026-01-01T00:00:0{number}.5Z"), "deletion_time": "", "destroyed": false});
         let names = || (0..Self::top_level_secret_count()).map(|number| format!("app-{number}"));
         match path {
@@ -843,7 +846,7 @@ impl MockState {
                 self.values_read += usize::from(query == "version=2");
                 data(json!({"data": {"of": path, "which": query}, "metadata": {}}))
             }
-            _ => answer(404, json!({"errors": []})),
+            _ => json_response(404, json!({"errors": []})),
         }
     }
 

@@ -44,8 +44,8 @@ impl Device {
     fn with_key(self, cluster: &TestCluster, options: &[&str]) -> Self {
         let key = self.folder.join("key");
         let _ = fs::remove_file(&key);
-        let made = ["keys", "create", "--tag", "tag:ci", "--out", text(&key)];
-        cluster.succeed(&[&made, options].concat());
+        let arguments = ["keys", "create", "--tag", "tag:ci", "--out", text(&key)];
+        cluster.succeed(&[&arguments, options].concat());
         self
     }
 
@@ -104,8 +104,8 @@ impl Service {
     /// Waits until the service has logged this text, and checks that it still runs.
     async fn wait_for_log(&mut self, part: &str) {
         eventually("the service logs the message", TIMEOUT, async || {
-            let said = fs::read_to_string(&self.log).expect("its log");
-            said.contains(part).then_some(()).ok_or(said)
+            let log = fs::read_to_string(&self.log).expect("its log");
+            log.contains(part).then_some(()).ok_or(log)
         })
         .await;
         assert!(self.process.try_wait().expect("its state").is_none(), "it exited");
@@ -118,11 +118,8 @@ impl Service {
             ended.ok_or_else(|| fs::read_to_string(&self.log).expect("its log"))
         })
         .await;
-        let said = fs::read_to_string(&self.log).expect("its log");
-        assert!(
-            ended.code() == Some(code) && said.contains(part),
-            "{ended}: {said}"
-        );
+        let log = fs::read_to_string(&self.log).expect("its log");
+        assert!(ended.code() == Some(code) && log.contains(part), "{ended}: {log}");
         let kept_down = UNIT
             .lines()
             .find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
@@ -151,8 +148,8 @@ fn assert_success(output: &Output) -> Value {
 /// Asserts a command's exit code and error message.
 fn assert_failure(output: &Output, code: i32, part: &str) {
     assert_eq!(output.status.code(), Some(code), "{output:?}");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains(part), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(stderr.contains(part), "{stderr}");
 }
 
 #[tokio::test]
@@ -239,11 +236,11 @@ async fn invalid_join_requests_change_nothing(cluster: &TestCluster) {
         request.to_string().into_bytes()
     };
     let ask = async |node: usize, body: Vec<u8>| {
-        let asked = cluster
+        let request = cluster
             .http(None)
             .post(format!("{}/conclave/v1/join", cluster.api(node)));
-        let answer = asked.body(body).send().await.expect("a response");
-        (answer.status().as_u16(), answer.text().await.expect("a text"))
+        let response = request.body(body).send().await.expect("a response");
+        (response.status().as_u16(), response.text().await.expect("a text"))
     };
     let nested = |levels: usize| format!("{}{}", "[".repeat(levels), "]".repeat(levels)).into_bytes();
     let twice = format!("{right}{right}");
@@ -264,17 +261,17 @@ async fn invalid_join_requests_change_nothing(cluster: &TestCluster) {
         (400, with("kind", json!("x".repeat(33)))),
     ] {
         let sent = String::from_utf8_lossy(&wrong[..wrong.len().min(60)]).into_owned();
-        let (answered, said) = ask(0, wrong).await;
-        assert_eq!(answered, status, "{sent}: {said}");
-        let said: Value = serde_json::from_str(&said).expect("JSON");
-        let message = said["error"]["message"].as_str().expect("a message");
+        let (actual_status, response_body) = ask(0, wrong).await;
+        assert_eq!(actual_status, status, "{sent}: {response_body}");
+        let response_body: Value = serde_json::from_str(&response_body).expect("JSON");
+        let message = response_body["error"]["message"].as_str().expect("a message");
         assert!(
             !message.is_empty() && !message.contains(key.trim()),
-            "{sent}: {said}"
+            "{sent}: {response_body}"
         );
     }
-    let (status, said) = ask(1, right.to_string().into_bytes()).await;
-    assert_eq!(status, 200, "{said}");
+    let (status, response_body) = ask(1, right.to_string().into_bytes()).await;
+    assert_eq!(status, 200, "{response_body}");
 }
 
 /// Checks that any command renews a certificate that is due, with a new key pair, and says what to do once it
@@ -335,8 +332,8 @@ async fn a_device_waits_for_approval(cluster: &TestCluster, trust: &[&str]) {
         let listed: Value =
             serde_json::from_str(&cluster.succeed(&["devices", "list", "--json"])).expect("JSON");
         let devices = listed["devices"].as_array().ok_or("no list")?;
-        let found = devices.iter().find(|device| device["name"] == machine.name);
-        let id = found.and_then(|device| device["id"].as_str());
+        let device = devices.iter().find(|device| device["name"] == machine.name);
+        let id = device.and_then(|device| device["id"].as_str());
         id.map(str::to_owned).ok_or(format!("{listed}"))
     })
     .await;
@@ -425,9 +422,9 @@ async fn an_ephemeral_device_is_kept_while_its_service_runs(
     eventually("its time is renewed", TIMEOUT, async || {
         let records = requests::audit(cluster).await;
         let renewed = records.iter().filter(|record| record.action == "renew");
-        let told: Vec<_> = renewed.filter_map(|record| record.detail.clone()).collect();
-        let is_told = told.iter().any(|detail| detail.contains(device));
-        is_told.then_some(()).ok_or_else(|| format!("{told:?}"))
+        let details: Vec<_> = renewed.filter_map(|record| record.detail.clone()).collect();
+        let is_told = details.iter().any(|detail| detail.contains(device));
+        is_told.then_some(()).ok_or_else(|| format!("{details:?}"))
     })
     .await;
     weeks.advance(cluster, 20 * MINUTE_MS).await;
@@ -445,9 +442,9 @@ async fn the_service_renews_and_rejoins(
 ) {
     let server = weeks.new_device(cluster, "server", &["--reusable"]);
     let known_as = || {
-        let kept = fs::read(server.folder.join("state/device.json")).expect("it has joined");
-        let kept: Value = serde_json::from_slice(&kept).expect("JSON");
-        kept["device"].as_str().expect("an id").to_owned()
+        let state = fs::read(server.folder.join("state/device.json")).expect("it has joined");
+        let state: Value = serde_json::from_slice(&state).expect("JSON");
+        state["device"].as_str().expect("an id").to_owned()
     };
     let reads = || {
         let got = server.run(&["get", "ci/token"]);

@@ -52,10 +52,10 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
     assert!(queries.len() > 30, "{queries:?}");
     for query in queries {
         eventually(&format!("{query} has an answer"), TIMEOUT, async || {
-            let answer = prometheus.query(&query).await;
-            match answer["data"]["result"].as_array() {
+            let response = prometheus.query(&query).await;
+            match response["data"]["result"].as_array() {
                 Some(series) if !series.is_empty() => Ok(()),
-                _ => Err(answer.to_string()),
+                _ => Err(response.to_string()),
             }
         })
         .await;
@@ -68,8 +68,8 @@ async fn prometheus_scrapes_three_nodes_and_evaluates_every_query() {
         assert!(known.contains(metric), "no node has the metric {metric}");
     }
     eventually("all alerts are evaluated, and none fires", TIMEOUT, async || {
-        let answer = prometheus.get("rules", &[]).await;
-        let rules = list(&answer["data"]["groups"][0]["rules"]);
+        let response = prometheus.get("rules", &[]).await;
+        let rules = list(&response["data"]["groups"][0]["rules"]);
         let is_quiet = |rule: &Value| rule["health"] == "ok" && rule["state"] != "firing";
         match rules.iter().find(|rule| !is_quiet(rule)) {
             None if rules.len() == alerts_in(RULES).len() => Ok(()),
@@ -173,8 +173,8 @@ impl Prometheus {
     async fn get(&self, what: &str, parameters: &[(&str, &str)]) -> Value {
         let url = format!("http://{}/api/v1/{what}", self.address);
         let url = reqwest::Url::parse_with_params(&url, parameters).expect("a URL");
-        let answer = self.http.get(url).send().await.expect("Prometheus responds");
-        answer.json().await.expect("JSON")
+        let response = self.http.get(url).send().await.expect("Prometheus responds");
+        response.json().await.expect("JSON")
     }
 }
 
@@ -202,11 +202,11 @@ async fn check_metrics(cluster: &TestCluster, node: usize) {
     input.write_all(metrics.as_bytes()).expect("it reads all of them");
     drop(input);
     let checked = promtool.wait_with_output().expect("promtool exits");
-    let said = [checked.stdout, checked.stderr].concat();
+    let output = [checked.stdout, checked.stderr].concat();
     assert!(
-        checked.status.success() && said.is_empty(),
+        checked.status.success() && output.is_empty(),
         "node {node}: {}",
-        String::from_utf8_lossy(&said)
+        String::from_utf8_lossy(&output)
     );
 }
 

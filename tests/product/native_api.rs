@@ -51,9 +51,9 @@ async fn health_distinguishes_leader_follower_sealed_and_no_quorum() {
     }
     // All other routes require a certificate.
     for path in ["status", "cluster", "seal"] {
-        let answer = send(nobody.bare_request(reqwest::Method::GET, &format!("/conclave/v1/{path}"))).await;
+        let response = send(nobody.bare_request(reqwest::Method::GET, &format!("/conclave/v1/{path}"))).await;
         assert_eq!(
-            (answer.status, &answer.json()["error"]["code"]),
+            (response.status, &response.json()["error"]["code"]),
             (403, &json!("denied")),
             "{path}"
         );
@@ -109,8 +109,8 @@ async fn status_never_lags_behind_the_responses_of_a_node() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let (client, http) = (cluster.client(), cluster.http(None));
     let by_vaults_api = async || {
-        let answer = send(http.get(format!("{}/v1/sys/leader", cluster.api(0)))).await;
-        answer.expect(200).json()["raft_applied_index"].as_u64()
+        let response = send(http.get(format!("{}/v1/sys/leader", cluster.api(0)))).await;
+        response.expect(200).json()["raft_applied_index"].as_u64()
     };
     for round in 0..20 {
         let before = by_vaults_api().await;
@@ -223,9 +223,9 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
         ("POST", "audit/limit"),
     ] {
         let method = method.parse().expect("a method");
-        let answer = send(app.bare_request(method, &format!("/conclave/v1/{path}"))).await;
+        let response = send(app.bare_request(method, &format!("/conclave/v1/{path}"))).await;
         assert_eq!(
-            (answer.status, &answer.json()["error"]["code"]),
+            (response.status, &response.json()["error"]["code"]),
             (403, &json!("denied")),
             "{path}"
         );
@@ -268,17 +268,17 @@ async fn every_node_shows_a_new_audit_limit_and_the_same_state_digest() {
         assert_eq!(write, Ok(1));
     }
     eventually("all nodes show the digest of one index", TIMEOUT, async || {
-        let mut shown = BTreeSet::new();
+        let mut digests = BTreeSet::new();
         for node in 0..cluster.len() {
             let status = cluster.status(node).await.ok_or("no response")?;
-            shown.insert((status.state_digest_index, status.state_digest));
+            digests.insert((status.state_digest_index, status.state_digest));
         }
-        match shown.first() {
-            Some((Some(index), Some(digest))) if shown.len() == 1 => {
+        match digests.first() {
+            Some((Some(index), Some(digest))) if digests.len() == 1 => {
                 assert_eq!((index % 256, digest.len()), (0, 64));
                 Ok(())
             }
-            _ => Err(format!("{shown:?}")),
+            _ => Err(format!("{digests:?}")),
         }
     })
     .await;
@@ -641,8 +641,8 @@ async fn the_audit_log_is_filtered_and_paged() {
         ),
     ] {
         let page = list(&auditor, request.clone()).await;
-        let found: Vec<String> = page.records.into_iter().map(|record| record.id).collect();
-        assert_eq!((found, page.next), (expected.clone(), None), "by {what}");
+        let ids: Vec<String> = page.records.into_iter().map(|record| record.id).collect();
+        assert_eq!((ids, page.next), (expected.clone(), None), "by {what}");
         // Newest first, in pages of two.
         let mut backwards = Vec::new();
         let mut request = AuditListRequest {
@@ -1041,12 +1041,12 @@ async fn wait_for_health(cluster: &TestCluster, node: usize, state: HealthState,
             .bare_request(reqwest::Method::GET, "/conclave/v1/health")
             .timeout(Duration::from_secs(5));
         let response = request.send().await.map_err(|error| error.to_string())?;
-        let found = response.status().as_u16();
+        let actual_status = response.status().as_u16();
         let body: Value = response.json().await.map_err(|error| error.to_string())?;
-        if found == status && body == json!({ "state": state }) {
+        if actual_status == status && body == json!({ "state": state }) {
             Ok(())
         } else {
-            Err(format!("{found} {body}"))
+            Err(format!("{actual_status} {body}"))
         }
     })
     .await;
@@ -1082,8 +1082,8 @@ async fn a_version_is_added_without_becoming_active() {
     assert!(matches!(denied, Err(ClientError::Denied(_))), "{denied:?}");
     let used = client.add_version("app/key", 7, b"again", true).await;
     assert!(matches!(used, Err(ClientError::Invalid(_))), "{used:?}");
-    let made = client.add_version("app/key", 8, b"eight", true).await;
-    assert_eq!(made.map(|made| made.active), Ok(true));
+    let add_result = client.add_version("app/key", 8, b"eight", true).await;
+    assert_eq!(add_result.map(|version| version.active), Ok(true));
     assert_eq!(active().await, Ok(8));
 
     let request = AuditListRequest {
@@ -1092,12 +1092,12 @@ async fn a_version_is_added_without_becoming_active() {
         ..AuditListRequest::default()
     };
     let records = client.audit_list(&request).await.expect("a page").records;
-    let told: Vec<_> = records
+    let summaries: Vec<_> = records
         .iter()
         .map(|record| (record.version, record.outcome.as_str(), record.detail.as_deref()))
         .collect();
     assert_eq!(
-        told,
+        summaries,
         [
             (Some(7), "done", Some("not activated")),
             (Some(8), "denied", None),
@@ -1119,13 +1119,13 @@ async fn a_version_is_added_without_becoming_active() {
             .await
             .expect("the stream continues")
             .expect("the stream does not close");
-        if let Some(told) = next.event {
-            changes.push((told.event.kind, told.event.data["version"].clone()));
+        if let Some(delivery) = next.event {
+            changes.push((delivery.event.kind, delivery.event.data["version"].clone()));
         }
     }
-    let told = |kind: &str, version| (format!("dev.conclave.secret.{kind}"), json!(version));
+    let change = |kind: &str, version| (format!("dev.conclave.secret.{kind}"), json!(version));
     assert_eq!(
         changes,
-        [told("put", 1), told("put", 7), told("version-created", 8)]
+        [change("put", 1), change("put", 7), change("version-created", 8)]
     );
 }

@@ -59,35 +59,35 @@ async fn grants_are_listed_with_their_deciding_rule() {
     }
     let keys = cluster.scaleway().await;
 
-    let found = rows(&cluster, json!({"secret": "prod/db"})).await;
+    let access_rows = rows(&cluster, json!({"secret": "prod/db"})).await;
     assert!(
-        found.iter().all(|row| row["path"] == "secret/prod/db"),
-        "{found:?}"
+        access_rows.iter().all(|row| row["path"] == "secret/prod/db"),
+        "{access_rows:?}"
     );
     assert_eq!(
-        access_of(&found, "cn:web"),
+        access_of(&access_rows, "cn:web"),
         ["read,write by grant 1 of cn:web: secret prod/*"]
     );
     for who in ["cn:auditor", "cn:viewer", "cn:other"] {
-        assert!(access_of(&found, who).is_empty(), "{who}: {found:?}");
+        assert!(access_of(&access_rows, who).is_empty(), "{who}: {access_rows:?}");
     }
-    assert!(access_of(&found, &keys.access_key)[0].starts_with("read,write,delete by Scaleway key"));
-    assert!(access_of(&found, &keys.read_only_access_key)[0].starts_with("read by Scaleway key"));
+    assert!(access_of(&access_rows, &keys.access_key)[0].starts_with("read,write,delete by Scaleway key"));
+    assert!(access_of(&access_rows, &keys.read_only_access_key)[0].starts_with("read by Scaleway key"));
 
     // A key that can enroll devices has the access of their tags.
     let key_file = cluster.path().join("ci.key");
     let key_file = key_file.to_str().unwrap();
     cluster.succeed(&["keys", "create", "--tag", "tag:ci", "--out", key_file]);
-    let found = rows(&cluster, json!({"secret": "prod/db"})).await;
+    let access_rows = rows(&cluster, json!({"secret": "prod/db"})).await;
     let by_tag = "grant 1 of tag:ci: secret prod/db";
-    assert_eq!(access_of(&found, "tag:ci"), [format!("read by {by_tag}")]);
-    let key = found
+    assert_eq!(access_of(&access_rows, "tag:ci"), [format!("read by {by_tag}")]);
+    let key = access_rows
         .iter()
         .find(|row| row["kind"] == "key" && row["rule"] == by_tag);
     assert_eq!(key.unwrap()["condition"], "after enrolling a device");
 
-    let found = rows(&cluster, json!({"secret": "prod/*"})).await;
-    assert_eq!(access_of(&found, "cn:web").len(), 2);
+    let access_rows = rows(&cluster, json!({"secret": "prod/*"})).await;
+    assert_eq!(access_of(&access_rows, "cn:web").len(), 2);
 
     assert_eq!(
         request(&cluster, "cn:web", json!({"secret": "prod/db"})).await.0,
@@ -161,23 +161,23 @@ async fn policies_are_evaluated_as_for_requests() {
     let group = json!({"name": "cleaners", "policies": ["purge"], "member_entity_ids": [entity]});
     root.post("identity/group", group).await.expect(200);
 
-    let found = rows(&cluster, json!({"secret": "ada/db"})).await;
+    let access_rows = rows(&cluster, json!({"secret": "ada/db"})).await;
     let wide = "read,write by policy wide: path secret/data/*";
     let narrow = "read by policy narrow: path secret/data/+/db";
     let purge = "delete by policy purge: path secret/destroy/ada/*";
     let own = "read by policy own: path secret/data/ada/*";
     for ((token, accessor), expected) in tokens.iter().zip([&[wide][..], &[narrow], &[], &[purge]]) {
-        assert_eq!(access_of(&found, accessor), expected);
+        assert_eq!(access_of(&access_rows, accessor), expected);
         let can_read = token.get("secret/data/ada/db").await.status == 200;
         assert_eq!(can_read, expected.iter().any(|access| access.starts_with("read")));
     }
-    assert_eq!(access_of(&found, "policy:wide"), [wide]);
-    assert_eq!(access_of(&found, "role:web"), [narrow]);
-    assert_eq!(access_of(&found, "group:cleaners"), [purge]);
-    assert_eq!(access_of(&found, entity), [purge]);
-    assert_eq!(access_of(&found, "user:ada"), [own, purge]);
+    assert_eq!(access_of(&access_rows, "policy:wide"), [wide]);
+    assert_eq!(access_of(&access_rows, "role:web"), [narrow]);
+    assert_eq!(access_of(&access_rows, "group:cleaners"), [purge]);
+    assert_eq!(access_of(&access_rows, entity), [purge]);
+    assert_eq!(access_of(&access_rows, "user:ada"), [own, purge]);
     assert_eq!(
-        access_of(&found, login["auth"]["accessor"].as_str().unwrap()),
+        access_of(&access_rows, login["auth"]["accessor"].as_str().unwrap()),
         [own, purge]
     );
 

@@ -19,11 +19,11 @@ async fn start(nodes: usize) -> (TestCluster, Setec) {
 #[tokio::test]
 async fn the_documented_examples_work() {
     let (_cluster, setec) = start(3).await;
-    let expect = async |method: &str, body: &'static str, answer: &str| {
-        let answered = setec.call(method, body).await.expect(200);
-        assert_eq!(answered.text(), answer, "{method} {body}");
-        assert_eq!(answered.header("content-type"), "application/json");
-        assert_eq!(answered.header("cache-control"), "no-store");
+    let expect = async |method: &str, body: &'static str, expected: &str| {
+        let response = setec.call(method, body).await.expect(200);
+        assert_eq!(response.text(), expected, "{method} {body}");
+        assert_eq!(response.header("content-type"), "application/json");
+        assert_eq!(response.header("cache-control"), "no-store");
     };
     expect("list", "null", "[]").await;
     expect("put", r#"{"Name":"example","Value":"YSBuZXcgYmVnaW5uaW5n"}"#, "1").await;
@@ -85,8 +85,8 @@ async fn a_call_must_be_a_json_post_with_the_no_browsers_header() {
             .header(CONTENT_TYPE, "application/json")
             .header("Sec-X-Tailscale-No-Browsers", "setec")
             .body(body);
-        let answer = send(request).await;
-        assert_rejected(&answer, 400, "POST");
+        let response = send(request).await;
+        assert_rejected(&response, 400, "POST");
     }
 
     let with_type = |content_type: Option<&str>| {
@@ -205,9 +205,9 @@ async fn missing_secrets_and_versions_are_404() {
         ("delete-version", json!({"Name": "other", "Version": 1})),
         ("delete-version", json!({"Name": "example", "Version": 2})),
     ] {
-        let answer = setec.json(method, body.clone()).await;
-        assert_eq!(answer.status, 404, "{method} {body}: {}", answer.text());
-        assert_is_short_text(&answer);
+        let response = setec.json(method, body.clone()).await;
+        assert_eq!(response.status, 404, "{method} {body}: {}", response.text());
+        assert_is_short_text(&response);
     }
     // Deleting a missing secret succeeds.
     assert_eq!(
@@ -324,10 +324,10 @@ async fn create_version_creates_and_activates_exactly_that_version_once() {
 
     // A put fails once the highest possible number is used.
     create(u32::MAX.into(), "bGFzdA==").await.expect(200);
-    let answer = setec
+    let response = setec
         .json("put", json!({"Name": "example", "Value": "b25lIG1vcmU="}))
         .await;
-    assert_rejected(&answer, 400, "version number");
+    assert_rejected(&response, 400, "version number");
     assert_rejected(&create(u64::from(u32::MAX) + 1, "bGFzdA==").await, 400, "Version");
 }
 
@@ -344,14 +344,14 @@ async fn a_poll_is_304_only_for_the_active_version() {
     let poll_until = async |version: u64, status: u16| {
         for _ in 0..3 * cluster.len() {
             eventually("the change is visible", TIMEOUT, async || {
-                let answer = poll(version).await;
+                let response = poll(version).await;
                 assert!(
-                    answer.status == status || answer.status == 304,
+                    response.status == status || response.status == 304,
                     "{}",
-                    answer.text()
+                    response.text()
                 );
-                if answer.status == status {
-                    Ok(answer)
+                if response.status == status {
+                    Ok(response)
                 } else {
                     Err("304".to_owned())
                 }
@@ -469,12 +469,12 @@ async fn each_method_needs_its_own_grant_for_the_secret() {
             } else {
                 "app/deep/er"
             };
-            let answer = caller.json(method, body(name)).await;
+            let response = caller.json(method, body(name)).await;
             match (action, method) {
                 // A caller without any grant cannot even get an empty list.
-                ("nothing", _) => assert_rejected(&answer, 403, "access denied"),
+                ("nothing", _) => assert_rejected(&response, 403, "access denied"),
                 (_, "list") => {
-                    let listed = answer.expect(200).json();
+                    let listed = response.expect(200).json();
                     let expected = if action == "info" { 3 } else { 0 };
                     assert_eq!(
                         listed.as_array().map(Vec::len),
@@ -488,9 +488,14 @@ async fn each_method_needs_its_own_grant_for_the_secret() {
                     } else {
                         200
                     };
-                    assert_eq!(answer.status, expected, "{action} {method}: {}", answer.text());
+                    assert_eq!(
+                        response.status,
+                        expected,
+                        "{action} {method}: {}",
+                        response.text()
+                    );
                 }
-                _ => assert_rejected(&answer, 403, "access denied"),
+                _ => assert_rejected(&response, 403, "access denied"),
             }
             // Other names are denied whether or not they exist.
             for elsewhere in ["other", "app", "missing"] {
@@ -509,8 +514,8 @@ async fn each_method_needs_its_own_grant_for_the_secret() {
     // An unauthenticated caller.
     let nobody = Setec::new(&cluster, None);
     for (method, _) in METHODS {
-        let answer = nobody.json(method, json!({"Name": "app/a", "Version": 1})).await;
-        assert_rejected(&answer, 403, "could not be identified");
+        let response = nobody.json(method, json!({"Name": "app/a", "Version": 1})).await;
+        assert_rejected(&response, 403, "could not be identified");
     }
 }
 
@@ -557,8 +562,8 @@ async fn list_is_in_order_and_shows_only_what_the_caller_has_info_for() {
     let setec = Setec::administrator(&cluster);
     let team = Setec::principal(&cluster, "uri:team");
     let reader = Setec::principal(&cluster, "uri:reader");
-    let names = |answer: TestResponse| -> Vec<String> {
-        let listed = answer.expect(200).json();
+    let names = |response: TestResponse| -> Vec<String> {
+        let listed = response.expect(200).json();
         let secrets = listed.as_array().expect("an array").iter();
         secrets
             .map(|secret| secret["Name"].as_str().expect("a name").to_owned())
@@ -714,11 +719,11 @@ async fn outages_are_500_with_a_reason_and_retry_after() {
     }
     let setec = setec.at(0);
     eventually("polls are no longer answered", TIMEOUT, async || {
-        let answer = setec.json("get", poll.clone()).await;
-        match answer.status {
+        let response = setec.json("get", poll.clone()).await;
+        match response.status {
             304 => Err("304".to_owned()),
             _ => {
-                assert_outage(&answer, "no majority");
+                assert_outage(&response, "no majority");
                 Ok(())
             }
         }
@@ -756,18 +761,25 @@ async fn requests_over_the_rate_limit_are_429() {
     // Use polls, which are served from memory, so that a slow disk cannot keep the rate below the limit.
     let poll = json!({"Name": "example", "Version": 1, "UpdateIfChanged": true});
     let calls = (0..600).map(|_| eager.json("get", poll.clone()));
-    let answers = futures::future::join_all(calls).await;
-    let limited: Vec<&TestResponse> = answers.iter().filter(|answer| answer.status == 429).collect();
+    let responses = futures::future::join_all(calls).await;
+    let limited: Vec<&TestResponse> = responses
+        .iter()
+        .filter(|response| response.status == 429)
+        .collect();
     assert!(
         !limited.is_empty(),
         "600 concurrent requests exceed 200 per second"
     );
-    for answer in &limited {
-        assert_rejected(answer, 429, "too many requests");
-        assert_eq!(answer.header("retry-after"), "1");
+    for response in &limited {
+        assert_rejected(response, 429, "too many requests");
+        assert_eq!(response.header("retry-after"), "1");
     }
-    assert!(answers.iter().any(|answer| answer.status == 304));
-    assert!(answers.iter().all(|answer| matches!(answer.status, 304 | 429)));
+    assert!(responses.iter().any(|response| response.status == 304));
+    assert!(
+        responses
+            .iter()
+            .all(|response| matches!(response.status, 304 | 429))
+    );
 }
 
 #[tokio::test]
@@ -791,39 +803,39 @@ async fn a_sealed_node_responds_500_with_the_reason() {
         ("list", json!({})),
         ("put", json!({"Name": "example", "Value": "eA=="})),
     ] {
-        let answer = setec.json(method, body).await;
-        assert_outage(&answer, "sealed");
+        let response = setec.json(method, body).await;
+        assert_outage(&response, "sealed");
     }
 }
 
 /// Asserts the status and a short plain-text body that contains `reason`.
 #[track_caller]
-fn assert_rejected(answer: &TestResponse, status: u16, reason: &str) {
-    assert_eq!(answer.status, status, "{}", answer.text());
-    assert_is_short_text(answer);
+fn assert_rejected(response: &TestResponse, status: u16, reason: &str) {
+    assert_eq!(response.status, status, "{}", response.text());
+    assert_is_short_text(response);
     assert!(
-        answer.text().contains(reason),
+        response.text().contains(reason),
         "{reason:?} is not in {:?}",
-        answer.text()
+        response.text()
     );
 }
 
 /// Asserts a 500 with this reason and a Retry-After header.
 #[track_caller]
-fn assert_outage(answer: &TestResponse, reason: &str) {
-    assert_rejected(answer, 500, reason);
-    let after: u64 = answer.header("retry-after").parse().expect("seconds");
+fn assert_outage(response: &TestResponse, reason: &str) {
+    assert_rejected(response, 500, reason);
+    let after: u64 = response.header("retry-after").parse().expect("seconds");
     assert!(Duration::from_secs(after) <= Duration::from_secs(60));
 }
 
 #[track_caller]
-fn assert_is_short_text(answer: &TestResponse) {
+fn assert_is_short_text(response: &TestResponse) {
     assert!(
-        answer.header("content-type").starts_with("text/plain"),
+        response.header("content-type").starts_with("text/plain"),
         "{:?}",
-        answer.headers
+        response.headers
     );
-    let text = answer.text();
+    let text = response.text();
     assert!(text.len() <= 200 && text.lines().count() == 1, "{text}");
     assert!(!text.contains("example") && !text.contains("app/"), "{text}");
 }

@@ -49,8 +49,8 @@ async fn put(store: &StoreClient, name: &str, value: &str) -> u32 {
 }
 
 async fn value(store: &StoreClient, name: &str) -> String {
-    let found = store.get(name, None).await.expect("a value");
-    String::from_utf8(found.bytes().to_vec()).expect("text")
+    let secret = store.get(name, None).await.expect("a value");
+    String::from_utf8(secret.bytes().to_vec()).expect("text")
 }
 
 #[track_caller]
@@ -181,8 +181,12 @@ async fn a_batch_is_audited_per_value_and_fails_as_a_whole() {
     let client = cluster.client_as(Some(&cluster.identity("uri:app")));
     let app = client.store(&Location::default());
     let values = app.get_prefix("app/").await.expect("the values");
-    assert!(values.iter().map(|found| &found.name).eq(&names));
-    assert!(values.iter().all(|found| found.bytes() == found.name.as_bytes()));
+    assert!(values.iter().map(|secret| &secret.name).eq(&names));
+    assert!(
+        values
+            .iter()
+            .all(|secret| secret.bytes() == secret.name.as_bytes())
+    );
     assert_eq!(audited_reads(&cluster).await, 100);
 
     for (last, start) in [("app/absent", "not found"), ("other", "denied")] {
@@ -203,7 +207,7 @@ async fn a_batch_is_audited_per_value_and_fails_as_a_whole() {
     let changed = app.get_many(&polls).await.expect("a poll");
     let changed: Vec<_> = changed
         .iter()
-        .map(|found| (found.name.as_str(), found.version))
+        .map(|secret| (secret.name.as_str(), secret.version))
         .collect();
     assert_eq!(changed, [("app/042", 2)]);
 
@@ -353,12 +357,12 @@ async fn the_views_describe_the_caller_and_the_permissions() {
     .await;
     let me = token.whoami().await.expect("the caller");
     assert!(!me.can_operate && me.grants.is_empty());
-    let held = me.token.expect("a token");
-    assert_eq!(held.policies, ["default", "reader"]);
-    assert!(held.namespace == "team" && held.expires_ms.is_some());
+    let token_info = me.token.expect("a token");
+    assert_eq!(token_info.policies, ["default", "reader"]);
+    assert!(token_info.namespace == "team" && token_info.expires_ms.is_some());
     let revoked = root.post(
         "team/auth/token/revoke-accessor",
-        json!({"accessor": held.accessor}),
+        json!({"accessor": token_info.accessor}),
     );
     revoked.await.expect(204);
     assert_fails(token.whoami().await, "denied");

@@ -177,13 +177,13 @@ async fn change_events_are_filtered_by_permission_and_omit_the_principal() {
     client.delete("shared/a").await.expect("it is deleted");
 
     let replayed = app.open(0, &format!("{EVENTS}?after=0")).await;
-    let told = replayed.expect("a stream").events(4).await;
+    let events = replayed.expect("a stream").events(4).await;
     assert_eq!(
-        told[1..],
+        events[1..],
         live.events(3).await,
         "live and replayed events are the same"
     );
-    let changes: Vec<_> = told
+    let changes: Vec<_> = events
         .iter()
         .map(|event| {
             (
@@ -201,7 +201,7 @@ async fn change_events_are_filtered_by_permission_and_omit_the_principal() {
             ("dev.conclave.secret.deleted", Value::Null),
         ]
     );
-    let text = json!(told).to_string();
+    let text = json!(events).to_string();
     for hidden in ["confidential", "other", "dev://client", "127.0.0.1"] {
         assert!(!text.contains(hidden), "{hidden}: {text}");
     }
@@ -219,7 +219,7 @@ async fn change_events_are_filtered_by_permission_and_omit_the_principal() {
         .expect("a stream");
     let records = audit.events(2).await;
     assert_eq!(records[1]["data"]["principal"], "uri:conclave-dev://client");
-    check_schema("change-event", &told);
+    check_schema("change-event", &events);
     check_schema("audit-event", &records);
 }
 
@@ -241,7 +241,7 @@ async fn events_from_every_api_match_the_schemas() {
         http: cluster.http(None),
         nodes: vec![cluster.api(0)],
     };
-    let told = async |path: &str| {
+    let read_events = async |path: &str| {
         let mut stream = anybody.open(0, path).await.expect("a stream");
         let mut events: Vec<Value> = Vec::new();
         while !events.last().is_some_and(is_last) {
@@ -251,14 +251,14 @@ async fn events_from_every_api_match_the_schemas() {
     };
     let has =
         |events: &[Value], field: &str, value: &str| events.iter().any(|event| event["data"][field] == value);
-    let records = told(&format!("{AUDIT}?after=0")).await;
+    let records = read_events(&format!("{AUDIT}?after=0")).await;
     assert!(has(&records, "resource_ref", URI) && has(&records, "action", "grant"));
     check_schema("audit-event", &records);
-    let changes = told(&format!("{EVENTS}?after=0")).await;
+    let changes = read_events(&format!("{EVENTS}?after=0")).await;
     assert!(has(&changes, "secret", "app"), "{changes:?}");
     check_schema("change-event", &changes);
 
-    let writes = told(&format!("{AUDIT}?after=0&purpose=write&effect=permit")).await;
+    let writes = read_events(&format!("{AUDIT}?after=0&purpose=write&effect=permit")).await;
     assert!(has(&writes, "resource_ref", URI) && !has(&writes, "action", "grant"));
 }
 
@@ -364,13 +364,13 @@ async fn event_source_stops_reconnecting_to_a_finished_stream() {
     let page = StreamClient::new(&cluster, &cluster.administrator());
     for (beginning, expected) in [("after=0&", &["before"][..]), ("", &[])] {
         let path = format!("{EVENTS}?{beginning}until_ms={until_ms}");
-        let (mut last, mut told) = (None::<u64>, Vec::new());
+        let (mut last, mut subjects) = (None::<u64>, Vec::new());
         let mut stream = page.open(0, &path).await.expect("a stream");
         while let Some(event) = stream.next().await {
             last = event.id.or(last);
-            told.extend(event.data["subject"].as_str().map(str::to_owned));
+            subjects.extend(event.data["subject"].as_str().map(str::to_owned));
         }
-        assert_eq!(told, expected);
+        assert_eq!(subjects, expected);
         let last = last.expect("a number").to_string();
         for _ in 0..3 {
             let again = page.get(0, &path).header("last-event-id", &last);
@@ -410,24 +410,24 @@ async fn invalid_stream_requests_are_rejected_and_pruning_is_reported() {
         .await;
     cluster.wait_for_audit_limit(32_768).await;
     let listener = StreamClient::new(&cluster, &cluster.administrator());
-    for (query, said) in [
+    for (query, expected) in [
         ("after=x", "after: must be a number"),
         ("after=99999999", "after: the last event has the number "),
         ("after=1&since_ms=2", "since_ms: cannot be combined with after"),
         ("action=fetch", "action: is not a known value"),
         ("since=1", "since: is not known"),
     ] {
-        let answer = send(listener.get(0, &format!("{AUDIT}?{query}")))
+        let response = send(listener.get(0, &format!("{AUDIT}?{query}")))
             .await
             .expect(400);
-        assert!(answer.text().contains(said), "{}", answer.text());
+        assert!(response.text().contains(expected), "{}", response.text());
     }
     // A principal may have a quarter of the seven streams, which is one.
-    let held = listener.open(0, AUDIT).await.expect("a stream");
+    let open_stream = listener.open(0, AUDIT).await.expect("a stream");
     let refused = send(listener.get(0, AUDIT)).await.expect(503);
     assert!(refused.text().contains("limits.streams"), "{}", refused.text());
     assert_eq!(refused.header("retry-after"), "1");
-    drop(held);
+    drop(open_stream);
 
     for value in 0..200_u32 {
         let put = cluster.client().put("a", &value.to_be_bytes()).await;
@@ -458,7 +458,7 @@ mod slow {
         cluster.wait_for_audit_limit(32_768).await;
         let listener = StreamClient::new(&cluster, &cluster.administrator());
         let load = Load::start(&cluster, 4);
-        let (mut position, mut told, mut prunings) = (0, 0, 0);
+        let (mut position, mut event_count, mut prunings) = (0, 0, 0);
         // The client falls further behind each time. At first none of the missed entries is pruned.
         for behind in (10..=200).step_by(10) {
             load.wait_for_more(behind).await;
@@ -472,15 +472,15 @@ mod slow {
                     prunings += 1;
                 } else if !event.data.is_null() {
                     assert_eq!(id, position + 1);
-                    told += 1;
+                    event_count += 1;
                 }
                 position = id;
             }
         }
         load.stop().await;
         assert!(
-            told > 0 && prunings > 0,
-            "{told} events were sent, with {prunings} pruning notices"
+            event_count > 0 && prunings > 0,
+            "{event_count} events were sent, with {prunings} pruning notices"
         );
     }
 }
@@ -541,9 +541,9 @@ async fn connect_and_disconnect(target: &Target, clients: usize) {
                 stream.write_all(sent.as_bytes()).await.expect("it is sent");
                 stream.flush().await.expect("it is sent");
                 if client % 4 == 3 {
-                    let mut answer = [0; 15];
-                    stream.read_exact(&mut answer).await.expect("a response");
-                    assert_eq!(&answer, b"HTTP/1.1 200 OK");
+                    let mut response = [0; 15];
+                    stream.read_exact(&mut response).await.expect("a response");
+                    assert_eq!(&response, b"HTTP/1.1 200 OK");
                 }
             }
         });
@@ -592,7 +592,7 @@ async fn a_stalled_reader_is_dropped_without_affecting_others() {
         http,
         nodes: vec![cluster.api(0)],
     };
-    let _held = deaf.open(0, &format!("{AUDIT}?after=0")).await.expect("a stream");
+    let _stalled_stream = deaf.open(0, &format!("{AUDIT}?after=0")).await.expect("a stream");
     let listener = StreamClient::new(&cluster, &cluster.administrator());
     let mut stream = listener.open(0, EVENTS).await.expect("a stream");
     for version in 1..200 {

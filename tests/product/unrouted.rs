@@ -23,32 +23,40 @@ async fn unknown_paths_get_an_error_in_the_format_of_their_api() {
         "/nothing",
     ] {
         for method in [Method::GET, Method::POST] {
-            let answer = send(caller.bare_request(method, path)).await;
-            let found = (answer.status, answer.text());
-            assert_eq!(found, (404, "not found\n".to_owned()), "{path}");
+            let response = send(caller.bare_request(method, path)).await;
+            let actual = (response.status, response.text());
+            assert_eq!(actual, (404, "not found\n".to_owned()), "{path}");
         }
     }
     for path in ["/v1", "/v1/", "/v1/nothing/at/all"] {
-        let answer = send(caller.bare_request(Method::GET, path)).await;
+        let response = send(caller.bare_request(Method::GET, path)).await;
         // Without a token, the response does not reveal which paths exist.
-        assert_eq!(answer.status, 403, "{path}");
-        assert!(answer.json()["errors"].is_array(), "{path}: {}", answer.text());
+        assert_eq!(response.status, 403, "{path}");
+        assert!(
+            response.json()["errors"].is_array(),
+            "{path}: {}",
+            response.text()
+        );
     }
     for path in [
         "/secret-manager",
         "/secret-manager/",
         "/secret-manager/v1beta1/regions/fr-par/nothing",
     ] {
-        let answer = send(caller.bare_request(Method::GET, path)).await.expect(404);
-        assert_eq!(answer.json()["type"], json!("not_found"), "{path}");
+        let response = send(caller.bare_request(Method::GET, path)).await.expect(404);
+        assert_eq!(response.json()["type"], json!("not_found"), "{path}");
     }
     for path in ["/api/secrets/", "/api/secrets/nothing/at/all"] {
-        let answer = send(caller.bare_request(Method::GET, path)).await.expect(404);
-        assert_eq!(answer.json()["error"]["code"], json!("NOT_FOUND"), "{path}");
+        let response = send(caller.bare_request(Method::GET, path)).await.expect(404);
+        assert_eq!(response.json()["error"]["code"], json!("NOT_FOUND"), "{path}");
     }
     for path in ["/api/v2", "/api/v2/", "/api/v2/tailnet", "/api/v2/tailnet/-/acl"] {
-        let answer = send(caller.bare_request(Method::GET, path)).await.expect(404);
-        assert!(answer.json()["message"].is_string(), "{path}: {}", answer.text());
+        let response = send(caller.bare_request(Method::GET, path)).await.expect(404);
+        assert!(
+            response.json()["message"].is_string(),
+            "{path}: {}",
+            response.text()
+        );
     }
 }
 
@@ -56,7 +64,7 @@ async fn unknown_paths_get_an_error_in_the_format_of_their_api() {
 async fn a_wrong_method_is_rejected_with_the_allowed_ones() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let caller = Setec::administrator(&cluster);
-    for (method, path, taken) in [
+    for (method, path, allowed_methods) in [
         (Method::POST, "/conclave/v1/status", "GET"),
         (Method::HEAD, "/conclave/v1/backup", "GET"),
         (Method::GET, "/conclave/v1/audit/list", "POST"),
@@ -70,11 +78,15 @@ async fn a_wrong_method_is_rejected_with_the_allowed_ones() {
         ),
         (Method::HEAD, "/metadata", "GET"),
     ] {
-        let answer = send(caller.bare_request(method.clone(), path)).await;
-        assert_eq!(answer.status, 405, "{path}");
+        let response = send(caller.bare_request(method.clone(), path)).await;
+        assert_eq!(response.status, 405, "{path}");
         if method != Method::HEAD {
-            assert!(answer.text().contains("method_not_allowed"), "{}", answer.text());
+            assert!(
+                response.text().contains("method_not_allowed"),
+                "{}",
+                response.text()
+            );
         }
-        assert_eq!(answer.headers[ALLOW], taken, "{path}");
+        assert_eq!(response.headers[ALLOW], allowed_methods, "{path}");
     }
 }

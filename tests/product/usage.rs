@@ -35,16 +35,16 @@ async fn expect_rows(
         let lines = text
             .lines()
             .filter_map(|line| serde_json::from_str::<Value>(line).ok());
-        let (mut found, mut summary) = (Vec::new(), None);
+        let (mut actual_rows, mut summary) = (Vec::new(), None);
         for line in lines {
             if let (Some(path), Some(finding)) =
                 (line["row"]["path"].as_str(), line["row"]["finding"].as_str())
             {
-                found.push(format!("{path} {finding}"));
+                actual_rows.push(format!("{path} {finding}"));
             }
             summary = line.get("summary").map(Value::to_string);
         }
-        summary.filter(|_| found == rows).ok_or(text)
+        summary.filter(|_| actual_rows == rows).ok_or(text)
     })
     .await
 }
@@ -77,8 +77,8 @@ async fn usage_survives_a_restart_and_is_unknown_after_a_crash() {
 
     cluster.stop(0).await;
     let search = MarkerSearch::for_markers(&["usage-marker-app"]);
-    let found = search.search_directory(&cluster.node(0).data_dir).marks;
-    assert!(found.is_empty(), "{found:?}");
+    let marks = search.search_directory(&cluster.node(0).data_dir).marks;
+    assert!(marks.is_empty(), "{marks:?}");
     cluster.restart(0).await;
     expect_rows(&cluster, 0, since_creation, &unused).await;
 

@@ -283,16 +283,18 @@ impl Dependencies {
     }
 
     fn id(&self, name: &str) -> &str {
-        let found = self.names.iter().find(|(_, known)| *known == name);
-        found.unwrap_or_else(|| panic!("{name} is not a package")).0
+        let package = self.names.iter().find(|(_, known)| *known == name);
+        package.unwrap_or_else(|| panic!("{name} is not a package")).0
     }
 }
 
 fn dependency_violations(metadata: &Value) -> Vec<String> {
     let dependencies = Dependencies::read(metadata);
     let mut violations = Vec::new();
-    let mut forbid = |name: &str, found: BTreeSet<&str>, is_forbidden: &dyn Fn(&str) -> bool| {
-        let forbidden = found.into_iter().filter(|dependency| is_forbidden(dependency));
+    let mut forbid = |name: &str, dependencies: BTreeSet<&str>, is_forbidden: &dyn Fn(&str) -> bool| {
+        let forbidden = dependencies
+            .into_iter()
+            .filter(|dependency| is_forbidden(dependency));
         violations.extend(forbidden.map(|dependency| format!("{name} depends on {dependency}")));
     };
 

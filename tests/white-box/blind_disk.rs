@@ -106,17 +106,21 @@ async fn no_marker_is_stored_in_plaintext() {
         USER,
         ROLE,
     ];
-    let said = marks.iter().filter(|mark| !persons.contains(mark));
-    let said = MarkerSearch::for_markers(&said.copied().collect::<Vec<_>>());
+    let log_marks = marks.iter().filter(|mark| !persons.contains(mark));
+    let log_search = MarkerSearch::for_markers(&log_marks.copied().collect::<Vec<_>>());
     // The project ID is exempt: it is in the node's configuration and in metric labels.
     let shown_by_none = marks.iter().filter(|mark| **mark != secret_manager::PROJECT);
     let shown_by_none = MarkerSearch::for_markers(&shown_by_none.copied().collect::<Vec<_>>());
     for node in 0..cluster.len() {
         for line in requests::log(&cluster, node).lines() {
-            assert_eq!(said.search_bytes(line.as_bytes()), BTreeSet::new(), "{line}");
+            assert_eq!(
+                log_search.search_bytes(line.as_bytes()),
+                BTreeSet::new(),
+                "{line}"
+            );
         }
-        let shown = requests::metrics(&cluster, node).await;
-        assert_eq!(shown_by_none.search_bytes(shown.as_bytes()), BTreeSet::new());
+        let metrics = requests::metrics(&cluster, node).await;
+        assert_eq!(shown_by_none.search_bytes(metrics.as_bytes()), BTreeSet::new());
     }
 
     let scratch = tempfile::tempdir().expect("a temporary directory");
@@ -126,23 +130,23 @@ async fn no_marker_is_stored_in_plaintext() {
         .iter()
         .enumerate()
     {
-        let found = search.search_directory(copied);
-        assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");
+        let search_result = search.search_directory(copied);
+        assert_eq!(search_result.marks, BTreeMap::new(), "node {node} leaks");
         assert!(
-            found.files > 8 && found.bytes > 512 << 10,
+            search_result.files > 8 && search_result.bytes > 512 << 10,
             "{} files of {} bytes",
-            found.files,
-            found.bytes
+            search_result.files,
+            search_result.bytes
         );
         assert!(has_audit_segment(copied), "node {node} has no audit segment file");
         // A control: the search finds the node's own address, which is stored in plaintext.
         let own = format!("127.0.0.1:{}", cluster.node(node).ports.cluster);
         let control = MarkerSearch::for_markers(&[&own]).search_directory(copied);
-        let shown: Vec<&String> = control.marks.keys().collect();
+        let locations: Vec<&String> = control.marks.keys().collect();
         for database in [LOG, STATE] {
             assert!(
-                shown.iter().any(|place| location_matches(place, database)),
-                "no record of the {database:?} in {shown:?}"
+                locations.iter().any(|place| location_matches(place, database)),
+                "no record of the {database:?} in {locations:?}"
             );
         }
     }
@@ -153,14 +157,14 @@ async fn no_marker_is_stored_in_plaintext() {
     let file = planted.join("planted");
     for needle in &encodings {
         fs::write(&file, [&b"before"[..], &needle.bytes, b"after"].concat()).expect("a file");
-        let found = search.search_bytes(&fs::read(&file).expect("a file"));
-        assert!(found.contains(&needle.what), "{} in a file", needle.what);
+        let file_marks = search.search_bytes(&fs::read(&file).expect("a file"));
+        assert!(file_marks.contains(&needle.what), "{} in a file", needle.what);
     }
     fs::remove_file(&file).expect("the planted file");
     for database in databases(&planted) {
         plant(&database, &encodings);
-        let found = search.search_directory(&database).marks;
-        let in_records: BTreeSet<&String> = found
+        let hits = search.search_directory(&database).marks;
+        let in_records: BTreeSet<&String> = hits
             .iter()
             .filter(|(place, _)| place.starts_with("record of"))
             .flat_map(|(_, marks)| marks)
@@ -264,12 +268,16 @@ async fn the_search_finds_data_that_was_not_encrypted() {
         }],
     };
     let propose = async |command: &Command| {
-        let answer = cluster
+        let response = cluster
             .propose(command.clone(), deadline)
             .await
             .expect("a response");
-        assert!(matches!(answer.outcome, Outcome::Done(_)), "{:?}", answer.outcome);
-        assert!(cluster.wait_applied(answer.index, deadline).await);
+        assert!(
+            matches!(response.outcome, Outcome::Done(_)),
+            "{:?}",
+            response.outcome
+        );
+        assert!(cluster.wait_applied(response.index, deadline).await);
     };
     propose(&small_segments).await;
     while !has_audit_segment(&folder.path().join("data")) {
@@ -281,20 +289,18 @@ async fn the_search_finds_data_that_was_not_encrypted() {
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let copied = scratch.path().join("copy");
     node_files::copy(&folder.path().join("data"), &copied);
-    let found = MarkerSearch::for_markers(&MARKERS)
+    let hits = MarkerSearch::for_markers(&MARKERS)
         .search_directory(&copied)
         .marks;
     let marks_in = |location| -> BTreeSet<&str> {
-        let matching = found
-            .iter()
-            .filter(|(place, _)| location_matches(place, location));
+        let matching = hits.iter().filter(|(place, _)| location_matches(place, location));
         matching
             .flat_map(|(_, marks)| marks.iter().map(String::as_str))
             .collect()
     };
     assert!(
         marks_in(AUDIT_SEGMENT).contains("qzx-marked-actor://app in clear"),
-        "{found:#?}"
+        "{hits:#?}"
     );
     for database in [LOG, STATE] {
         let marks = marks_in(database);
@@ -305,13 +311,13 @@ async fn the_search_finds_data_that_was_not_encrypted() {
         ] {
             assert!(
                 marks.contains(expected.as_str()),
-                "{expected} in {database:?}: {found:#?}"
+                "{expected} in {database:?}: {hits:#?}"
             );
         }
         let in_base64 = |mark: &&&str| mark.starts_with(VALUE) && mark.contains("base64");
         assert!(
             marks.iter().any(|mark| in_base64(&mark)),
-            "{database:?}: {found:#?}"
+            "{database:?}: {hits:#?}"
         );
     }
 }
@@ -471,9 +477,10 @@ async fn vault_workload(cluster: &TestCluster, http: &reqwest::Client, root: &st
         serde_json::from_str::<serde_json::Value>(&text).unwrap_or_default()
     };
     let post = async |token: &str, path: &str, body| ask(token, path, "", body).await;
-    let text = |answer: &serde_json::Value, part: &str, field: &str| {
-        let text = answer[part][field].as_str();
-        text.unwrap_or_else(|| panic!("no {field}: {answer}")).to_owned()
+    let text = |response: &serde_json::Value, part: &str, field: &str| {
+        let text = response[part][field].as_str();
+        text.unwrap_or_else(|| panic!("no {field}: {response}"))
+            .to_owned()
     };
 
     let rule = format!(
@@ -511,19 +518,24 @@ async fn vault_workload(cluster: &TestCluster, http: &reqwest::Client, root: &st
         post(root, &path, body).await;
     }
 
-    let wanted = json!({"policies": [POLICY], "display_name": HOLDER, "meta": {HOLDER: POLICY}});
-    let made = text(
-        &post(root, "auth/token/create", wanted).await,
+    let body = json!({"policies": [POLICY], "display_name": HOLDER, "meta": {HOLDER: POLICY}});
+    let child_token = text(
+        &post(root, "auth/token/create", body).await,
         "auth",
         "client_token",
     );
     post(
-        &made,
+        &child_token,
         &format!("secret/data/{RULE}"),
         json!({"data": {"a": VALUE}}),
     )
     .await;
-    post(&made, &format!("cubbyhole/{HIDDEN}"), json!({ HIDDEN: VALUE })).await;
+    post(
+        &child_token,
+        &format!("cubbyhole/{HIDDEN}"),
+        json!({ HIDDEN: VALUE }),
+    )
+    .await;
     let by_password = post(
         "",
         &format!("auth/{METHOD}/login/{USER}"),
@@ -535,16 +547,16 @@ async fn vault_workload(cluster: &TestCluster, http: &reqwest::Client, root: &st
     let proof = json!({"role_id": ROLE_ID, "secret_id": secret_id});
     let by_role = post("", "auth/approle/login", proof).await;
     let waiting = ask(root, "sys/wrapping/wrap", "1h", json!({ WRAPPED_VALUE: VALUE })).await;
-    let taken = ask(root, "sys/wrapping/wrap", "1h", json!({ WRAPPED_VALUE: VALUE })).await;
-    let taken = text(&taken, "wrap_info", "token");
-    let unwrapped = post(root, "sys/wrapping/unwrap", json!({ "token": taken })).await;
+    let wrap_response = ask(root, "sys/wrapping/wrap", "1h", json!({ WRAPPED_VALUE: VALUE })).await;
+    let wrapping_token = text(&wrap_response, "wrap_info", "token");
+    let unwrapped = post(root, "sys/wrapping/unwrap", json!({ "token": wrapping_token })).await;
     assert_eq!(unwrapped["data"][WRAPPED_VALUE], VALUE);
     vec![
-        made,
+        child_token,
         text(&by_password, "auth", "client_token"),
         secret_id,
         text(&by_role, "auth", "client_token"),
         text(&waiting, "wrap_info", "token"),
-        taken,
+        wrapping_token,
     ]
 }

@@ -89,7 +89,7 @@ fn root() -> &'static Path {
 fn check_all(faults: impl Fn(&Document) -> Vec<String>) {
     let documents = documents();
     assert!(documents.len() > 20, "the documents were not found");
-    let told = |document: &Document| {
+    let describe_problems = |document: &Document| {
         let path = document
             .path
             .strip_prefix(root())
@@ -99,13 +99,13 @@ fn check_all(faults: impl Fn(&Document) -> Vec<String>) {
         let tell = |fault| format!("{path}: {fault}");
         faults(document).into_iter().map(tell).collect::<Vec<_>>()
     };
-    let found: Vec<String> = documents.iter().flat_map(told).collect();
-    assert!(found.is_empty(), "{}", found.join("\n"));
+    let problems: Vec<String> = documents.iter().flat_map(describe_problems).collect();
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
 }
 
 /// Every Markdown file, except those in build output and installed packages.
 fn documents() -> Vec<Document> {
-    let (mut folders, mut found) = (vec![root().to_owned()], Vec::new());
+    let (mut folders, mut documents) = (vec![root().to_owned()], Vec::new());
     while let Some(folder) = folders.pop() {
         for entry in fs::read_dir(folder).expect("a directory of the repository") {
             let entry = entry.expect("an entry");
@@ -117,11 +117,11 @@ fn documents() -> Vec<Document> {
                 folders.push(path);
             } else if name.ends_with(".md") {
                 let text = fs::read_to_string(&path).expect("a document");
-                found.push(Document::new(path, &text));
+                documents.push(Document::new(path, &text));
             }
         }
     }
-    found
+    documents
 }
 
 impl Document {
@@ -179,12 +179,12 @@ impl Document {
     fn anchors(&self) -> impl Iterator<Item = String> {
         let headings = self.prose.lines().filter(|line| line.starts_with('#'));
         headings.map(|heading| {
-            let kept = |letter: &char| letter.is_alphanumeric() || [' ', '-', '_'].contains(letter);
+            let is_allowed = |letter: &char| letter.is_alphanumeric() || [' ', '-', '_'].contains(letter);
             let words: String = heading
                 .trim_start_matches('#')
                 .to_lowercase()
                 .chars()
-                .filter(kept)
+                .filter(is_allowed)
                 .collect();
             words.trim().replace(' ', "-")
         })

@@ -103,8 +103,8 @@ mod slow {
                 cluster.set_environment(NODE, "CONCLAVE_TEST_KILL_AT_SYNC", sync.to_string());
                 cluster.spawn(NODE);
                 let has_started = eventually("the node exits or responds", TIMEOUT, async || {
-                    let asked = cluster.http(None).head(cluster.api(NODE)).send().await;
-                    match asked {
+                    let response = cluster.http(None).head(cluster.api(NODE)).send().await;
+                    match response {
                         Ok(_) => Ok(true),
                         Err(_) if !cluster.is_running(NODE) => Ok(false),
                         Err(error) => Err(error.to_string()),

@@ -62,12 +62,12 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
         })
         .await;
     }
-    let held: Vec<reqwest::Client> = (0..3).map(|_| cluster.http(Some(&stolen))).collect();
-    for (node, http) in held.iter().enumerate() {
+    let open_clients: Vec<reqwest::Client> = (0..3).map(|_| cluster.http(Some(&stolen))).collect();
+    for (node, http) in open_clients.iter().enumerate() {
         health(&cluster, node, http).await.expect("a connection");
     }
     let mut streams = Vec::new();
-    for (node, http) in held[..2].iter().enumerate() {
+    for (node, http) in open_clients[..2].iter().enumerate() {
         let url = format!("{}/conclave/v1/events/stream", cluster.api(node));
         let stream = http.get(url).send().await.expect("a stream");
         assert_eq!(stream.status(), 200);
@@ -75,8 +75,8 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     }
 
     let file = stolen.certificate.to_str().expect("a path in UTF-8");
-    let said = cluster.succeed(&["pki", "revoke", file]);
-    assert!(said.contains(APP) && said.contains("is revoked"), "{said}");
+    let stdout = cluster.succeed(&["pki", "revoke", file]);
+    assert!(stdout.contains(APP) && stdout.contains("is revoked"), "{stdout}");
     let fingerprint = fingerprint_of(&stolen.certificate);
     let until_refused = async |cluster: &TestCluster, node: usize| {
         eventually("the node rejects it", REVOCATION_TIMEOUT, async || match health(
@@ -91,7 +91,7 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
         })
         .await;
     };
-    for (node, http) in held.iter().enumerate() {
+    for (node, http) in open_clients.iter().enumerate() {
         until_refused(&cluster, node).await;
         let again = health(&cluster, node, http).await;
         assert!(again.is_err(), "an open connection to node {node} still serves");
@@ -113,8 +113,8 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
 
     // Revocation is idempotent, and accepts a fingerprint in openssl's format.
     let pairs: Vec<&str> = (0..32).map(|byte| &fingerprint[2 * byte..2 * byte + 2]).collect();
-    let said = cluster.succeed(&["pki", "revoke", "--fingerprint", &pairs.join(":").to_uppercase()]);
-    assert!(said.contains("before"), "{said}");
+    let stdout = cluster.succeed(&["pki", "revoke", "--fingerprint", &pairs.join(":").to_uppercase()]);
+    assert!(stdout.contains("before"), "{stdout}");
     let listed = cluster.succeed(&["--json", "pki", "list"]);
     let listed: Vec<KnownCertificate> = listed
         .lines()
@@ -151,9 +151,9 @@ async fn a_revoked_client_certificate_is_rejected_permanently_by_every_node() {
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
     let own = cluster.administrator().certificate;
     let refused = cluster.run(&["pki", "revoke", own.to_str().expect("a path in UTF-8")]);
-    let said = String::from_utf8_lossy(&refused.stderr);
+    let stderr = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        refused.status.code() == Some(5) && said.contains("you call with"),
+        refused.status.code() == Some(5) && stderr.contains("you call with"),
         "{refused:?}"
     );
 
@@ -198,24 +198,27 @@ async fn a_node_with_a_revoked_certificate_is_isolated_until_it_gets_a_new_one()
         arguments.extend(more);
         cluster.run(&arguments)
     };
-    let asked = cluster.client_of((behind + 1) % 3);
+    let node_client = cluster.client_of((behind + 1) % 3);
     let fingerprint = fingerprint_of(&stolen);
     eventually("the node has presented it", TIMEOUT, async || {
-        let known = asked.certificates().await.map_err(|error| error.to_string())?;
-        let shown = known
+        let known = node_client
+            .certificates()
+            .await
+            .map_err(|error| error.to_string())?;
+        let certificate = known
             .certificates
             .into_iter()
             .find(|known| known.fingerprint == fingerprint);
-        match shown {
-            Some(shown) if shown.open_connections > 0 => Ok(()),
-            shown => Err(format!("{shown:?}")),
+        match certificate {
+            Some(certificate) if certificate.open_connections > 0 => Ok(()),
+            certificate => Err(format!("{certificate:?}")),
         }
     })
     .await;
     let refused = revoke(&[]);
-    let said = String::from_utf8_lossy(&refused.stderr);
+    let stderr = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        refused.status.code() == Some(5) && said.contains("a node uses"),
+        refused.status.code() == Some(5) && stderr.contains("a node uses"),
         "{refused:?}"
     );
     let done = revoke(&["--yes"]);
@@ -297,9 +300,9 @@ async fn crls_are_reloaded_and_an_unreadable_one_changes_nothing() {
     });
     cluster.spawn(0);
     let (stolen, renewed) = (issue(&cluster, "stolen"), issue(&cluster, "renewed"));
-    let held = cluster.http(Some(&stolen));
+    let open_client = cluster.http(Some(&stolen));
     eventually("the node responds", TIMEOUT, async || {
-        health(&cluster, 0, &held).await
+        health(&cluster, 0, &open_client).await
     })
     .await;
     assert!(requests::log(&cluster, 0).contains("is out of date"));
@@ -309,7 +312,7 @@ async fn crls_are_reloaded_and_an_unreadable_one_changes_nothing() {
     publish(&[&stolen]);
     reload(&mut cluster, "conclave_reloads_total").await;
     eventually("it is rejected", REVOCATION_TIMEOUT, async || {
-        match health(&cluster, 0, &held).await {
+        match health(&cluster, 0, &open_client).await {
             Err(_) => Ok(()),
             Ok(status) => Err(status.to_string()),
         }
@@ -435,9 +438,9 @@ async fn a_revocation_cannot_be_undone() {
             guards: Vec::new(),
             steps: vec![step],
         };
-        let answer = cluster.propose(command, soon()).await.expect("an outcome");
-        assert!(matches!(answer.outcome, Outcome::Done(_)), "{answer:?}");
-        cluster.wait_applied(answer.index, soon()).await;
+        let response = cluster.propose(command, soon()).await.expect("an outcome");
+        assert!(matches!(response.outcome, Outcome::Done(_)), "{response:?}");
+        cluster.wait_applied(response.index, soon()).await;
     }
     let after_a_restart = Arc::new(Certificates::default());
     let revocations = follow(&after_a_restart);
@@ -564,8 +567,8 @@ fn serial_of(certificate: &Path) -> SerialNumber {
 /// certificate.
 async fn health(cluster: &TestCluster, node: usize, http: &reqwest::Client) -> Result<u16, String> {
     let url = format!("{}/conclave/v1/health", cluster.api(node));
-    let answer = http.get(url).send().await.map_err(|error| error.to_string())?;
-    Ok(answer.status().as_u16())
+    let response = http.get(url).send().await.map_err(|error| error.to_string())?;
+    Ok(response.status().as_u16())
 }
 
 async fn read_to_end(mut stream: Response) {

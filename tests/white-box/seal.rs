@@ -132,11 +132,14 @@ async fn a_sealed_node_says_why_and_votes(cluster: &mut TestCluster) {
         .output()
         .expect("it runs");
     assert_eq!(output.status.code(), Some(6), "{output:?}");
-    let shown = String::from_utf8_lossy(&output.stdout);
-    assert_eq!(shown.matches("unsealed").count(), 2, "{shown}");
-    assert!(shown.contains("0644"), "{shown}");
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(said.contains("stays sealed") && said.contains("0644"), "{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(stdout.matches("unsealed").count(), 2, "{stdout}");
+    assert!(stdout.contains("0644"), "{stdout}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        stderr.contains("stays sealed") && stderr.contains("0644"),
+        "{stderr}"
+    );
     cluster.stop(sealed).await;
     cluster.spawn(sealed);
     let reason = wait_until_sealed(cluster, sealed, |reason| reason.contains("0644")).await;
@@ -431,16 +434,16 @@ async fn leaked_keys_are_replaced_and_their_signatures_stay_valid() {
 
     let rotated = cluster.run(&["seal", "rotate", "--after-leak", "--wait"]);
     assert!(rotated.status.success(), "{rotated:?}");
-    let said = String::from_utf8_lossy(&rotated.stderr);
-    assert!(said.contains("conclave seal rekey"), "{said}");
-    let shown = cluster.run(&["audit", "key"]);
+    let stderr = String::from_utf8_lossy(&rotated.stderr);
+    assert!(stderr.contains("conclave seal rekey"), "{stderr}");
+    let output = cluster.run(&["audit", "key"]);
     let (keys, of_old) = (
-        String::from_utf8_lossy(&shown.stdout),
-        String::from_utf8_lossy(&shown.stderr),
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr),
     );
     assert!(
         !keys.contains(&leaked.key) && of_old.contains(&leaked.key),
-        "{shown:?}"
+        "{output:?}"
     );
     cluster.succeed(&["backup", &after]);
     let is_signed = |backup: &str, key: &str| {

@@ -41,7 +41,7 @@ impl FromStr for AuditLimitAction {
 
     fn from_str(text: &str) -> Result<Self, String> {
         ALL.into_iter()
-            .find(|known| known.to_string() == text)
+            .find(|candidate| candidate.to_string() == text)
             .ok_or_else(|| "expected prune-oldest, refuse-disclosures or prune-archived".to_owned())
     }
 }

@@ -69,8 +69,8 @@ impl Catalog {
         let mut catalog = Self::default();
         for name in catalog.add_files(storage)? {
             if parse_directory_name(&name).is_some() {
-                let added = catalog.add_files(&storage.child(&name));
-                added.map_err(|error| named_error(&name, &error))?;
+                let add_result = catalog.add_files(&storage.child(&name));
+                add_result.map_err(|error| named_error(&name, &error))?;
             }
         }
         catalog.backups.sort_by(|a, b| {
@@ -100,7 +100,9 @@ impl Catalog {
         {
             let file = directory.child(&entry.name);
             let (cluster_name, cluster_id, index, time_ms) = match cluster.zip(parse_file_name(&entry.name)) {
-                Some(((name, id), parsed)) => (name.to_owned(), id.to_owned(), parsed.entry, parsed.time_ms),
+                Some(((name, id), file_name)) => {
+                    (name.to_owned(), id.to_owned(), file_name.entry, file_name.time_ms)
+                }
                 None => {
                     let header = self.header_of_unscheduled(&file);
                     let Some(header) = header.map_err(|error| named_error(&entry.name, &error))? else {
@@ -133,8 +135,8 @@ impl Catalog {
         Ok(None)
     }
 
-    fn skip(&mut self, place: &Storage, reason: String) {
-        let location = place.address().to_string();
+    fn skip(&mut self, storage: &Storage, reason: String) {
+        let location = storage.address().to_string();
         self.skipped.push(SkippedBackup { location, reason });
     }
 }
@@ -265,12 +267,12 @@ mod tests {
             fs::write(of_cluster.join(name), "text").unwrap();
         }
         for path in [directory.path(), &of_cluster] {
-            let found = find_backups(&Storage::directory(path.to_owned())).unwrap();
-            let found: Vec<_> = found
+            let backups = find_backups(&Storage::directory(path.to_owned())).unwrap();
+            let backups: Vec<_> = backups
                 .iter()
                 .map(|backup| (&*backup.cluster_name, backup.entry))
                 .collect();
-            assert_eq!(found, [("eu-prod", 9), ("eu-prod", 10)]);
+            assert_eq!(backups, [("eu-prod", 9), ("eu-prod", 10)]);
         }
     }
 }

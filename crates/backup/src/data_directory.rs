@@ -18,10 +18,13 @@ impl DirectoryStamp {
     /// Uses the directory of the Raft log, because `data_dir` itself is often a mount point.
     pub(crate) fn read(data_dir: &Path) -> Option<Self> {
         let metadata = fs::metadata(data_dir.join("log")).ok()?;
-        let created = metadata.created().unwrap_or(UNIX_EPOCH);
+        let creation_time = metadata.created().unwrap_or(UNIX_EPOCH);
         Some(Self {
             inode: metadata.ino(),
-            created_ms: created.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64,
+            created_ms: creation_time
+                .duration_since(UNIX_EPOCH)
+                .unwrap_or_default()
+                .as_millis() as u64,
         })
     }
 
@@ -29,7 +32,7 @@ impl DirectoryStamp {
         match (self.created_ms, original.created_ms) {
             (0, _) | (_, 0) => self.inode != original.inode,
             // Some network file systems assign new inode numbers with each mount.
-            (own_ms, original_ms) => own_ms != original_ms,
+            (this_ms, original_ms) => this_ms != original_ms,
         }
     }
 }

@@ -68,7 +68,7 @@ impl History {
 
     /// Does nothing if the file is known.
     pub(crate) fn add(&mut self, file: PlannedFile) {
-        if self.written.iter().any(|known| known.id == file.id) {
+        if self.written.iter().any(|existing| existing.id == file.id) {
             return;
         }
         self.written.push(file);
@@ -91,9 +91,9 @@ impl History {
     }
 
     /// Leaves the newest file, and the newest verified one, to the cluster from which this one was copied.
-    pub(crate) fn disown_newest(&mut self, verified: Option<FileId>) {
+    pub(crate) fn disown_newest(&mut self, verified_id: Option<FileId>) {
         self.written.pop();
-        self.written.retain(|file| Some(file.id) != verified);
+        self.written.retain(|file| Some(file.id) != verified_id);
     }
 
     /// The line for a backup's statement.
@@ -105,8 +105,8 @@ impl History {
     /// The history in a backup's statement. `None` for a backup that was downloaded, or taken before version 13.
     pub(crate) fn of_statement(statement: &str) -> Option<Self> {
         // The signatures follow an empty line, and are not signed themselves.
-        let mut signed = statement.lines().take_while(|line| !line.is_empty());
-        serde_json::from_str(signed.find_map(|line| line.strip_prefix(LINE_START))?).ok()
+        let mut signed_lines = statement.lines().take_while(|line| !line.is_empty());
+        serde_json::from_str(signed_lines.find_map(|line| line.strip_prefix(LINE_START))?).ok()
     }
 }
 

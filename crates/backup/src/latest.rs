@@ -69,12 +69,14 @@ struct UnusableFile<'a> {
 impl LatestSearch<'_> {
     /// Chooses among backups in the order of [`crate::Catalog::backups`].
     pub fn choose(&self, backups: &[FoundBackup]) -> Result<LatestBackup, LatestError> {
-        let (mut candidates, mut unusable) = (Vec::new(), Vec::new());
-        for of_cluster in backups.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
-            candidates.extend(self.latest_of_cluster(of_cluster, &mut unusable)?);
+        let (mut candidates, mut unusable_files) = (Vec::new(), Vec::new());
+        for cluster_backups in backups.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
+            candidates.extend(self.latest_of_cluster(cluster_backups, &mut unusable_files)?);
         }
         let latest = choose_cluster(candidates)?;
-        let mut newer = unusable.iter().filter(|file| self.may_have_more(file, &latest));
+        let mut newer = unusable_files
+            .iter()
+            .filter(|file| self.may_have_more(file, &latest));
         match newer.next() {
             Some(newest) if !self.allow_older => Err(LatestError::Outdated(format!(
                 "{} may have data that the latest usable backup, of {}, lacks, but cannot be used: {}. It is one of {} such \
@@ -93,17 +95,17 @@ impl LatestSearch<'_> {
     fn latest_of_cluster<'a>(
         &self,
         backups: &'a [FoundBackup],
-        unusable: &mut Vec<UnusableFile<'a>>,
+        unusable_files: &mut Vec<UnusableFile<'a>>,
     ) -> Result<Option<LatestBackup>, LatestError> {
-        for (position, found) in backups.iter().enumerate().rev() {
-            match self.verify(found)? {
+        for (position, backup) in backups.iter().enumerate().rev() {
+            match self.verify(backup)? {
                 Ok(latest) => {
                     self.require_one_history(&latest, &backups[..=position])?;
                     return Ok(Some(latest));
                 }
                 Err(file) => {
-                    self.skip(found, file.reason.clone());
-                    unusable.push(file);
+                    self.skip(backup, file.reason.clone());
+                    unusable_files.push(file);
                 }
             }
         }
@@ -112,29 +114,29 @@ impl LatestSearch<'_> {
 
     fn verify<'a>(
         &self,
-        found: &'a FoundBackup,
+        backup: &'a FoundBackup,
     ) -> Result<Result<LatestBackup, UnusableFile<'a>>, LatestError> {
-        let unusable = |reason, checkpoint| UnusableFile {
-            found,
+        let unusable_file = |reason, checkpoint| UnusableFile {
+            found: backup,
             reason,
             checkpoint,
         };
-        let contents = match (self.read)(found) {
+        let contents = match (self.read)(backup) {
             Ok(contents) => contents,
             // A network problem must not select an older backup.
             Err(BackupError::Io(error)) if !is_permanent(&error) => {
-                return Err(LatestError::Read(found.file.address().to_string(), error));
+                return Err(LatestError::Read(backup.file.address().to_string(), error));
             }
-            Err(error) => return Ok(Err(unusable(error.to_string(), None))),
+            Err(error) => return Ok(Err(unusable_file(error.to_string(), None))),
         };
         Ok(match check_signature(&contents, self.keys) {
             Ok(checkpoint) => Ok(LatestBackup {
-                file: found.file.clone(),
+                file: backup.file.clone(),
                 contents,
                 checkpoint,
                 replaced_clusters: Vec::new(),
             }),
-            Err(reason) => Err(unusable(reason, check_signature(&contents, &[]).ok())),
+            Err(reason) => Err(unusable_file(reason, check_signature(&contents, &[]).ok())),
         })
     }
 
@@ -153,14 +155,14 @@ impl LatestSearch<'_> {
         let mut others: Vec<&FoundBackup> = Vec::new();
         // Within one history, time does not go back as the index grows. Names have only whole seconds.
         let mut later_s = latest.contents.header.time_ms / 1_000;
-        for found in backups.iter().rev().skip(1) {
-            if is_foreign(&found.file) == is_latest_foreign && found.time_ms / 1_000 <= later_s {
-                later_s = found.time_ms / 1_000;
-            } else if !others.is_empty() || self.is_backup(found) {
-                others.push(found);
+        for backup in backups.iter().rev().skip(1) {
+            if is_foreign(&backup.file) == is_latest_foreign && backup.time_ms / 1_000 <= later_s {
+                later_s = backup.time_ms / 1_000;
+            } else if !others.is_empty() || self.is_backup(backup) {
+                others.push(backup);
             }
         }
-        let Some(other) = others.iter().max_by_key(|found| (found.time_ms, found.entry)) else {
+        let Some(other) = others.iter().max_by_key(|backup| (backup.time_ms, backup.entry)) else {
             return Ok(());
         };
         let header = &latest.contents.header;
@@ -180,11 +182,11 @@ impl LatestSearch<'_> {
 
     /// A downloaded backup has no history, and must not hide that the scheduled ones have diverged.
     fn history_of_newest_scheduled(&self, backups: &[FoundBackup]) -> Result<Option<History>, LatestError> {
-        for found in backups.iter().rev() {
-            if name_of(&found.file).is_some_and(|name| name.id.is_some()) {
-                match self.verify(found)? {
+        for backup in backups.iter().rev() {
+            if name_of(&backup.file).is_some_and(|name| name.id.is_some()) {
+                match self.verify(backup)? {
                     Ok(backup) => return Ok(History::of_statement(&backup.contents.statement)),
-                    Err(file) => self.skip(found, file.reason),
+                    Err(file) => self.skip(backup, file.reason),
                 }
             }
         }
@@ -192,13 +194,13 @@ impl LatestSearch<'_> {
     }
 
     /// Whether a file may be the backup that its name says. Otherwise it is a stray object, and is skipped.
-    fn is_backup(&self, found: &FoundBackup) -> bool {
-        let Ok(header) = read_header(&found.file) else {
+    fn is_backup(&self, backup: &FoundBackup) -> bool {
+        let Ok(header) = read_header(&backup.file) else {
             return true;
         };
-        let is_backup = header.is_some_and(|header| found.matches(&header));
+        let is_backup = header.is_some_and(|header| backup.matches(&header));
         if !is_backup {
-            self.skip(found, "it is not the backup that its name says".to_owned());
+            self.skip(backup, "it is not the backup that its name says".to_owned());
         }
         is_backup
     }
@@ -209,8 +211,8 @@ impl LatestSearch<'_> {
         let Some(checkpoint) = &file.checkpoint else {
             return file.found.cluster_name == header.cluster_name || file.found.time_ms > header.time_ms;
         };
-        if let Some(shared) = shared_entries(&latest.checkpoint, checkpoint) {
-            return checkpoint.roots.size > shared;
+        if let Some(shared_count) = shared_entries(&latest.checkpoint, checkpoint) {
+            return checkpoint.roots.size > shared_count;
         }
         let key_start = format!("{}+", checkpoint.origin);
         let is_related = file.found.cluster_name == header.cluster_name
@@ -219,8 +221,8 @@ impl LatestSearch<'_> {
             || (is_related && checkpoint.roots.time_ms > header.time_ms)
     }
 
-    fn skip(&self, found: &FoundBackup, reason: String) {
-        let location = found.file.address().to_string();
+    fn skip(&self, backup: &FoundBackup, reason: String) {
+        let location = backup.file.address().to_string();
         (self.on_skip)(&SkippedBackup { location, reason });
     }
 }
@@ -233,15 +235,15 @@ fn choose_cluster(candidates: Vec<LatestBackup>) -> Result<LatestBackup, LatestE
         .map(|backup| backup.checkpoint.clone())
         .collect();
     let is_replaced = |LatestBackup { checkpoint, .. }: &LatestBackup| {
-        let mut shared = checkpoints
+        let mut shared_counts = checkpoints
             .iter()
             .filter_map(|successor| shared_entries(successor, checkpoint));
-        shared.any(|shared| checkpoint.roots.size <= shared)
+        shared_counts.any(|shared_count| checkpoint.roots.size <= shared_count)
     };
-    let (replaced, mut candidates): (Vec<_>, Vec<_>) = candidates.into_iter().partition(is_replaced);
+    let (replaced_backups, mut candidates): (Vec<_>, Vec<_>) = candidates.into_iter().partition(is_replaced);
     if candidates.len() <= 1 {
         let mut latest = candidates.pop().ok_or(LatestError::NoneVerifies)?;
-        latest.replaced_clusters = replaced
+        latest.replaced_clusters = replaced_backups
             .iter()
             .map(|backup| backup.contents.header.cluster_id.to_string())
             .collect();
@@ -274,6 +276,10 @@ fn name_of(file: &Storage) -> Option<ScheduledName> {
 
 /// The number of audit entries that `successor` took over from the log of `original`, if it was restored from that.
 fn shared_entries(successor: &Checkpoint, original: &Checkpoint) -> Option<u64> {
-    let mut continued = successor.continues.iter();
-    Some(continued.find(|earlier| earlier.log == original.origin)?.records)
+    let mut predecessors = successor.continues.iter();
+    Some(
+        predecessors
+            .find(|earlier| earlier.log == original.origin)?
+            .records,
+    )
 }

@@ -92,17 +92,17 @@ impl RecordStore {
             .to_string();
         let view = self.cluster.view();
         let lease = view.lease(lease_id(), view.time_ms())?;
-        let decrypted = lease
+        let decrypt_result = lease
             .as_ref()
             .map(|lease| keyring.decrypt_lease(lease.lease.0, lease.store, &lease.content));
-        let stored = match decrypted {
+        let stored_record = match decrypt_result {
             // This node is about to load a new data key.
             Some(Err(DecryptError::UnknownTerm(_))) => return Err(OperationError::Changing),
             Some(Ok(json)) => serde_json::from_slice::<BackupRecord>(&json).ok(),
             // A corrupt record makes a backup due, which replaces it.
             Some(Err(_)) | None => None,
         };
-        let record = stored.filter(|stored| stored.cluster_id == cluster_id);
+        let record = stored_record.filter(|stored_record| stored_record.cluster_id == cluster_id);
         let record = record.unwrap_or(BackupRecord {
             cluster_id,
             ..BackupRecord::default()

@@ -17,27 +17,31 @@ pub(crate) fn prune(
 ) -> io::Result<()> {
     let mut backups: Vec<(u64, String)> = files
         .into_iter()
-        .map(|(parsed, name)| (parsed.entry, name))
+        .map(|(file_name, name)| (file_name.entry, name))
         .collect();
     backups.sort_unstable();
     let entries: Vec<u64> = backups.iter().map(|(entry, _)| *entry).collect();
-    let oldest_kept = oldest_kept(&entries, keep, is_verified).unwrap_or(0);
-    for (_, name) in backups.iter().take_while(|(entry, _)| *entry < oldest_kept) {
-        let deleted = directory.child(name).delete();
-        deleted.map_err(|error| io::Error::new(error.kind(), format!("cannot delete {name}: {error}")))?;
+    let cutoff_entry = oldest_kept(&entries, keep, is_verified).unwrap_or(0);
+    for (_, name) in backups.iter().take_while(|(entry, _)| *entry < cutoff_entry) {
+        let delete_result = directory.child(name).delete();
+        delete_result
+            .map_err(|error| io::Error::new(error.kind(), format!("cannot delete {name}: {error}")))?;
     }
     Ok(())
 }
 
 /// The Raft index of the oldest backup to keep, among ascending ones. `None`: all are kept.
 fn oldest_kept(entries: &[u64], keep: u32, is_verified: &dyn Fn(u64) -> bool) -> Option<u64> {
-    let mut verified: Vec<u64> = entries
+    let mut verified_entries: Vec<u64> = entries
         .iter()
         .copied()
         .filter(|entry| is_verified(*entry))
         .collect();
-    verified.dedup();
-    verified.into_iter().rev().nth(keep.checked_sub(1)? as usize)
+    verified_entries.dedup();
+    verified_entries
+        .into_iter()
+        .rev()
+        .nth(keep.checked_sub(1)? as usize)
 }
 
 #[cfg(test)]

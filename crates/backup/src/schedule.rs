@@ -171,11 +171,11 @@ impl ScheduledBackups {
         }
         let local = self.local();
         status.running = local.running.as_ref().map(|(started_ms, progress)| {
-            let mut running = RunningBackup::default();
-            running.started_ms = *started_ms;
-            running.written_bytes = progress.written_bytes.load(Ordering::Relaxed);
-            running.verified_bytes = progress.verified_bytes.load(Ordering::Relaxed);
-            running
+            let mut running_backup = RunningBackup::default();
+            running_backup.started_ms = *started_ms;
+            running_backup.written_bytes = progress.written_bytes.load(Ordering::Relaxed);
+            running_backup.verified_bytes = progress.verified_bytes.load(Ordering::Relaxed);
+            running_backup
         });
         let failure = local.last_failure.clone();
         status.last_failure = failure.filter(|failure| failure.time_ms > last_ms + duration_ms);
@@ -216,21 +216,21 @@ impl ScheduledBackups {
                 due_since = None;
                 continue;
             };
-            let is_own_turn = run.is_due(*due_since.get_or_insert_with(Instant::now));
-            if !is_own_turn || Instant::now() < not_before || stop.is_cancelled() {
+            let is_due = run.is_due(*due_since.get_or_insert_with(Instant::now));
+            if !is_due || Instant::now() < not_before || stop.is_cancelled() {
                 continue;
             }
-            let stopped = async {
+            let abort_timer = async {
                 stop.cancelled().await;
                 sleep(ABORT_TIMEOUT).await;
             };
-            let unverified = self.unverified_file(settings);
-            let started = unverified
+            let unverified_file = self.unverified_file(settings);
+            let start_time = unverified_file
                 .as_ref()
                 .map_or_else(Instant::now, |file| file.started.into());
             let result = tokio::select! {
-                result = self.attempt(settings, unverified, &stop) => result,
-                () = stopped => return,
+                result = self.attempt(settings, unverified_file, &stop) => result,
+                () = abort_timer => return,
             };
             due_since = None;
             match result {
@@ -238,7 +238,7 @@ impl ScheduledBackups {
                 Ok(true) => {
                     backoff.reset();
                     // With a clock that is ahead of the cluster's, the next backup would seem due immediately.
-                    not_before = started + interval;
+                    not_before = start_time + interval;
                 }
                 Err(_) if stop.is_cancelled() => return,
                 Err(error) => {
@@ -254,12 +254,12 @@ impl ScheduledBackups {
     /// The cluster's record, with this node's last backup.
     fn record(&self) -> Result<BackupRecord, OperationError> {
         let (mut record, _) = self.records.load()?;
-        let unrecorded = self.local().unrecorded;
-        if unrecorded.is_some() {
-            self.extend_history(&mut record, &[], unrecorded);
+        let unrecorded_file = self.local().unrecorded;
+        if unrecorded_file.is_some() {
+            self.extend_history(&mut record, &[], unrecorded_file);
         }
-        if let Some(own) = &self.local().last_success {
-            record.add(own);
+        if let Some(local_backup) = &self.local().last_success {
+            record.add(local_backup);
         }
         Ok(record)
     }
@@ -287,29 +287,29 @@ impl ScheduledBackups {
         is_old && !is_claimed
     }
 
-    /// Takes one backup or verifies `unverified`, records it and deletes old ones. Returns false if another node was faster.
+    /// Takes one backup or verifies `unverified_file`, records it and deletes old ones. Returns false if another node was faster.
     async fn attempt(
         &self,
         settings: &Settings,
-        unverified: Option<WrittenFile>,
+        unverified_file: Option<WrittenFile>,
         stop: &CancellationToken,
     ) -> Result<bool, String> {
         let (directory, files) = self.prepare_directory(settings).await?;
-        let planned = match unverified {
+        let planned_file = match unverified_file {
             Some(_) => self.local().unrecorded,
             None => self.plan_file(),
         };
         let claim = |record: &mut BackupRecord| {
             let is_due = self.is_due(settings, record);
             record.claim = Some(self.claim());
-            self.extend_history(record, &files, planned);
+            self.extend_history(record, &files, planned_file);
             is_due
         };
         match self.records.update(&claim, Instant::now() + TIMEOUT).await {
             Ok(false) => return Ok(false),
             Ok(true) => self.local().unrecorded = None,
             // If the claim cannot be stored, a duplicate backup is better than none.
-            Err(_) => self.local().unrecorded = planned,
+            Err(_) => self.local().unrecorded = planned_file,
         }
         if self.local().last_failure.is_some() {
             // The storage may be full, and `keep` may have been lowered to make room.
@@ -326,7 +326,7 @@ impl ScheduledBackups {
             stop: stop.clone(),
         };
         let result = tokio::select! {
-            result = self.take(transfer, planned, unverified) => result,
+            result = self.take(transfer, planned_file, unverified_file) => result,
             never = self.renew_claim(&progress) => match never {},
         };
         if let Ok(backup) = &result {
@@ -339,7 +339,7 @@ impl ScheduledBackups {
         self.local().running = None;
         let finish = |record: &mut BackupRecord| {
             record.claim.take_if(|claim| claim.node == self.node_name);
-            self.extend_history(record, &files, planned);
+            self.extend_history(record, &files, planned_file);
             if let Ok(backup) = &result {
                 record.add(backup);
             }
@@ -368,21 +368,21 @@ impl ScheduledBackups {
     /// Returns the cluster's own directory and its files. An unusable destination fails here, before anything is audited.
     async fn prepare_directory(&self, settings: &Settings) -> Result<(Storage, Vec<ScheduledFile>), String> {
         let (storage, directory) = (settings.storage.clone(), self.directory(settings)?);
-        let prepared = spawn_blocking(move || -> io::Result<_> {
+        let task = spawn_blocking(move || -> io::Result<_> {
             storage.create_directory()?;
             directory.create_directory()?;
             directory.remove_abandoned()?;
             let files = scheduled_files(&directory.list()?);
             Ok((directory, files))
         });
-        let prepared = prepared.await.unwrap_or_else(|error| Err(error.into()));
-        prepared.map_err(|error| format!("cannot use {}: {error}", settings.storage.address()))
+        let task_result = task.await.unwrap_or_else(|error| Err(error.into()));
+        task_result.map_err(|error| format!("cannot use {}: {error}", settings.storage.address()))
     }
 
     /// The file that could not be read back, unless it is so old that the next one is due.
     fn unverified_file(&self, settings: &Settings) -> Option<WrittenFile> {
-        let unverified = self.unverified.lock().unwrap_or_else(PoisonError::into_inner);
-        unverified
+        let unverified_file = self.unverified.lock().unwrap_or_else(PoisonError::into_inner);
+        unverified_file
             .clone()
             .filter(|file| file.started.elapsed() < settings.interval)
     }
@@ -390,11 +390,11 @@ impl ScheduledBackups {
     async fn take(
         &self,
         transfer: Transfer,
-        planned: Option<PlannedFile>,
-        unverified: Option<WrittenFile>,
+        planned_file: Option<PlannedFile>,
+        unverified_file: Option<WrittenFile>,
     ) -> Result<VerifiedBackup, String> {
         let started_ms = now_ms();
-        let transferred = match unverified {
+        let transfer_result = match unverified_file {
             Some(file) => spawn_blocking(move || transfer.read_back(file)).await,
             None => {
                 let cannot_start = |error: OperationError| format!("cannot start a backup: {error}");
@@ -402,17 +402,18 @@ impl ScheduledBackups {
                     .record()
                     .map_err(cannot_start)?
                     .history
-                    .filter(|_| planned.is_some());
+                    .filter(|_| planned_file.is_some());
                 let lines = history.map(|history| history.to_line()).unwrap_or_default();
-                let begun = self
+                let start_result = self
                     .operations
                     .scheduled_backup_with(lines, Instant::now() + TIMEOUT)
                     .await;
-                let (parts, key) = begun.map_err(cannot_start)?;
-                spawn_blocking(move || transfer.run(parts, key, planned.map(|file| file.id))).await
+                let (parts, key) = start_result.map_err(cannot_start)?;
+                spawn_blocking(move || transfer.run(parts, key, planned_file.map(|file| file.id))).await
             }
         };
-        let mut backup = transferred.map_err(|error| format!("the backup was interrupted: {error}"))??;
+        let mut backup =
+            transfer_result.map_err(|error| format!("the backup was interrupted: {error}"))??;
         // State time never goes back, so it stays ahead after a wrong clock was corrected. The alert would then be late.
         if backup.time_ms > started_ms + CLOCK_SKEW_MAX_MS {
             backup.time_ms = started_ms;
@@ -430,13 +431,13 @@ impl ScheduledBackups {
             record.claim = Some(self.claim());
             is_own
         };
-        let (mut bytes, mut advanced) = (0, Instant::now());
+        let (mut bytes, mut last_progress) = (0, Instant::now());
         loop {
             sleep(CLAIM_RENEWAL_INTERVAL).await;
             if progress.total_bytes() > bytes {
-                (bytes, advanced) = (progress.total_bytes(), Instant::now());
+                (bytes, last_progress) = (progress.total_bytes(), Instant::now());
             }
-            if advanced.elapsed() > STALLED_AFTER {
+            if last_progress.elapsed() > STALLED_AFTER {
                 continue;
             }
             if let Err(error) = self.records.update(&renew, Instant::now() + TIMEOUT).await {

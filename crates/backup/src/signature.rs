@@ -5,14 +5,14 @@ use conclave_cluster::backup::Contents;
 
 /// Checks that the checkpoint at the end of a backup covers this backup and, unless `keys` is empty, that they signed it.
 pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoint, String> {
-    let wrong = |error| format!("the backup's checkpoint: {error}");
-    let checkpoint = Checkpoint::read_unverified(&contents.statement).map_err(wrong)?;
+    let checkpoint_error = |error| format!("the backup's checkpoint: {error}");
+    let checkpoint = Checkpoint::read_unverified(&contents.statement).map_err(checkpoint_error)?;
     if !keys.is_empty() {
         // The node that wrote the backup signed it alone, with the log's key. Node keys sign only audit checkpoints.
-        let of_log = format!("{}+", checkpoint.origin);
+        let key_prefix = format!("{}+", checkpoint.origin);
         let keys: Vec<String> = keys
             .iter()
-            .filter(|key| key.starts_with(&of_log))
+            .filter(|key| key.starts_with(&key_prefix))
             .cloned()
             .collect();
         if keys.is_empty() {
@@ -28,7 +28,7 @@ pub fn check_signature(contents: &Contents, keys: &[String]) -> Result<Checkpoin
                  from both before and after that",
                 checkpoint.origin
             ),
-            error => wrong(error),
+            error => checkpoint_error(error),
         })?;
     }
     if checkpoint.backup != Some(contents.sha256) {

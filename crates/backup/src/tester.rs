@@ -87,14 +87,20 @@ impl BackupTester {
     async fn read(&self, file: Storage, stop: &CancellationToken) -> Result<Contents, String> {
         let permit = self.permit.clone().try_acquire_owned();
         let permit = permit.map_err(|_| "this node is already testing a backup; try again")?;
-        let cancelled = stop.child_token();
-        let _cancel_on_drop = cancelled.clone().drop_guard();
-        let reading = spawn_blocking(move || -> Result<Contents, BackupError> {
+        let cancellation = stop.child_token();
+        let _cancel_on_drop = cancellation.clone().drop_guard();
+        let read_task = spawn_blocking(move || -> Result<Contents, BackupError> {
             let _permit = permit;
             let source = file.open()?;
-            backup::verify(CancellableReader { source, cancelled }, |_, _| {})
+            backup::verify(
+                CancellableReader {
+                    source,
+                    cancelled: cancellation,
+                },
+                |_, _| {},
+            )
         });
-        match reading.await.map_err(|error| error.to_string())? {
+        match read_task.await.map_err(|error| error.to_string())? {
             Ok(contents) => Ok(contents),
             Err(BackupError::Io(error)) if error.kind() == io::ErrorKind::NotFound => {
                 Err("it does not exist".to_owned())

@@ -71,7 +71,7 @@ impl Transfer {
         key: String,
         id: Option<FileId>,
     ) -> Result<VerifiedBackup, String> {
-        let started = Instant::now();
+        let start_time = Instant::now();
         let first = parts.next().transpose();
         let first = first
             .map_err(|error| format!("cannot read the state: {error}"))?
@@ -79,8 +79,8 @@ impl Transfer {
         let header = backup::parse_header(&first).ok_or("the backup has no header")?;
         let name = file_name(header.position.index, header.time_ms, id, &self.node_name);
         let file = self.directory.child(&name);
-        let written = self.write(&name, &header, &first, parts);
-        written.map_err(|error| format!("cannot write {}: {error}", file.address()))?;
+        let write_result = self.write(&name, &header, &first, parts);
+        write_result.map_err(|error| format!("cannot write {}: {error}", file.address()))?;
         let previous = self.unverified().take();
         if let Some(previous) = previous {
             discard(&previous.file);
@@ -89,33 +89,33 @@ impl Transfer {
             file,
             header,
             key,
-            started,
-            write_duration: started.elapsed(),
+            started: start_time,
+            write_duration: start_time.elapsed(),
         })
     }
 
     /// Verifies a file. If it cannot be read, it becomes [`Self::unverified`].
-    pub(crate) fn read_back(&self, written: WrittenFile) -> Result<VerifiedBackup, String> {
-        let (started, location) = (Instant::now(), written.file.address().to_string());
-        let result = self.verify(&written.file, &written.header, written.key.clone());
+    pub(crate) fn read_back(&self, written_file: WrittenFile) -> Result<VerifiedBackup, String> {
+        let (start_time, location) = (Instant::now(), written_file.file.address().to_string());
+        let result = self.verify(&written_file.file, &written_file.header, written_file.key.clone());
         *self.unverified() = None;
         let bytes = match result {
             Ok(bytes) => bytes,
             // The file may be fine. It stays, but does not count.
             Err(BackupError::Io(error)) => {
-                *self.unverified() = Some(written).filter(|_| error.kind() != io::ErrorKind::NotFound);
+                *self.unverified() = Some(written_file).filter(|_| error.kind() != io::ErrorKind::NotFound);
                 return Err(format!("cannot read back {location}: {error}"));
             }
             Err(BackupError::Unsound(reason)) => {
-                discard(&written.file);
+                discard(&written_file.file);
                 return Err(format!("{location} failed verification: {reason}"));
             }
         };
-        let (header, mut verified) = (written.header, VerifiedBackup::default());
-        (verified.location, verified.node) = (location, self.node_name.clone());
-        (verified.entry, verified.time_ms, verified.bytes) = (header.position.index, header.time_ms, bytes);
-        verified.duration_ms = (written.write_duration + started.elapsed()).as_millis() as u64;
-        Ok(verified)
+        let (header, mut backup) = (written_file.header, VerifiedBackup::default());
+        (backup.location, backup.node) = (location, self.node_name.clone());
+        (backup.entry, backup.time_ms, backup.bytes) = (header.position.index, header.time_ms, bytes);
+        backup.duration_ms = (written_file.write_duration + start_time.elapsed()).as_millis() as u64;
+        Ok(backup)
     }
 
     fn unverified(&self) -> MutexGuard<'_, Option<WrittenFile>> {

@@ -126,9 +126,9 @@ fn load_error_findings(path: &Path, text: &str, error: &ConfigError) -> Vec<Find
     match error {
         ConfigError::Malformed { .. } => collect_parse_errors(text)
             .into_iter()
-            .map(|fault| finding(Some(fault.line), None, fault.message))
+            .map(|error| finding(Some(error.line), None, error.message))
             .collect(),
-        ConfigError::Unreadable(fault) => vec![finding(fault.line, None, fault.reason.clone())],
+        ConfigError::Unreadable(error) => vec![finding(error.line, None, error.reason.clone())],
         ConfigError::Override { origin, message } => {
             vec![finding(None, Some(origin.clone()), message.clone())]
         }
@@ -170,8 +170,8 @@ impl<'a> Checker<'a> {
 
     fn check_crud(&mut self, config: &Config) {
         match CrudSettings::of(config) {
-            Err(fault) if fault.is_of_file => self.file_error(fault.key, fault.reason),
-            Err(fault) => self.error(fault.key, fault.reason),
+            Err(error) if error.is_of_file => self.file_error(error.key, error.reason),
+            Err(error) => self.error(error.key, error.reason),
             Ok(_) => {}
         }
         for (key, reason) in CrudSettings::unencrypted(&config.crud) {
@@ -332,21 +332,21 @@ impl<'a> Checker<'a> {
             },
             is_alone: config.cluster.nodes.len() == 1,
         };
-        let own = CertifiedName {
+        let certified_name = CertifiedName {
             cluster: config.cluster_name.clone(),
             node: config.node_name.clone(),
         };
-        let node = NodeTls::load(node_files, own);
-        if let Some(flaw) = node.as_ref().ok().and_then(NodeTls::flaw) {
+        let node = NodeTls::load(node_files, certified_name);
+        if let Some(defect) = node.as_ref().ok().and_then(NodeTls::flaw) {
             let path = tls.node_certificate.display();
             self.warning(
                 "tls.node_certificate",
-                format!("{path}: {flaw}; it works only while the cluster has a single node"),
+                format!("{path}: {defect}; it works only while the cluster has a single node"),
             );
         }
         let [api, clients] = server::check_api_certificates(tls);
-        let loaded = [api, clients, node.map(drop).map_err(|error| error.to_string())];
-        for message in loaded.into_iter().filter_map(Result::err) {
+        let load_results = [api, clients, node.map(drop).map_err(|error| error.to_string())];
+        for message in load_results.into_iter().filter_map(Result::err) {
             // Each message begins with the file's path, which identifies the key.
             let files = [
                 ("tls.api_certificate", Some(&tls.api_certificate)),
@@ -358,10 +358,10 @@ impl<'a> Checker<'a> {
                 ("tls.client_revocations", tls.client_revocations.as_ref()),
                 ("tls.node_revocations", tls.node_revocations.as_ref()),
             ];
-            let named = files.into_iter().find(|(_, path)| {
+            let matching_file = files.into_iter().find(|(_, path)| {
                 path.is_some_and(|path| message.starts_with(&format!("{}:", path.display())))
             });
-            self.file_error(named.map_or("tls", |(key, _)| key), message);
+            self.file_error(matching_file.map_or("tls", |(key, _)| key), message);
         }
         let lists = [
             (
@@ -375,18 +375,18 @@ impl<'a> Checker<'a> {
                 Some(&tls.node_authority),
             ),
         ];
-        for (key, lists, authority) in lists {
-            let (Some(lists), Some(authority)) = (lists, authority) else {
+        for (key, lists, ca_path) in lists {
+            let (Some(lists), Some(ca_path)) = (lists, ca_path) else {
                 continue;
             };
-            let authorities = if key == "tls.client_revocations" {
-                ClientCaBundle::read(authority).map_or_else(|_| Vec::new(), |read| read.certificates)
+            let ca_certificates = if key == "tls.client_revocations" {
+                ClientCaBundle::read(ca_path).map_or_else(|_| Vec::new(), |read| read.certificates)
             } else {
-                pem::certificates(authority).unwrap_or_default()
+                pem::certificates(ca_path).unwrap_or_default()
             };
-            let read = RevocationLists::read(lists, &authorities);
-            for remark in read.map(|read| read.remarks).unwrap_or_default() {
-                self.warning(key, remark);
+            let read = RevocationLists::read(lists, &ca_certificates);
+            for warning in read.map(|read| read.remarks).unwrap_or_default() {
+                self.warning(key, warning);
             }
         }
         self.check_ignored_content(config);
@@ -404,8 +404,8 @@ impl<'a> Checker<'a> {
     fn check_ignored_content(&mut self, config: &Config) {
         let tls = &config.tls;
         if let Some(Ok(read)) = tls.client_authority.as_deref().map(ClientCaBundle::read) {
-            for remark in read.remarks {
-                self.warning("tls.client_authority", remark);
+            for warning in read.remarks {
+                self.warning("tls.client_authority", warning);
             }
         }
         let certificates = [
@@ -425,9 +425,9 @@ impl<'a> Checker<'a> {
             let read = pem::private_key_with_warnings(path).ok()?;
             Some((key, read.left_out))
         });
-        for (key, left_out) in beside_certificates.chain(beside_keys) {
-            for fault in left_out {
-                self.warning(key, fault.to_string());
+        for (key, warnings) in beside_certificates.chain(beside_keys) {
+            for warning in warnings {
+                self.warning(key, warning.to_string());
             }
         }
     }
@@ -502,11 +502,11 @@ impl<'a> Checker<'a> {
         if !config.dev {
             self.error(KEY, "is for development clusters and requires dev = true");
         }
-        if let Err(fault) = RootToken::read(path) {
+        if let Err(error) = RootToken::read(path) {
             // Only a warning, because the node still serves callers that need no token.
             self.warning(
                 KEY,
-                format!("{fault}; the root token is not accepted until the file is fixed and the node is restarted"),
+                format!("{error}; the root token is not accepted until the file is fixed and the node is restarted"),
             );
         }
     }
@@ -535,9 +535,9 @@ impl<'a> Checker<'a> {
             },
             None => match config.grants.principals.check() {
                 Ok(()) => ("grants.principals", config.grants.principals.clone()),
-                Err(unusable) => {
-                    let line = unusable.line_in_toml(self.text, &["grants", "principals"]);
-                    self.error("grants.principals", unusable.to_string());
+                Err(error) => {
+                    let line = error.line_in_toml(self.text, &["grants", "principals"]);
+                    self.error("grants.principals", error.to_string());
                     if let (Some(line), Some(finding)) = (line, self.findings.last_mut())
                         && finding.origin.is_none()
                     {
@@ -547,8 +547,8 @@ impl<'a> Checker<'a> {
                 }
             },
         };
-        for remark in config.grants.warnings() {
-            self.warning(key, remark);
+        for warning in config.grants.warnings() {
+            self.warning(key, warning);
         }
         // The tailnet and a development cluster provide permissions without grants.
         if config.tailscale.enabled || config.dev {
@@ -567,7 +567,7 @@ impl<'a> Checker<'a> {
     /// Warns about environment variables that look like an override but set nothing.
     fn check_variables(&mut self, variables: impl Iterator<Item = String>) {
         for variable in variables {
-            if let Some(meant) = suggested_variable(&variable) {
+            if let Some(suggestion) = suggested_variable(&variable) {
                 self.findings.push(Finding {
                     severity: Severity::Warning,
                     path: self.path.to_owned(),
@@ -575,7 +575,7 @@ impl<'a> Checker<'a> {
                     origin: Some(format!("environment variable {variable}")),
                     key: String::new(),
                     message: format!(
-                        "has no effect: separate the section and the key with two underscores, as in {meant}"
+                        "has no effect: separate the section and the key with two underscores, as in {suggestion}"
                     ),
                     may_pass: false,
                 });
@@ -740,14 +740,14 @@ fn group_readable_warning(path: &Path) -> String {
 
 /// The last override that set this key, or a table or array that contains it.
 fn origin_of(overrides: &[Override], key: &str) -> Option<String> {
-    let covers = |laid: &str| {
-        let rest = key.strip_prefix(laid);
+    let covers_key = |override_key: &str| {
+        let rest = key.strip_prefix(override_key);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
     };
     overrides
         .iter()
-        .rfind(|laid| covers(&laid.key))
-        .map(|laid| laid.origin.clone())
+        .rfind(|setting| covers_key(&setting.key))
+        .map(|setting| setting.origin.clone())
 }
 
 /// The line of a key such as `seal.key_file` or `cluster.nodes[1].address`, or of its nearest parent in the
@@ -1138,17 +1138,17 @@ key_file = "seal.key"
         fs::write(&path, GOOD).unwrap();
         let (_, findings) = check(&path, &[]);
         let mut findings = findings.iter().filter(|finding| finding.key.starts_with("tls."));
-        for (key, said) in [
+        for (key, expected) in [
             ("tls.client_authority", "a TRUSTED CERTIFICATE was skipped"),
             ("tls.client_authority", "a stray -----END line"),
             ("tls.client_authority", "is no CA's; it is left out"),
             ("tls.api_private_key", "the key before it is used"),
         ] {
-            let finding = findings.find(|finding| finding.key == key && finding.message.contains(said));
+            let finding = findings.find(|finding| finding.key == key && finding.message.contains(expected));
             assert_eq!(
                 finding.map(|finding| finding.severity),
                 Some(Severity::Warning),
-                "{said}"
+                "{expected}"
             );
         }
     }

@@ -60,7 +60,7 @@ fn is_own_address(config: &Config, url: &str) -> bool {
         .iter()
         .map(|node| split_port(&node.address).0);
     let mut hosts = nodes.chain(config.api.allowed_hosts.iter().map(String::as_str));
-    address.parse().is_ok_and(is_listening) || hosts.any(|own| own.eq_ignore_ascii_case(host))
+    address.parse().is_ok_and(is_listening) || hosts.any(|node_host| node_host.eq_ignore_ascii_case(host))
 }
 
 /// Splits `host:port`, and removes the brackets of an IPv6 address.

@@ -87,36 +87,36 @@ impl AwsSection {
     /// The keys that the chosen source would ignore or that it lacks, each with a message.
     pub fn problems(&self) -> Vec<(&'static str, &'static str)> {
         use AwsCredentialSource::{File, Instance, WebIdentity};
-        let is = |source| self.credentials == Some(source);
+        let has_source = |source| self.credentials == Some(source);
         let checks = [
             (
-                is(File) && self.credentials_file.is_none(),
+                has_source(File) && self.credentials_file.is_none(),
                 "aws.credentials_file",
                 "is required with aws.credentials = \"file\"",
             ),
             (
-                !is(File) && self.credentials_file.is_some(),
+                !has_source(File) && self.credentials_file.is_some(),
                 "aws.credentials_file",
                 "requires aws.credentials = \"file\"",
             ),
             (
-                !is(File) && self.profile.is_some(),
+                !has_source(File) && self.profile.is_some(),
                 "aws.profile",
                 "requires aws.credentials = \"file\"",
             ),
             (
-                !is(Instance) && self.metadata_endpoint.is_some(),
+                !has_source(Instance) && self.metadata_endpoint.is_some(),
                 "aws.metadata_endpoint",
                 "requires aws.credentials = \"instance\"",
             ),
             (
-                !is(WebIdentity) && self.sts_endpoint.is_some(),
+                !has_source(WebIdentity) && self.sts_endpoint.is_some(),
                 "aws.sts_endpoint",
                 "requires aws.credentials = \"web-identity\"",
             ),
         ];
-        let failed = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
-        failed.map(|(_, key, message)| (key, message)).collect()
+        let failures = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
+        failures.map(|(_, key, message)| (key, message)).collect()
     }
 
     pub(super) fn with_every_key() -> Self {
@@ -147,8 +147,8 @@ impl S3Section {
                 "must be 100 to 3600000",
             ),
         ];
-        let failed = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
-        failed.map(|(_, key, message)| (key, message)).collect()
+        let failures = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
+        failures.map(|(_, key, message)| (key, message)).collect()
     }
 
     pub(super) fn with_every_key() -> Self {

@@ -56,8 +56,8 @@ impl BackupSection {
                 "must be at least 65536",
             ),
         ];
-        let failed = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
-        failed.map(|(_, key, message)| (key, message)).collect()
+        let failures = checks.into_iter().filter(|(is_wrong, ..)| *is_wrong);
+        failures.map(|(_, key, message)| (key, message)).collect()
     }
 
     pub(super) fn with_every_key() -> Self {

@@ -28,28 +28,28 @@ impl ClientCaBundle {
     /// # Errors
     /// The file is unusable. The message begins with its path.
     pub fn read(path: &Path) -> Result<Self, String> {
-        let found = pem::certificates_with_warnings(path).map_err(|fault| fault.to_string())?;
-        let mut remarks: Vec<String> = found.left_out.iter().map(ToString::to_string).collect();
-        let (mut certificates, mut left_out) = (Vec::new(), None);
-        for certificate in found.wanted {
+        let contents = pem::certificates_with_warnings(path).map_err(|error| error.to_string())?;
+        let mut warnings: Vec<String> = contents.left_out.iter().map(ToString::to_string).collect();
+        let (mut certificates, mut last_problem) = (Vec::new(), None);
+        for certificate in contents.wanted {
             let Some(name) = leaf_subject(&certificate) else {
                 certificates.push(certificate);
                 continue;
             };
-            let holds = format!(
+            let problem = format!(
                 "{}: holds the certificate of {name}, which is no CA's",
                 path.display()
             );
-            remarks.push(format!("{holds}; it is left out"));
-            left_out = Some(holds);
+            warnings.push(format!("{problem}; it is left out"));
+            last_problem = Some(problem);
         }
-        match left_out {
-            Some(holds) if certificates.is_empty() => {
-                Err(format!("{holds}; nobody could prove himself by it"))
+        match last_problem {
+            Some(problem) if certificates.is_empty() => {
+                Err(format!("{problem}; nobody could prove himself by it"))
             }
             _ => Ok(Self {
                 certificates,
-                remarks,
+                remarks: warnings,
             }),
         }
     }
@@ -61,8 +61,8 @@ fn leaf_subject(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     let is_issued = certificate.issuer().as_raw() != certificate.subject().as_raw();
     let constraints = certificate.basic_constraints().ok()?;
-    let is_authority = constraints.is_none_or(|constraints| constraints.value.ca);
-    (is_issued && !is_authority).then(|| certificate.subject().to_string())
+    let is_ca = constraints.is_none_or(|constraints| constraints.value.ca);
+    (is_issued && !is_ca).then(|| certificate.subject().to_string())
 }
 
 /// Rejects node and client CA bundles that share a key or belong to one chain. An unreadable bundle is
@@ -76,25 +76,25 @@ pub fn check_ca_separation(tls: &TlsSection) -> Result<(), String> {
         return Ok(());
     };
     let client_bundle = client_bundle.certificates;
-    let client_authorities = parse(clients, &client_bundle)?;
-    let node_authorities = parse(nodes, &node_bundle)?;
-    let shared = public_keys(&client_authorities)
-        .intersection(&public_keys(&node_authorities))
+    let client_cas = parse(clients, &client_bundle)?;
+    let node_cas = parse(nodes, &node_bundle)?;
+    let shared_count = public_keys(&client_cas)
+        .intersection(&public_keys(&node_cas))
         .count();
-    if shared > 0 {
+    if shared_count > 0 {
         return Err(format!(
-            "{} and {} have {shared} CA in common; nodes and clients must have CAs of their own",
+            "{} and {} have {shared_count} CA in common; nodes and clients must have CAs of their own",
             clients.display(),
             nodes.display(),
         ));
     }
-    for (upper, issuers, lower, issued) in [
-        (clients, &client_authorities, nodes, &node_authorities),
-        (nodes, &node_authorities, clients, &client_authorities),
+    for (upper, issuers, lower, subjects) in [
+        (clients, &client_cas, nodes, &node_cas),
+        (nodes, &node_cas, clients, &client_cas),
     ] {
-        if issued
+        if subjects
             .iter()
-            .any(|authority| issuers.iter().any(|issuer| is_issued_by(authority, issuer)))
+            .any(|ca| issuers.iter().any(|issuer| is_issued_by(ca, issuer)))
         {
             return Err(format!(
                 "a CA in {} issued one in {}; nodes and clients must have CAs of separate chains",
@@ -120,11 +120,8 @@ fn parse<'a>(path: &Path, bundle: &'a [CertificateDer<'_>]) -> Result<Vec<X509Ce
 }
 
 /// The public keys (SubjectPublicKeyInfo, RFC 5280).
-fn public_keys<'a>(authorities: &'a [X509Certificate<'_>]) -> BTreeSet<&'a [u8]> {
-    authorities
-        .iter()
-        .map(|authority| authority.public_key().raw)
-        .collect()
+fn public_keys<'a>(cas: &'a [X509Certificate<'_>]) -> BTreeSet<&'a [u8]> {
+    cas.iter().map(|ca| ca.public_key().raw).collect()
 }
 
 /// Whether `issuer` signed `certificate`. If the names match and the signature algorithm is unknown, this

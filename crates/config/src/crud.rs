@@ -55,10 +55,10 @@ pub(super) const VARIABLES: [(&str, &str); 4] = [
 ];
 
 impl CrudSection {
-    /// Whether `environment` is `dev` or `test`; `by_default` if it is unset.
-    pub fn is_for_development(&self, by_default: bool) -> bool {
-        let said = self.environment.as_deref();
-        said.map_or(by_default, |environment| matches!(environment, "dev" | "test"))
+    /// Whether `environment` is `dev` or `test`; `fallback` if it is unset.
+    pub fn is_for_development(&self, fallback: bool) -> bool {
+        let environment = self.environment.as_deref();
+        environment.map_or(fallback, |environment| matches!(environment, "dev" | "test"))
     }
 
     pub(super) fn paths(&mut self) -> [Option<&mut PathBuf>; 3] {
@@ -126,7 +126,7 @@ mod tests {
 
     #[test]
     fn everything_that_is_not_for_development_is_production() {
-        for (said, by_default, expected) in [
+        for (environment, by_default, expected) in [
             (None, true, true),
             (None, false, false),
             (Some("dev"), false, true),
@@ -136,22 +136,26 @@ mod tests {
             (Some(""), true, false),
         ] {
             let section = CrudSection {
-                environment: said.map(str::to_owned),
+                environment: environment.map(str::to_owned),
                 ..CrudSection::default()
             };
-            assert_eq!(section.is_for_development(by_default), expected, "{said:?}");
+            assert_eq!(
+                section.is_for_development(by_default),
+                expected,
+                "{environment:?}"
+            );
         }
     }
 
     #[test]
     fn boolean_variables_accept_common_spellings() {
-        for (said, expected) in [
+        for (spelling, expected) in [
             ("1", "true"),
             (" Yes ", "true"),
             ("OFF", "false"),
             ("perhaps", "perhaps"),
         ] {
-            assert_eq!(variable_to_toml("crud.require_auth", said), expected);
+            assert_eq!(variable_to_toml("crud.require_auth", spelling), expected);
         }
         assert_eq!(variable_to_toml("crud.audience", " 1 "), "1");
     }

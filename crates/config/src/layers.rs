@@ -79,8 +79,8 @@ pub fn overrides_from_environment(variables: impl Iterator<Item = (String, Strin
                 });
             }
             let key = variable.strip_prefix(PREFIX)?.to_lowercase().replace("__", ".");
-            let ours = key.contains('.') || TOP_LEVEL_KEYS.contains(&key.as_str());
-            ours.then(|| Override {
+            let is_config_key = key.contains('.') || TOP_LEVEL_KEYS.contains(&key.as_str());
+            is_config_key.then(|| Override {
                 key,
                 value,
                 origin: format!("environment variable {variable}"),
@@ -127,13 +127,13 @@ fn every_key() -> toml::Table {
 }
 
 pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<Config, ConfigError> {
-    let malformed = |error: &toml::de::Error| ConfigError::Malformed {
+    let malformed_error = |error: &toml::de::Error| ConfigError::Malformed {
         path: path.to_owned(),
         line: error.span().map_or(1, |span| line_at(text, span.start)),
         message: error.message().to_owned(),
     };
-    let mut config: Config = toml::from_str(text).map_err(|error| malformed(&error))?;
-    let mut table: toml::Table = toml::from_str(text).map_err(|error| malformed(&error))?;
+    let mut config: Config = toml::from_str(text).map_err(|error| malformed_error(&error))?;
+    let mut table: toml::Table = toml::from_str(text).map_err(|error| malformed_error(&error))?;
     for setting in overrides {
         (table, config) = apply_override(&table, setting)?;
     }
@@ -144,18 +144,18 @@ pub(super) fn parse(path: &Path, text: &str, overrides: &[Override]) -> Result<C
 /// Sets one key: as TOML if that gives a value of the key's type, otherwise as a string.
 fn apply_override(table: &toml::Table, setting: &Override) -> Result<(toml::Table, Config), ConfigError> {
     let string = toml::Value::String(setting.value.clone());
-    let as_toml = toml::from_str::<toml::Table>(&format!("value = {}", setting.value));
-    let candidates = as_toml
+    let parse_result = toml::from_str::<toml::Table>(&format!("value = {}", setting.value));
+    let candidates = parse_result
         .ok()
         .and_then(|mut table| table.remove("value"))
         .into_iter()
         .chain([string]);
     let mut message = String::new();
     for value in candidates {
-        let mut changed = table.clone();
-        set(&mut changed, &setting.key, value).map_err(|message| override_error(setting, message))?;
-        match deserialize(&changed) {
-            Ok(config) => return Ok((changed, config)),
+        let mut new_table = table.clone();
+        set(&mut new_table, &setting.key, value).map_err(|message| override_error(setting, message))?;
+        match deserialize(&new_table) {
+            Ok(config) => return Ok((new_table, config)),
             Err(error) => message = error,
         }
     }
@@ -251,7 +251,9 @@ mod tests {
             ("node_name = \n".to_owned(), 1),
         ] {
             match parsed(&text, &[]) {
-                Err(ConfigError::Malformed { line: found, .. }) => assert_eq!(found, line, "{text}"),
+                Err(ConfigError::Malformed {
+                    line: actual_line, ..
+                }) => assert_eq!(actual_line, line, "{text}"),
                 other => panic!("{text}: {other:?}"),
             }
         }

@@ -20,7 +20,7 @@ fn parse(text: &str) -> Result<SocketAddr, String> {
             "{text:?}: an IPv6 address stands in brackets before its port, as [::1]:8200"
         ));
     }
-    let what = if matches!(host, "" | "*") && is_port(port) || is_port(text) {
+    let problem = if matches!(host, "" | "*") && is_port(port) || is_port(text) {
         "has no address"
     } else if text.parse::<Ipv4Addr>().is_ok() {
         "has no port"
@@ -30,7 +30,7 @@ fn parse(text: &str) -> Result<SocketAddr, String> {
         "is no address"
     };
     Err(format!(
-        "{text:?} {what}; a node listens on an IP address and a port, as 127.0.0.1:8200, or 0.0.0.0:8200 for every network"
+        "{text:?} {problem}; a node listens on an IP address and a port, as 127.0.0.1:8200, or 0.0.0.0:8200 for every network"
     ))
 }
 

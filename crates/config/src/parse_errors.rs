@@ -22,76 +22,73 @@ const ERRORS_MAX: usize = 50;
 
 /// Returns the errors in file order.
 pub fn collect_parse_errors(text: &str) -> Vec<ConfigParseError> {
-    let (mut document, malformed) = DeTable::parse_recoverable(text);
-    let mut found: Vec<ConfigParseError> = malformed
+    let (mut document, syntax_errors) = DeTable::parse_recoverable(text);
+    let mut errors: Vec<ConfigParseError> = syntax_errors
         .iter()
         .map(|error| to_parse_error(text, error))
         .collect();
     // Type errors in a partly recovered document would be spurious.
-    while malformed.is_empty() && found.len() < ERRORS_MAX {
+    while syntax_errors.is_empty() && errors.len() < ERRORS_MAX {
         let Err(error) = Config::deserialize(Deserializer::from(document.clone())) else {
             break;
         };
-        let mut fault = to_parse_error(text, &error);
+        let mut parse_error = to_parse_error(text, &error);
         if error
             .span()
-            .is_none_or(|place| in_grants(document.get_ref(), &place))
+            .is_none_or(|span| in_grants(document.get_ref(), &span))
         {
-            fault.message = redact_quoted(&fault.message);
+            parse_error.message = redact_quoted(&parse_error.message);
         }
-        found.push(fault);
+        errors.push(parse_error);
         // Remove the bad entry to reveal the next error.
-        if !error
-            .span()
-            .is_some_and(|place| remove(document.get_mut(), &place))
-        {
+        if !error.span().is_some_and(|span| remove(document.get_mut(), &span)) {
             break;
         }
     }
-    found.sort_by_key(|fault| fault.line);
+    errors.sort_by_key(|error| error.line);
     // After one error the parser often reports the rest of the line as well.
-    found.dedup_by_key(|fault| fault.line);
-    found.truncate(ERRORS_MAX);
-    found
+    errors.dedup_by_key(|error| error.line);
+    errors.truncate(ERRORS_MAX);
+    errors
 }
 
 fn to_parse_error(text: &str, error: &toml::de::Error) -> ConfigParseError {
     ConfigParseError {
-        line: error.span().map_or(1, |place| line_at(text, place.start)),
+        line: error.span().map_or(1, |span| line_at(text, span.start)),
         message: error.message().to_owned(),
     }
 }
 
-fn in_grants(document: &DeTable<'_>, place: &Range<usize>) -> bool {
+fn in_grants(document: &DeTable<'_>, span: &Range<usize>) -> bool {
     let grants = document.iter().find(|(key, _)| key.get_ref() == "grants");
-    grants.is_some_and(|(_, value)| contains_span(value, place))
+    grants.is_some_and(|(_, value)| contains_span(value, span))
 }
 
 /// Removes the entry at this span, or the entry whose array contains it. Returns false if there is none.
-fn remove(table: &mut DeTable<'_>, place: &Range<usize>) -> bool {
+fn remove(table: &mut DeTable<'_>, span: &Range<usize>) -> bool {
     for (_, value) in table.iter_mut() {
         if let DeValue::Table(inner) = value.get_mut()
-            && remove(inner, place)
+            && remove(inner, span)
         {
             return true;
         }
     }
-    let at_place = table
+    let matching_key = table
         .iter()
-        .find(|(key, value)| key.span() == *place || contains_span(value, place))
+        .find(|(key, value)| key.span() == *span || contains_span(value, span))
         .map(|(key, _)| key.clone());
-    at_place.is_some_and(|key| table.remove(&key).is_some())
+    matching_key.is_some_and(|key| table.remove(&key).is_some())
 }
 
-fn contains_span(value: &toml::Spanned<DeValue<'_>>, place: &Range<usize>) -> bool {
-    if value.span() == *place {
+fn contains_span(value: &toml::Spanned<DeValue<'_>>, span: &Range<usize>) -> bool {
+    if value.span() == *span {
         return true;
     }
     match value.get_ref() {
-        DeValue::Array(elements) => elements.iter().any(|element| contains_span(element, place)),
+        DeValue::Array(elements) => elements.iter().any(|element| contains_span(element, span)),
         DeValue::Table(table) => table
             .iter()
-            .any(|(key, value)| key.span() == *place || contains_span(value, place)),
+            .any(|(key, value)| key.span() == *span || contains_span(value, span)),
         _ => false,
     }
 }
@@ -150,9 +147,9 @@ key = 1
             ("[grants]\nprincipals = { \"marked\" }\n", ""),
             ("[grants.principals]\n\"marked\" = []\n\"marked\" = []\n", ""),
         ] {
-            let found = collect_parse_errors(text);
-            assert!(!found.is_empty(), "{text}");
-            for ConfigParseError { message, .. } in found {
+            let errors = collect_parse_errors(text);
+            assert!(!errors.is_empty(), "{text}");
+            for ConfigParseError { message, .. } in errors {
                 assert!(message.contains(expected), "{text}: {message}");
                 assert!(!message.contains("marked"), "{text}: {message}");
             }
@@ -163,8 +160,11 @@ key = 1
 
     #[test]
     fn syntax_errors_are_reported_by_line() {
-        let found = lines("node_name = \ncluster_name = \"c\"\n[api\nlisten = 'x\n");
-        assert!(found.contains(&1) && found.contains(&3), "{found:?}");
+        let error_lines = lines("node_name = \ncluster_name = \"c\"\n[api\nlisten = 'x\n");
+        assert!(
+            error_lines.contains(&1) && error_lines.contains(&3),
+            "{error_lines:?}"
+        );
     }
 
     proptest! {

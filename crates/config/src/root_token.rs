@@ -53,14 +53,14 @@ impl RootToken {
 
     /// Reads the token itself from a file, which other users must not be able to read.
     pub fn text_in(path: &Path) -> Result<Zeroizing<String>, FileError> {
-        let refused = |reason: String| FileContentError::of_all(reason).of(path);
-        let metadata = fs::metadata(path).map_err(|error| refused(error.to_string()))?;
+        let file_error = |reason: String| FileContentError::of_all(reason).of(path);
+        let metadata = fs::metadata(path).map_err(|error| file_error(error.to_string()))?;
         if Exposure::of(&metadata) == Exposure::ToOthers {
-            return Err(refused("can be read by others; chmod 600 it".to_owned()));
+            return Err(file_error("can be read by others; chmod 600 it".to_owned()));
         }
         let text = Zeroizing::new(text::read(path, 2 * LIMIT_BYTES as u64)?);
         let token = text.trim_end_matches(['\r', '\n']);
-        Self::check(token).map_err(|error| refused(error.to_string()))?;
+        Self::check(token).map_err(|error| file_error(error.to_string()))?;
         Ok(Zeroizing::new(token.to_owned()))
     }
 
@@ -75,8 +75,8 @@ impl RootToken {
     }
 
     /// Compares a presented token in constant time.
-    pub fn is(&self, presented: &[u8]) -> bool {
-        self.0.ct_eq(&digest(presented)).into()
+    pub fn is(&self, token: &[u8]) -> bool {
+        self.0.ct_eq(&digest(token)).into()
     }
 }
 

@@ -35,8 +35,8 @@ impl ScalewaySection {
 
     /// The namespace that a project maps to.
     pub fn namespace_of(&self, project: Uuid) -> Option<NamespacePath> {
-        let configured = self.projects.get(&project).cloned();
-        configured.or_else(|| (project == self.default_project).then(NamespacePath::root))
+        let namespace = self.projects.get(&project).cloned();
+        namespace.or_else(|| (project == self.default_project).then(NamespacePath::root))
     }
 
     /// Looks up a region, and returns its name and the path of its mount.
@@ -74,8 +74,8 @@ impl TryFrom<String> for Region {
     type Error = InvalidRegionError;
 
     fn try_from(text: String) -> Result<Self, InvalidRegionError> {
-        let is_part = |part: &str, least: usize, most: usize| {
-            (least..=most).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_lowercase())
+        let is_part = |part: &str, least: usize, max_length: usize| {
+            (least..=max_length).contains(&part.len()) && part.bytes().all(|byte| byte.is_ascii_lowercase())
         };
         match text.split_once('-') {
             Some((country, city)) if is_part(country, 2, 2) && is_part(city, 3, 7) => Ok(Self(text)),

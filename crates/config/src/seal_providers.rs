@@ -125,12 +125,12 @@ impl TransitSeal {
             ),
         ];
         let method = self.auth.as_str();
-        for (key, is_set, requiring, accepting) in uses {
-            let is_required = requiring.contains(&self.auth);
+        for (key, is_set, required_methods, optional_methods) in uses {
+            let is_required = required_methods.contains(&self.auth);
             if is_required && !is_set {
                 return Err(format!("{key}: is required with auth = \"{method}\""));
             }
-            if is_set && !is_required && !accepting.contains(&self.auth) {
+            if is_set && !is_required && !optional_methods.contains(&self.auth) {
                 return Err(format!("{key}: is not used with auth = \"{method}\""));
             }
         }
@@ -210,8 +210,8 @@ impl CommandSeal {
             return Err("program: is required".to_owned());
         }
         if !COMMAND_TIMEOUTS_MS.contains(&self.timeout_ms) {
-            let (least, most) = COMMAND_TIMEOUTS_MS.into_inner();
-            return Err(format!("timeout_ms: must be between {least} and {most}"));
+            let (least, max_ms) = COMMAND_TIMEOUTS_MS.into_inner();
+            return Err(format!("timeout_ms: must be between {least} and {max_ms}"));
         }
         let mut names = self.environment.keys();
         match names.find(|name| name.is_empty() || name.contains(['=', '\0'])) {
@@ -280,10 +280,12 @@ mod tests {
             ("auth = 'cert'", Some("certificate: is required")),
         ] {
             let text = format!("address = 'https://vault.example'\nkey = 'k'\n{keys}");
-            let found = toml::from_str::<TransitSeal>(&text).unwrap().validate().err();
-            match (&found, error) {
-                (Some(found), Some(error)) => assert!(found.starts_with(error), "{keys}: {found}"),
-                _ => assert_eq!(found.as_deref(), error, "{keys}"),
+            let actual_error = toml::from_str::<TransitSeal>(&text).unwrap().validate().err();
+            match (&actual_error, error) {
+                (Some(actual_error), Some(error)) => {
+                    assert!(actual_error.starts_with(error), "{keys}: {actual_error}")
+                }
+                _ => assert_eq!(actual_error.as_deref(), error, "{keys}"),
             }
         }
     }

@@ -308,18 +308,18 @@ impl Config {
 
     /// The cluster's name in the Tailscale API.
     pub fn tailnet_name(&self) -> &str {
-        let named = self.tailnet.name.as_ref();
-        named.map_or(&self.cluster_name, TailnetName::as_str)
+        let name = self.tailnet.name.as_ref();
+        name.map_or(&self.cluster_name, TailnetName::as_str)
     }
 
     /// The `host:port` at which other nodes reach this one.
     pub fn advertised_address(&self) -> Option<&str> {
-        let listed = || self.own_node().map(|node| node.address.as_str());
-        self.cluster.advertise.as_deref().or_else(listed)
+        let node_address = || self.own_node().map(|node| node.address.as_str());
+        self.cluster.advertise.as_deref().or_else(node_address)
     }
 
-    /// Resolves every relative path against `folder`.
-    pub(super) fn resolve_paths(&mut self, folder: &Path) {
+    /// Resolves every relative path against `directory`.
+    pub(super) fn resolve_paths(&mut self, directory: &Path) {
         let paths = [
             Some(&mut self.data_dir),
             self.root_token_file.as_mut(),
@@ -344,16 +344,16 @@ impl Config {
         self.seal
             .transit
             .values_mut()
-            .for_each(|key| key.resolve_paths(folder));
+            .for_each(|key| key.resolve_paths(directory));
         self.seal
             .command
             .values_mut()
-            .for_each(|key| key.resolve_paths(folder));
+            .for_each(|key| key.resolve_paths(directory));
         let paths = paths.into_iter().chain(self.crud.paths());
         for path in paths.flatten() {
             // An empty path represents a missing key, which `conclave-config-check` reports.
             if !path.as_os_str().is_empty() {
-                *path = folder.join(&path);
+                *path = directory.join(&path);
             }
         }
     }
@@ -365,7 +365,7 @@ impl GrantsSection {
         let Some(path) = &self.file else {
             return Ok(self.principals.clone());
         };
-        let text = read_grants(path).map_err(|fault| fault.to_string())?;
+        let text = read_grants(path).map_err(|error| error.to_string())?;
         let is_json = path
             .extension()
             .is_some_and(|extension| extension.eq_ignore_ascii_case("json"));
@@ -374,19 +374,19 @@ impl GrantsSection {
         } else {
             GrantsTable::from_toml(&text)
         };
-        table.map_err(|fault| fault.of(path).to_string())
+        table.map_err(|error| error.of(path).to_string())
     }
 
     /// Warnings about likely mistakes in grants that are otherwise valid.
     pub fn warnings(&self) -> Vec<String> {
         let table = self.read_table().unwrap_or_default();
         let text = self.file.as_deref().and_then(|path| read_grants(path).ok());
-        let told = |fault: FileContentError| match &self.file {
-            Some(path) => fault.of(path).to_string(),
-            None => fault.to_string(),
+        let describe = |warning: FileContentError| match &self.file {
+            Some(path) => warning.of(path).to_string(),
+            None => warning.to_string(),
         };
-        let found = table.misleading_names(&text.unwrap_or_default());
-        found.into_iter().map(told).collect()
+        let warnings = table.misleading_names(&text.unwrap_or_default());
+        warnings.into_iter().map(describe).collect()
     }
 
     #[doc(hidden)]

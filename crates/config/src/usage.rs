@@ -40,8 +40,8 @@ impl UsageSection {
                 "must be 1 to usage.keep_days",
             ),
         ];
-        let failed = checks.into_iter().filter(|(is_valid, ..)| !is_valid);
-        failed.map(|(_, key, message)| (key, message)).collect()
+        let failures = checks.into_iter().filter(|(is_valid, ..)| !is_valid);
+        failures.map(|(_, key, message)| (key, message)).collect()
     }
 }
 

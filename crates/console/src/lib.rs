@@ -50,8 +50,10 @@ pub fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
 
 /// Whether a browser is loading a request's URL into a tab, as opposed to a frame or a script.
 pub fn is_navigation(method: &Method, headers: &HeaderMap) -> bool {
-    let has = |name: &str, value: &str| headers.get(name).is_some_and(|found| found == value);
-    *method == Method::GET && has("sec-fetch-mode", "navigate") && has("sec-fetch-dest", "document")
+    let has_header = |name: &str, value: &str| headers.get(name).is_some_and(|actual| actual == value);
+    *method == Method::GET
+        && has_header("sec-fetch-mode", "navigate")
+        && has_header("sec-fetch-dest", "document")
 }
 
 async fn serve(request: Request) -> Response {
@@ -65,8 +67,8 @@ async fn serve(request: Request) -> Response {
 }
 
 fn respond(request: &Request) -> Response {
-    let (arrival, method) = (RequestContext::of(request.extensions()), request.method());
-    arrival.set_route_labels(RouteLabels {
+    let (context, method) = (RequestContext::of(request.extensions()), request.method());
+    context.set_route_labels(RouteLabels {
         api: "console",
         counted: Some("file"),
         action: None,
@@ -76,12 +78,12 @@ fn respond(request: &Request) -> Response {
     // must load, so that the page can explain that.
     let path = request.uri().path().strip_prefix(PATH);
     let is_asset = path.is_some_and(|path| path.starts_with(ASSETS));
-    let checked = if is_asset || is_navigation(method, request.headers()) {
-        arrival.check_host()
+    let check_result = if is_asset || is_navigation(method, request.headers()) {
+        context.check_host()
     } else {
-        arrival.check_guard(false)
+        context.check_guard(false)
     };
-    if let Err(error) = checked {
+    if let Err(error) = check_result {
         return (error.status(), format!("{}\n", error.message())).into_response();
     }
     if ![Method::GET, Method::HEAD].contains(method) {
@@ -104,19 +106,19 @@ fn file_response(
     path: &str,
     accepts_gzip: bool,
 ) -> Response {
-    let find = |wanted: &str| files.iter().copied().find(|(name, _)| *name == wanted);
+    let find = |file_name: &str| files.iter().copied().find(|(name, _)| *name == file_name);
     let (name, content) = match find(path) {
         Some(file) => file,
         // During an upgrade, a page from one node asks another for its scripts.
         None if path.starts_with(ASSETS) => return (StatusCode::NOT_FOUND, "not found\n").into_response(),
         None => find(INDEX).unwrap_or((INDEX, MISSING_PAGE)),
     };
-    let compressed = find(&format!("{name}.gz")).filter(|_| accepts_gzip);
-    let mut response = compressed.map_or(content, |(_, content)| content).into_response();
+    let gzip_file = find(&format!("{name}.gz")).filter(|_| accepts_gzip);
+    let mut response = gzip_file.map_or(content, |(_, content)| content).into_response();
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(content_type(name)));
     headers.insert(VARY, HeaderValue::from_static("Accept-Encoding"));
-    if compressed.is_some() {
+    if gzip_file.is_some() {
         headers.insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     }
     if name.starts_with(ASSETS) {

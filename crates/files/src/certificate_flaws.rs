@@ -33,8 +33,8 @@ impl CertificateFlaw {
 }
 
 impl From<CertificateFlaw> for TlsError {
-    fn from(flaw: CertificateFlaw) -> Self {
-        CertificateError::Other(OtherError(Arc::new(flaw))).into()
+    fn from(defect: CertificateFlaw) -> Self {
+        CertificateError::Other(OtherError(Arc::new(defect))).into()
     }
 }
 
@@ -54,8 +54,8 @@ pub fn describe_tls_error(error: &TlsError) -> String {
 
 /// Formats a connection error for users, with [`describe_tls_error`] if it wraps a TLS error.
 pub fn describe_io_error(error: &io::Error) -> String {
-    let refused = error.get_ref().and_then(|inner| inner.downcast_ref());
-    refused.map_or_else(|| error.to_string(), describe_tls_error)
+    let tls_error = error.get_ref().and_then(|inner| inner.downcast_ref());
+    tls_error.map_or_else(|| error.to_string(), describe_tls_error)
 }
 
 // The released names of renamed items.
@@ -70,10 +70,11 @@ mod tests {
 
     #[test]
     fn certificate_errors_are_human_readable() {
-        let told = |error: TlsError| describe_io_error(&io::Error::new(io::ErrorKind::InvalidData, error));
-        assert!(told(CertificateFlaw::OldVersion.into()).contains("version 1"));
-        assert!(told(CertificateError::Revoked.into()).contains("revoked"));
-        assert!(told(CertificateError::UnknownIssuer.into()).contains("UnknownIssuer"));
+        let describe =
+            |error: TlsError| describe_io_error(&io::Error::new(io::ErrorKind::InvalidData, error));
+        assert!(describe(CertificateFlaw::OldVersion.into()).contains("version 1"));
+        assert!(describe(CertificateError::Revoked.into()).contains("revoked"));
+        assert!(describe(CertificateError::UnknownIssuer.into()).contains("UnknownIssuer"));
         assert_eq!(describe_io_error(&io::Error::other("gone")), "gone");
     }
 }

@@ -94,10 +94,10 @@ fn read_bytes(path: &Path, limit_bytes: u64) -> Result<Vec<u8>, FileError> {
 fn line_at(bytes: &[u8], offset: usize) -> usize {
     let before = &bytes[..offset.min(bytes.len())];
     // A carriage return alone also ends a line (classic Mac OS).
-    let ends = before.iter().enumerate().filter(|(position, byte)| {
+    let line_ends = before.iter().enumerate().filter(|(position, byte)| {
         **byte == b'\n' || (**byte == b'\r' && bytes.get(position + 1) != Some(&b'\n'))
     });
-    ends.count() + 1
+    line_ends.count() + 1
 }
 
 // The released names of renamed items.

@@ -27,7 +27,7 @@ pub struct PemContents<T> {
 /// # Errors
 /// The error names the file, the line if there is one, and the cause.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileError> {
-    certificates_with_warnings(path).map(|found| found.wanted)
+    certificates_with_warnings(path).map(|contents| contents.wanted)
 }
 
 /// Like [`certificates`], and also reports skipped blocks that may have been meant as certificates.
@@ -37,7 +37,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileErr
 pub fn certificates_with_warnings(
     path: &Path,
 ) -> Result<PemContents<Vec<CertificateDer<'static>>>, FileError> {
-    read(path, certificates_in).map(|(wanted, left_out)| PemContents::of(path, wanted, left_out))
+    read(path, certificates_in).map(|(certificates, warnings)| PemContents::of(path, certificates, warnings))
 }
 
 /// Reads the first usable private key in a file.
@@ -45,7 +45,7 @@ pub fn certificates_with_warnings(
 /// # Errors
 /// As [`certificates`], and also if the key is encrypted with a passphrase.
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
-    private_key_with_warnings(path).map(|found| found.wanted)
+    private_key_with_warnings(path).map(|contents| contents.wanted)
 }
 
 /// Like [`private_key`], and also reports corrupt blocks after the key.
@@ -53,7 +53,7 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, FileError> {
 /// # Errors
 /// As [`private_key`].
 pub fn private_key_with_warnings(path: &Path) -> Result<PemContents<PrivateKeyDer<'static>>, FileError> {
-    read(path, private_key_in).map(|(wanted, left_out)| PemContents::of(path, wanted, left_out))
+    read(path, private_key_in).map(|(key, warnings)| PemContents::of(path, key, warnings))
 }
 
 /// Reads all PEM CRLs in a file (at least one), or a single DER CRL, which is how CAs publish them.
@@ -69,8 +69,8 @@ pub fn revocation_lists(path: &Path) -> Result<Vec<CertificateRevocationListDer<
 /// # Errors
 /// As [`certificates`], and also if a block that may be meant as a certificate would be skipped.
 pub fn parse_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, FileContentError> {
-    let (certificates, skipped) = certificates_in(text.as_bytes())?;
-    skipped.into_iter().next().map_or(Ok(certificates), Err)
+    let (certificates, warnings) = certificates_in(text.as_bytes())?;
+    warnings.into_iter().next().map_or(Ok(certificates), Err)
 }
 
 /// The decoded blocks of a text that have one of these labels, in order, and an error for each damaged block.
@@ -78,47 +78,50 @@ pub fn parse_blocks(text: &str, labels: &[&str]) -> Vec<Result<(SectionKind, Vec
     let decode = |part: Result<Part<'_>, FileContentError>| match part {
         Ok(Part::Block(block)) if labels.contains(&block.label) => Some(block.decode(block.label)),
         Ok(Part::Block(_) | Part::StrayEnd(_)) => None,
-        Ok(Part::EndAlone(fault)) | Err(fault) => Some(Err(fault)),
+        Ok(Part::EndAlone(error)) | Err(error) => Some(Err(error)),
     };
     Parts::of(text.as_bytes()).filter_map(decode).collect()
 }
 
 impl<T> PemContents<T> {
-    fn of(path: &Path, wanted: T, left_out: Vec<FileContentError>) -> Self {
-        let left_out = left_out.into_iter().map(|fault| fault.of(path)).collect();
-        Self { wanted, left_out }
+    fn of(path: &Path, content: T, warnings: Vec<FileContentError>) -> Self {
+        let warnings = warnings.into_iter().map(|warning| warning.of(path)).collect();
+        Self {
+            wanted: content,
+            left_out: warnings,
+        }
     }
 }
 
 fn read<T>(path: &Path, parse: fn(&[u8]) -> Result<T, FileContentError>) -> Result<T, FileError> {
-    parse(&read_bytes(path, FILE_LIMIT_BYTES)?).map_err(|fault| fault.of(path))
+    parse(&read_bytes(path, FILE_LIMIT_BYTES)?).map_err(|error| error.of(path))
 }
 
 fn certificates_in(
     bytes: &[u8],
 ) -> Result<(Vec<CertificateDer<'static>>, Vec<FileContentError>), FileContentError> {
     let pem = without_zero_bytes(as_pem(bytes, "openssl x509 -inform der")?)?;
-    let (mut found, mut left_out) = (Vec::new(), Vec::new());
-    let blocks = blocks(&pem, &mut left_out)?;
+    let (mut certificates, mut warnings) = (Vec::new(), Vec::new());
+    let blocks = blocks(&pem, &mut warnings)?;
     for block in &blocks {
         match block.label {
             // `X509 CERTIFICATE` is OpenSSL's legacy label.
-            "CERTIFICATE" | "X509 CERTIFICATE" => found.push(block.decode("CERTIFICATE")?.1.into()),
-            "TRUSTED CERTIFICATE" => left_out.push(block.fault(
+            "CERTIFICATE" | "X509 CERTIFICATE" => certificates.push(block.decode("CERTIFICATE")?.1.into()),
+            "TRUSTED CERTIFICATE" => warnings.push(block.fault(
                 "a TRUSTED CERTIFICATE was skipped, because it has OpenSSL-specific trust settings; \
                  convert it to a plain certificate: openssl x509 -in FILE -out NEW",
             )),
-            "PKCS7" | "CMS" => left_out.push(block.fault(
+            "PKCS7" | "CMS" => warnings.push(block.fault(
                 "a PKCS #7 container was skipped; extract its certificates: openssl pkcs7 -print_certs \
                  -in FILE -out NEW",
             )),
             _ => {}
         }
     }
-    left_out.sort_by_key(|fault| fault.line);
-    match (found.is_empty(), left_out.is_empty()) {
-        (true, false) => Err(left_out.swap_remove(0)),
-        _ => Ok((require_nonempty(found, &blocks, "certificate")?, left_out)),
+    warnings.sort_by_key(|warning| warning.line);
+    match (certificates.is_empty(), warnings.is_empty()) {
+        (true, false) => Err(warnings.swap_remove(0)),
+        _ => Ok((require_nonempty(certificates, &blocks, "certificate")?, warnings)),
     }
 }
 
@@ -127,18 +130,18 @@ fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<FileConte
     const PASS_PHRASE: &str = "the private key is encrypted with a pass phrase, which is not supported; decrypt it: openssl \
          pkey -in FILE -out NEW";
     let pem = as_pem(bytes, "openssl pkey -inform der")?;
-    let (mut unusable, mut others) = (None, Vec::new());
+    let (mut key_error, mut others) = (None, Vec::new());
     let mut parts = Parts::of(&pem);
     while let Some(part) = parts.next() {
         let block = match part {
             Ok(Part::Block(block)) => block,
             Ok(Part::StrayEnd(_) | Part::EndAlone(_)) => continue,
-            Err(fault) => {
+            Err(error) => {
                 without_zero_bytes(Cow::Borrowed(&pem))?;
-                return Err(unusable.unwrap_or(fault));
+                return Err(key_error.unwrap_or(error));
             }
         };
-        let refused = match block.label {
+        let reason = match block.label {
             "PRIVATE KEY" | "RSA PRIVATE KEY" | "EC PRIVATE KEY" if !block.has_encrypted_content() => {
                 let (kind, der) = block.decode(block.label)?;
                 if let Some(key) = PrivateKeyDer::from_pem(kind, der) {
@@ -155,24 +158,24 @@ fn private_key_in(bytes: &[u8]) -> Result<(PrivateKeyDer<'static>, Vec<FileConte
                 continue;
             }
         };
-        unusable.get_or_insert_with(|| block.fault(refused));
+        key_error.get_or_insert_with(|| block.fault(reason));
     }
     without_zero_bytes(Cow::Borrowed(&pem))?;
-    Err(unusable.unwrap_or_else(|| not_found_error(&others, "private key")))
+    Err(key_error.unwrap_or_else(|| not_found_error(&others, "private key")))
 }
 
 /// Returns a warning if a part that follows the usable key is corrupt.
 fn corrupt_key_warning(part: Result<Part<'_>, FileContentError>) -> Option<FileContentError> {
-    let fault = match part {
+    let error = match part {
         Ok(Part::Block(block)) if block.label.ends_with("PRIVATE KEY") && !block.has_encrypted_content() => {
             block.decode(block.label).err()?
         }
         Ok(_) => return None,
-        Err(fault) => fault,
+        Err(error) => error,
     };
     Some(FileContentError {
-        reason: format!("{}; the key before it is used", fault.reason),
-        ..fault
+        reason: format!("{}; the key before it is used", error.reason),
+        ..error
     })
 }
 
@@ -183,32 +186,32 @@ fn revocation_lists_in(bytes: &[u8]) -> Result<Vec<CertificateRevocationListDer<
     let pem = without_zero_bytes(as_pem(bytes, "openssl crl -inform der")?)?;
     let blocks = blocks(&pem, &mut Vec::new())?;
     let lists = blocks.iter().filter(|block| block.label == "X509 CRL");
-    let found = lists.map(|block| Ok(block.decode(block.label)?.1.into()));
+    let der_lists = lists.map(|block| Ok(block.decode(block.label)?.1.into()));
     require_nonempty(
-        found.collect::<Result<_, FileContentError>>()?,
+        der_lists.collect::<Result<_, FileContentError>>()?,
         &blocks,
         "revocation list (X509 CRL)",
     )
 }
 
 fn require_nonempty<T>(
-    found: Vec<T>,
+    objects: Vec<T>,
     blocks: &[Block<'_>],
-    wanted: &str,
+    expected_kind: &str,
 ) -> Result<Vec<T>, FileContentError> {
-    if found.is_empty() {
-        Err(not_found_error(blocks, wanted))
+    if objects.is_empty() {
+        Err(not_found_error(blocks, expected_kind))
     } else {
-        Ok(found)
+        Ok(objects)
     }
 }
 
-fn not_found_error(blocks: &[Block<'_>], wanted: &str) -> FileContentError {
-    let instead = match blocks.first() {
+fn not_found_error(blocks: &[Block<'_>], expected_kind: &str) -> FileContentError {
+    let hint = match blocks.first() {
         Some(other) => format!("; found a {} instead", other.label),
         None => String::new(),
     };
-    FileContentError::of_all(format!("holds no {wanted}{instead}"))
+    FileContentError::of_all(format!("holds no {expected_kind}{hint}"))
 }
 
 /// Converts UTF-16 to UTF-8 and rejects DER. `converter` is the command that the error suggests for
@@ -260,16 +263,16 @@ impl Block<'_> {
 
     /// Decodes the content as a block with this label.
     fn decode(&self, label: &str) -> Result<(SectionKind, Vec<u8>), FileContentError> {
-        let edge = |marker: &[u8]| [marker, label.as_bytes(), DASHES, b"\n"].concat();
-        let block = [&edge(BEGIN)[..], self.content, b"\n", &edge(END)].concat();
+        let boundary = |marker: &[u8]| [marker, label.as_bytes(), DASHES, b"\n"].concat();
+        let block = [&boundary(BEGIN)[..], self.content, b"\n", &boundary(END)].concat();
         <(SectionKind, Vec<u8>)>::from_pem_slice(&block).map_err(|_| {
-            let allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/= \t\r\n".contains(byte);
-            match self.content.iter().position(|byte| !allowed(byte)) {
-                Some(wrong) if self.content[wrong..].starts_with(b"\\n") => self.fault(
+            let is_allowed = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/= \t\r\n".contains(byte);
+            match self.content.iter().position(|byte| !is_allowed(byte)) {
+                Some(offset) if self.content[offset..].starts_with(b"\\n") => self.fault(
                     "contains a literal \\n instead of line breaks; replace each with a real line break",
                 ),
-                Some(wrong) => FileContentError::at(
-                    self.line + line_at(self.content, wrong) - 1,
+                Some(offset) => FileContentError::at(
+                    self.line + line_at(self.content, offset) - 1,
                     format!(
                         "a character is not base64, in the {} that begins on line {}",
                         self.label, self.line
@@ -284,17 +287,17 @@ impl Block<'_> {
     }
 }
 
-/// Returns all blocks, and adds a warning to `left_out` for each stray END marker.
+/// Returns all blocks, and adds a warning to `warnings` for each stray END marker.
 fn blocks<'a>(
     pem: &'a [u8],
-    left_out: &mut Vec<FileContentError>,
+    warnings: &mut Vec<FileContentError>,
 ) -> Result<Vec<Block<'a>>, FileContentError> {
     let mut blocks = Vec::new();
     for part in Parts::of(pem) {
         match part? {
             Part::Block(block) => blocks.push(block),
-            Part::StrayEnd(fault) => left_out.push(fault),
-            Part::EndAlone(fault) => return Err(fault),
+            Part::StrayEnd(warning) => warnings.push(warning),
+            Part::EndAlone(error) => return Err(error),
         }
     }
     Ok(blocks)
@@ -414,8 +417,8 @@ fn next_marker(pem: &[u8], mut position: usize) -> Option<usize> {
     }
 }
 
-fn find(bytes: &[u8], wanted: &[u8]) -> Option<usize> {
-    bytes.windows(wanted.len()).position(|window| window == wanted)
+fn find(bytes: &[u8], needle: &[u8]) -> Option<usize> {
+    bytes.windows(needle.len()).position(|window| window == needle)
 }
 
 // The released names of renamed items.
@@ -554,8 +557,8 @@ mod tests {
         ] {
             let alone = certificates_in(other.as_bytes()).expect_err(cause);
             assert!(alone.line == Some(1) && alone.reason.contains(cause), "{alone}");
-            let (found, left_out) = certificates_in(format!("{a}{other}{b}").as_bytes()).expect(cause);
-            assert_eq!(found, ders(&[&a, &b]), "{cause}");
+            let (certificates, left_out) = certificates_in(format!("{a}{other}{b}").as_bytes()).expect(cause);
+            assert_eq!(certificates, ders(&[&a, &b]), "{cause}");
             assert_eq!(
                 (left_out.len(), left_out[0].line),
                 (1, Some(after_a)),
@@ -568,8 +571,8 @@ mod tests {
             "-----END CERTIFICATE-----",
             "-----END \n",
         ] {
-            let (found, left_out) = certificates_in(format!("{a}{stray}{b}").as_bytes()).expect(stray);
-            assert_eq!(found, ders(&[&a, &b]), "{stray}");
+            let (certificates, left_out) = certificates_in(format!("{a}{stray}{b}").as_bytes()).expect(stray);
+            assert_eq!(certificates, ders(&[&a, &b]), "{stray}");
             assert_eq!(
                 (left_out.len(), left_out[0].line),
                 (1, Some(after_a)),
@@ -586,7 +589,7 @@ mod tests {
         );
         let pem = key.serialize_pem();
         let utf_16_after = [pem.as_bytes(), &utf_16(&other)[2..]].concat();
-        for (saved, said) in [
+        for (saved, warning_count) in [
             (format!("{pem}{}", &other[..other.len() / 2]).into_bytes(), 1),
             (
                 format!("{pem}{}", other.replacen("\nM", "\n*", 1)).into_bytes(),
@@ -600,9 +603,9 @@ mod tests {
             ),
             (utf_16_after, 0),
         ] {
-            let (found, left_out) = private_key_in(&saved).expect("the key");
-            assert_eq!(found.secret_der(), key.serialize_der());
-            assert_eq!(left_out.len(), said, "{left_out:?}");
+            let (parsed_key, left_out) = private_key_in(&saved).expect("the key");
+            assert_eq!(parsed_key.secret_der(), key.serialize_der());
+            assert_eq!(left_out.len(), warning_count, "{left_out:?}");
         }
         assert!(private_key_in(&pem.as_bytes()[..pem.len() / 2]).is_err());
     }
@@ -612,15 +615,15 @@ mod tests {
         let (a, key) = (certificate(), KeyPair::generate().unwrap());
         let der = ders(&[&a]).remove(0);
         assert!(certificates_in(&der).unwrap_err().reason.contains("-inform der"));
-        let said = |fault: FileContentError| fault.to_string();
+        let describe = |fault: FileContentError| fault.to_string();
         assert_eq!(
             certificates_in(key.serialize_pem().as_bytes())
                 .map(drop)
-                .map_err(said),
+                .map_err(describe),
             Err("holds no certificate; found a PRIVATE KEY instead".to_owned())
         );
         assert_eq!(
-            certificates_in(b"garbage").map(drop).map_err(said),
+            certificates_in(b"garbage").map(drop).map_err(describe),
             Err("holds no certificate".to_owned())
         );
         assert!(
@@ -647,8 +650,8 @@ mod tests {
             format!("{parameters}{pem}"),
             format!("{}{pem}", labelled("ENCRYPTED PRIVATE KEY")),
         ] {
-            let (found, _) = private_key_in(saved.as_bytes()).expect("a key");
-            assert_eq!(found.secret_der(), key.serialize_der());
+            let (parsed_key, _) = private_key_in(saved.as_bytes()).expect("a key");
+            assert_eq!(parsed_key.secret_der(), key.serialize_der());
         }
         let header = "RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n";
         let traditional = labelled("RSA PRIVATE KEY").replacen("RSA PRIVATE KEY-----\n", header, 1);

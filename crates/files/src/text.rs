@@ -12,7 +12,7 @@ const UTF_8_BOM: &[u8] = b"\xef\xbb\xbf";
 /// # Errors
 /// The error names the file, the line if there is one, and the cause.
 pub fn read(path: &Path, limit_bytes: u64) -> Result<String, FileError> {
-    decode(&read_bytes(path, limit_bytes)?).map_err(|fault| fault.of(path))
+    decode(&read_bytes(path, limit_bytes)?).map_err(|error| error.of(path))
 }
 
 /// Decodes bytes as text.
@@ -32,17 +32,17 @@ pub fn decode(bytes: &[u8]) -> Result<String, FileContentError> {
 
 /// Strips a byte-order mark and converts UTF-16 to UTF-8. Other input is returned without validation.
 pub(super) fn to_utf_8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, FileContentError> {
-    let in_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| from_utf_16(bytes, unit).map(Cow::Owned);
+    let decode_utf_16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| from_utf_16(bytes, unit).map(Cow::Owned);
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(FileContentError::of_all(
             "the file is in UTF-32; save it as UTF-8",
         )),
-        [0xff, 0xfe, rest @ ..] => in_utf_16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => in_utf_16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => decode_utf_16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf_16(rest, u16::from_be_bytes),
         // UTF-16 without a byte-order mark: the files read here start with ASCII and contain no NUL
         // characters.
-        [1..=0xff, 0, 1..=0xff, 0, ..] => in_utf_16(bytes, u16::from_le_bytes),
-        [0, 1..=0xff, 0, 1..=0xff, ..] => in_utf_16(bytes, u16::from_be_bytes),
+        [1..=0xff, 0, 1..=0xff, 0, ..] => decode_utf_16(bytes, u16::from_le_bytes),
+        [0, 1..=0xff, 0, 1..=0xff, ..] => decode_utf_16(bytes, u16::from_be_bytes),
         _ => Ok(Cow::Borrowed(bytes.strip_prefix(UTF_8_BOM).unwrap_or(bytes))),
     }
 }
@@ -122,16 +122,16 @@ mod tests {
     fn an_error_names_the_file() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a.toml");
-        let shown = path.display().to_string();
+        let path_text = path.display().to_string();
         let missing = read(&path, 9).unwrap_err().to_string();
         assert!(
-            missing.starts_with(&format!("{shown}: No such file")),
+            missing.starts_with(&format!("{path_text}: No such file")),
             "{missing}"
         );
         std::fs::write(&path, b"ab\n\xfc").unwrap();
         let latin_1 = read(&path, 9).unwrap_err().to_string();
         assert!(
-            latin_1.starts_with(&format!("{shown}:2: a character")),
+            latin_1.starts_with(&format!("{path_text}:2: a character")),
             "{latin_1}"
         );
         assert!(read(&path, 3).unwrap_err().reason.contains("more than 3 bytes"));

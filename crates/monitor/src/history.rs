@@ -69,7 +69,7 @@ impl TrafficHistory {
             sample,
             requests,
             errors,
-            increases: std::array::from_fn(|at| now.watched[at] - before.watched[at]),
+            increases: std::array::from_fn(|index| now.watched[index] - before.watched[index]),
         });
         self.recorded += 1;
     }
@@ -104,9 +104,11 @@ impl TrafficHistory {
 
     /// The increase of one of [`WATCHED_COUNTERS`] in the last `window`.
     pub(crate) fn increase(&self, counter: &str, window: Duration) -> f64 {
-        let at = WATCHED_COUNTERS.iter().position(|name| *name == counter);
-        at.map_or(0.0, |at| {
-            self.within(window).map(|interval| interval.increases[at]).sum()
+        let index = WATCHED_COUNTERS.iter().position(|name| *name == counter);
+        index.map_or(0.0, |index| {
+            self.within(window)
+                .map(|interval| interval.increases[index])
+                .sum()
         })
     }
 
@@ -142,8 +144,8 @@ impl Totals {
                 .latencies
                 .binary_search_by(|(other, _)| other.total_cmp(&bound))
             {
-                Ok(at) => totals.latencies[at].1 += series.value,
-                Err(at) => totals.latencies.insert(at, (bound, series.value)),
+                Ok(index) => totals.latencies[index].1 += series.value,
+                Err(index) => totals.latencies.insert(index, (bound, series.value)),
             }
         }
         totals
@@ -154,15 +156,15 @@ impl Totals {
 fn quantile_ms(buckets: &[(f64, f64)], fraction: f64) -> Option<f64> {
     let (_, total) = buckets.last().filter(|(_, total)| *total > 0.0)?;
     let rank = total * fraction;
-    let (mut lower, mut below) = (0.0, 0.0);
+    let (mut lower, mut lower_count) = (0.0, 0.0);
     for &(upper, count) in buckets {
         if count >= rank {
             let width = if upper.is_finite() { upper - lower } else { 0.0 };
             return Some(rounded(
-                1_000.0 * (lower + width * (rank - below) / (count - below)),
+                1_000.0 * (lower + width * (rank - lower_count) / (count - lower_count)),
             ));
         }
-        (lower, below) = (upper, count);
+        (lower, lower_count) = (upper, count);
     }
     None
 }

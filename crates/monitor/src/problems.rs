@@ -79,21 +79,21 @@ pub fn node_problems(node: &str, scrape: &Scrape<'_>, history: &TrafficHistory, 
     let now_seconds = now_ms as f64 / 1_000.0;
     let mut problems = Vec::new();
     let mut report =
-        |alert: Alert, what: &str| problems.push(problem(alert, Some(node), format!("{node} {what}")));
+        |alert: Alert, message: &str| problems.push(problem(alert, Some(node), format!("{node} {message}")));
     check_gauges(scrape, now_seconds, &mut report);
-    for (counter, alert, minutes, harmless, what) in COUNTER_RULES {
+    for (counter, alert, minutes, harmless, message) in COUNTER_RULES {
         if history.increase(counter, MINUTE * minutes) > harmless {
-            report(alert, what);
+            report(alert, message);
         }
     }
     let (requests, errors) = history.requests_and_errors(MINUTE * 5);
     // An election fails a few requests, which is more than 1% on a quiet node.
     if errors >= 10.0 && errors > 0.01 * requests {
-        let what = format!(
+        let message = format!(
             "failed {:.0}% of its requests in the last five minutes",
             100.0 * errors / requests
         );
-        report(("ConclaveRequestsFail", CRITICAL), &what);
+        report(("ConclaveRequestsFail", CRITICAL), &message);
     }
     check_replicated_state(scrape, now_seconds, &mut |alert, summary| {
         problems.push(problem(alert, None, summary))
@@ -146,11 +146,11 @@ pub fn cluster_problems(nodes: &[NodeState], has_quorum: bool, mut problems: Vec
 }
 
 fn check_gauges(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Alert, &str)) {
-    let is = |name, value: f64| scrape.value(name) == Some(value);
-    if is("conclave_sealed", 1.0) {
+    let has_value = |name, value: f64| scrape.value(name) == Some(value);
+    if has_value("conclave_sealed", 1.0) {
         report(("ConclaveSealed", CRITICAL), "is sealed and rejects requests");
     }
-    if is("conclave_seal_warning", 1.0) {
+    if has_value("conclave_seal_warning", 1.0) {
         report(
             ("ConclaveSealKeyLost", CRITICAL),
             "could not unseal again after a restart",
@@ -165,16 +165,16 @@ fn check_gauges(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Al
             &format!("cannot use the seal slot {}", slot.label("slot")),
         );
     }
-    if is("conclave_has_leader", 0.0) {
+    if has_value("conclave_has_leader", 0.0) {
         report(("ConclaveNodeCutOff", WARNING), "knows no leader with a quorum");
     }
-    if is("conclave_raft_space_below_reserve", 1.0) {
+    if has_value("conclave_raft_space_below_reserve", 1.0) {
         report(
             ("ConclaveDiskFull", WARNING),
             "has less free disk space than its reserve",
         );
     }
-    if is("conclave_grants_load_error", 1.0) || is("conclave_reload_failed", 1.0) {
+    if has_value("conclave_grants_load_error", 1.0) || has_value("conclave_reload_failed", 1.0) {
         report(
             ("ConclaveReloadFailed", WARNING),
             "failed to reload its grants or certificates",
@@ -189,14 +189,19 @@ fn check_gauges(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Al
             &format!("has a clock that is off by {:.1} s", skew.abs()),
         );
     }
-    for (name, which) in [
+    for (name, kind) in [
         ("conclave_api_certificate_expiry_timestamp_seconds", "API"),
         ("conclave_raft_certificate_expiry_timestamp_seconds", "node"),
     ] {
-        let left = scrape.value(name).map(|expiry| expiry - now_seconds);
-        if let Some(left) = left.filter(|left| *left < 14.0 * DAY_SECONDS) {
-            let what = format!("needs a new {which} certificate within {}", period(left));
-            report(("ConclaveCertificateExpires", WARNING), &what);
+        let remaining_seconds = scrape.value(name).map(|expiry| expiry - now_seconds);
+        if let Some(remaining_seconds) =
+            remaining_seconds.filter(|remaining_seconds| *remaining_seconds < 14.0 * DAY_SECONDS)
+        {
+            let message = format!(
+                "needs a new {kind} certificate within {}",
+                period(remaining_seconds)
+            );
+            report(("ConclaveCertificateExpires", WARNING), &message);
         }
     }
     let mut lists = scrape.series("conclave_revocation_lists_expiry_timestamp_seconds");
@@ -224,15 +229,19 @@ fn check_gauges(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Al
 }
 
 fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Alert, String)) {
-    let below = |name, days: f64| scrape.value(name).filter(|seconds| *seconds < days * DAY_SECONDS);
-    if let Some(left) = below("conclave_audit_full_in_seconds", 30.0) {
+    let seconds_if_below =
+        |name, days: f64| scrape.value(name).filter(|seconds| *seconds < days * DAY_SECONDS);
+    if let Some(remaining_seconds) = seconds_if_below("conclave_audit_full_in_seconds", 30.0) {
         report(
             ("ConclaveAuditFills", WARNING),
-            format!("The audit log will be full in {}", period(left)),
+            format!("The audit log will be full in {}", period(remaining_seconds)),
         );
     }
-    if let Some(kept) = below("conclave_audit_kept_seconds", 7.0) {
-        let summary = format!("The audit log retains entries for only {}", period(kept));
+    if let Some(retention_seconds) = seconds_if_below("conclave_audit_kept_seconds", 7.0) {
+        let summary = format!(
+            "The audit log retains entries for only {}",
+            period(retention_seconds)
+        );
         report(("ConclaveAuditKeptBriefly", WARNING), summary);
     }
     let full = ratio(
@@ -264,7 +273,7 @@ fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dy
     }
     let key_age = scrape
         .value("conclave_seal_data_key_made_timestamp_seconds")
-        .map(|made| now_seconds - made);
+        .map(|creation_seconds| now_seconds - creation_seconds);
     if let Some(age) = key_age.filter(|age| *age > 365.0 * DAY_SECONDS) {
         report(
             ("ConclaveKeysOld", WARNING),
@@ -294,19 +303,19 @@ fn is_backup_overdue(scrape: &Scrape<'_>, now_seconds: f64) -> bool {
         }
         // A sealed node does not know the last backup, and a new cluster needs time for its first.
         None => {
-            let started = positive("process_start_time_seconds");
+            let start_seconds = positive("process_start_time_seconds");
             positive("conclave_sealed").is_none()
-                && started.is_some_and(|started| now_seconds - started > 900.0)
+                && start_seconds.is_some_and(|start_seconds| now_seconds - start_seconds > 900.0)
         }
     }
 }
 
 /// The quotient of two metrics, or 0 if it is undefined.
-fn ratio(scrape: &Scrape<'_>, part: &str, whole: &str) -> f64 {
-    let both = scrape
+fn ratio(scrape: &Scrape<'_>, part: &str, total: &str) -> f64 {
+    let operands = scrape
         .value(part)
-        .zip(scrape.value(whole).filter(|whole| *whole > 0.0));
-    both.map_or(0.0, |(part, whole)| part / whole)
+        .zip(scrape.value(total).filter(|total| *total > 0.0));
+    operands.map_or(0.0, |(part, total)| part / total)
 }
 
 fn period(seconds: f64) -> String {

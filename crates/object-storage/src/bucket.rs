@@ -87,11 +87,11 @@ impl Bucket {
         };
         let (endpoint, region) = endpoint_and_region(name, aws, s3, &process_variable)?;
         let timeout = Duration::from_millis(s3.timeout_ms);
-        let authority = match &s3.authority {
+        let ca_setting = match &s3.authority {
             Some(path) => ("s3.authority", Some(path.as_path())),
             None => ("aws.authority", aws.authority.as_deref()),
         };
-        let http = PreparedClient::new(&endpoint, authority, |client| client.timeout(timeout))?;
+        let http = PreparedClient::new(&endpoint, ca_setting, |client| client.timeout(timeout))?;
         let mut builder = AmazonS3Builder::new()
             .with_bucket_name(name)
             .with_region(region)
@@ -130,23 +130,23 @@ impl Bucket {
 
     pub(super) fn list(&self, prefix: &str) -> io::Result<Listing> {
         let (client, prefix) = (self.client.clone(), parse_key(prefix)?);
-        let own = prefix.clone();
-        let listed = wait(async move { client.list_with_delimiter(Some(&prefix)).await })?;
+        let prefix_key = prefix.clone();
+        let listing = wait(async move { client.list_with_delimiter(Some(&prefix)).await })?;
         // Some tools create an empty object with the name of the prefix.
-        let is_child = |key: &Key| *key != own && original_of(key).is_none();
+        let is_child = |key: &Key| *key != prefix_key && original_of(key).is_none();
         let name = |key: &Key| key.filename().filter(|_| is_child(key)).map(str::to_owned);
-        let keys = listed.objects.iter().map(|object| &object.location);
-        let unusable = keys.chain(&listed.common_prefixes).filter_map(original_of);
-        let to_file = |object: &ObjectMeta| {
+        let keys = listing.objects.iter().map(|object| &object.location);
+        let unusable_keys = keys.chain(&listing.common_prefixes).filter_map(original_of);
+        let file_entry = |object: &ObjectMeta| {
             Some(FileEntry {
                 name: name(&object.location)?,
                 bytes: object.size,
             })
         };
         Ok(Listing {
-            files: listed.objects.iter().filter_map(to_file).collect(),
-            directories: listed.common_prefixes.iter().filter_map(name).collect(),
-            skipped: unusable
+            files: listing.objects.iter().filter_map(file_entry).collect(),
+            directories: listing.common_prefixes.iter().filter_map(name).collect(),
+            skipped: unusable_keys
                 .map(|key| format!("the key {key:?} has //, a part . or .., or a control character"))
                 .collect(),
         })
@@ -198,7 +198,7 @@ impl Bucket {
     pub(super) fn create_if_absent(&self, key: &str, content: Bytes) -> io::Result<bool> {
         match self.put(parse_key(key)?, content, PutMode::Create) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-            created => created.map(|()| true),
+            put_result => put_result.map(|()| true),
         }
     }
 
@@ -273,8 +273,8 @@ impl ObjectReader {
     fn fetch(&mut self) -> io::Result<()> {
         let previous_bytes = mem::take(&mut self.range).len() as u64;
         let is_sequential = self.position == self.range_start + previous_bytes;
-        let wanted_bytes = if is_sequential { previous_bytes * 8 } else { 0 };
-        let end = self.position + wanted_bytes.clamp(PART_BYTES / 8, PART_BYTES);
+        let target_bytes = if is_sequential { previous_bytes * 8 } else { 0 };
+        let end = self.position + target_bytes.clamp(PART_BYTES / 8, PART_BYTES);
         let range = self.position..end.min(self.object.size);
         let (object, range) = self.bucket.get_range(&self.object.location, range)?;
         if (object.size, &object.e_tag) != (self.object.size, &self.object.e_tag) || range.is_empty() {
@@ -295,8 +295,8 @@ impl BucketUpload {
                 self.send_part()?;
                 self.buffer.reserve_exact(self.part_bytes);
             }
-            let (fitting, rest) = bytes.split_at(bytes.len().min(self.part_bytes - self.buffer.len()));
-            self.buffer.extend_from_slice(fitting);
+            let (chunk, rest) = bytes.split_at(bytes.len().min(self.part_bytes - self.buffer.len()));
+            self.buffer.extend_from_slice(chunk);
             bytes = rest;
         }
         Ok(())
@@ -366,8 +366,8 @@ fn wait<T: Send + 'static>(
         let _ = sender.send(request.await.map_err(|error| to_io_error(&error)));
     });
     // `object_store` panics on some malformed credentials and responses.
-    let interrupted = |_| Err(io::Error::other("the S3 request failed unexpectedly"));
-    receiver.recv().unwrap_or_else(interrupted)
+    let channel_error = |_| Err(io::Error::other("the S3 request failed unexpectedly"));
+    receiver.recv().unwrap_or_else(channel_error)
 }
 
 fn to_io_error(error: &object_store::Error) -> io::Error {

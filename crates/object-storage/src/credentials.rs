@@ -63,8 +63,9 @@ impl AwsCredentials {
 
     /// Signs a request with Signature Version 4. Set its body and headers first; the body must not be a stream.
     pub async fn sign(&self, request: &mut Request, service: &str, region: &str) -> Result<(), AwsError> {
-        let failed = |error: object_store::Error| AwsError::Unavailable(conclave_outbound::chain(&error));
-        let credential = self.provider.get_credential().await.map_err(failed)?;
+        let unavailable_error =
+            |error: object_store::Error| AwsError::Unavailable(conclave_outbound::chain(&error));
+        let credential = self.provider.get_credential().await.map_err(unavailable_error)?;
         // The signer panics on text that a header cannot carry.
         let parts = [Some(&credential.key_id), credential.token.as_ref()];
         let mut parts = parts.into_iter().flatten();
@@ -76,17 +77,17 @@ impl AwsCredentials {
         // The signer gets only the body's hash, because the body may hold a key and a copy would not be wiped.
         let body = request.body().and_then(|body| body.as_bytes());
         let sha256: [u8; 32] = Sha256::digest(body.unwrap_or_default()).into();
-        let mut signed = HttpRequest::new(HttpRequestBody::empty());
-        *signed.method_mut() = request.method().clone();
-        *signed.headers_mut() = request.headers().clone();
+        let mut signed_request = HttpRequest::new(HttpRequestBody::empty());
+        *signed_request.method_mut() = request.method().clone();
+        *signed_request.headers_mut() = request.headers().clone();
         let uri = request.url().as_str().parse();
-        *signed.uri_mut() =
+        *signed_request.uri_mut() =
             uri.map_err(|_| AwsError::Setting("the endpoint is not a valid URL".to_owned()))?;
         let authorizer = AwsAuthorizer::new(&credential, service, region);
         authorizer
-            .try_authorize(&mut signed, Some(&sha256[..]))
-            .map_err(failed)?;
-        *request.headers_mut() = signed.into_parts().0.headers;
+            .try_authorize(&mut signed_request, Some(&sha256[..]))
+            .map_err(unavailable_error)?;
+        *request.headers_mut() = signed_request.into_parts().0.headers;
         Ok(())
     }
 
@@ -259,8 +260,8 @@ mod tests {
 
     fn error(aws: &AwsSection, variables: &[(&str, &str)]) -> String {
         let variable = |name: &str| {
-            let found = variables.iter().find(|(key, _)| *key == name);
-            found.map(|(_, value)| (*value).to_owned())
+            let variable = variables.iter().find(|(key, _)| *key == name);
+            variable.map(|(_, value)| (*value).to_owned())
         };
         AwsCredentials::in_environment(aws, &variable)
             .unwrap_err()

@@ -54,9 +54,9 @@ fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
     }
     let find = |name: &str| {
         let mut settings = settings.iter().rev();
-        let found = settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
-        let found = found.filter(|(_, value)| !value.trim().is_empty());
-        let word = found.map(|(_, value)| credential::parse(value).map(str::to_owned));
+        let setting = settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
+        let setting = setting.filter(|(_, value)| !value.trim().is_empty());
+        let word = setting.map(|(_, value)| credential::parse(value).map(str::to_owned));
         word.map(|word| word.ok_or_else(|| format!("{name} is not one word of printable ASCII")))
             .transpose()
     };

@@ -69,7 +69,7 @@ impl NewFile {
         self.file.sync_all()?;
         match fs::hard_link(&self.temporary, self.directory.join(&self.name)) {
             Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-            linked => linked.and_then(|()| sync(&self.directory)).map(|()| true),
+            link_result => link_result.and_then(|()| sync(&self.directory)).map(|()| true),
         }
     }
 }
@@ -95,13 +95,15 @@ pub(super) fn list(directory: &Path) -> io::Result<Listing> {
     for name in names(directory)? {
         let path = directory.join(&name);
         match fs::metadata(&path) {
-            Ok(found) if found.is_dir() => listing.directories.push(name),
+            Ok(metadata) if metadata.is_dir() => listing.directories.push(name),
             // Opening a pipe would block.
-            Ok(found) if !found.is_file() => listing.skipped.push(format!("{name:?} is not a regular file")),
+            Ok(metadata) if !metadata.is_file() => {
+                listing.skipped.push(format!("{name:?} is not a regular file"))
+            }
             Err(error) if path.is_symlink() => listing.skipped.push(format!("the link {name:?}: {error}")),
-            Ok(found) => listing.files.push(FileEntry {
+            Ok(metadata) => listing.files.push(FileEntry {
                 name,
-                bytes: found.len(),
+                bytes: metadata.len(),
             }),
             // Another writer has just removed it.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -115,7 +117,7 @@ pub(super) fn list(directory: &Path) -> io::Result<Listing> {
 pub(super) fn create(directory: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(_) if directory.is_dir() => Ok(()),
-        created => created.and_then(|()| sync(&directory.join(".."))),
+        create_result => create_result.and_then(|()| sync(&directory.join(".."))),
     }
 }
 
@@ -129,16 +131,16 @@ pub(super) fn remove_abandoned(directory: &Path) -> io::Result<()> {
         if path.extension().is_none_or(|extension| extension != UNFINISHED) {
             continue;
         }
-        let removed = match fs::metadata(&path).and_then(|file| file.modified()) {
-            Ok(modified) if modified.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => {
+        let remove_result = match fs::metadata(&path).and_then(|file| file.modified()) {
+            Ok(modified_time) if modified_time.elapsed().is_ok_and(|age| age > ABANDONED_AFTER) => {
                 fs::remove_file(&path)
             }
-            looked => looked.map(drop),
+            metadata_result => metadata_result.map(drop),
         };
-        match removed {
+        match remove_result {
             // Another writer removed or finished it.
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            removed => removed?,
+            remove_result => remove_result?,
         }
     }
     Ok(())

@@ -34,12 +34,12 @@ pub(super) fn endpoint_and_region(
     s3: &S3Section,
     variable: Environment<'_>,
 ) -> Result<(Url, String), AwsError> {
-    let from_variable = |name: &'static str| Some((name, variable(name)?));
-    let configured = s3.endpoint.clone().map(|endpoint| ("s3.endpoint", endpoint));
-    let configured = configured
-        .or_else(|| from_variable("AWS_ENDPOINT_URL_S3"))
-        .or_else(|| from_variable("AWS_ENDPOINT_URL"));
-    let (name, endpoint, region) = match (configured, region_in(aws, variable)?) {
+    let read_variable = |name: &'static str| Some((name, variable(name)?));
+    let endpoint_setting = s3.endpoint.clone().map(|endpoint| ("s3.endpoint", endpoint));
+    let endpoint_setting = endpoint_setting
+        .or_else(|| read_variable("AWS_ENDPOINT_URL_S3"))
+        .or_else(|| read_variable("AWS_ENDPOINT_URL"));
+    let (name, endpoint, region) = match (endpoint_setting, region_in(aws, variable)?) {
         // Most other services accept any region.
         (Some((name, endpoint)), region) => {
             (name, endpoint, region.unwrap_or_else(|| "us-east-1".to_owned()))

@@ -14,13 +14,13 @@ use std::path::Path;
 pub(super) struct PreparedClient(Client);
 
 impl PreparedClient {
-    /// Builds a client for `endpoint`. `authority` is the CA file with the name of its setting. `adjust` sets the timeouts.
+    /// Builds a client for `endpoint`. `ca_path` is the CA file with the name of its setting. `adjust` sets the timeouts.
     pub(super) fn new(
         endpoint: &Url,
-        (setting, authority): (&str, Option<&Path>),
+        (setting, ca_path): (&str, Option<&Path>),
         adjust: impl FnOnce(ClientBuilder) -> ClientBuilder,
     ) -> Result<Self, AwsError> {
-        let trust = ServerTrust::from_file(authority);
+        let trust = ServerTrust::from_file(ca_path);
         let trust = trust.map_err(|error| AwsError::File(format!("{setting}: {error}")))?;
         let client = adjust(server_client_builder(endpoint, trust)).build();
         client

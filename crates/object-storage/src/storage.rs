@@ -156,13 +156,13 @@ impl Storage {
 
     /// Deletes the file that this address names, if it exists.
     pub fn delete(&self) -> io::Result<()> {
-        let deleted = match self.backend() {
+        let delete_result = match self.backend() {
             Backend::Directory(path) => fs::remove_file(path),
             Backend::Bucket(bucket, key) => bucket.delete(key),
         };
-        match deleted {
+        match delete_result {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            deleted => deleted,
+            delete_result => delete_result,
         }
     }
 
@@ -300,10 +300,12 @@ impl Draft {
                 if !bucket.create_if_absent(&key, content.clone())? {
                     return Ok(false);
                 }
-                let mut stored = Vec::with_capacity(content.len());
+                let mut stored_content = Vec::with_capacity(content.len());
                 let object = StoredFile(FileSource::S3(bucket.open(&key)?));
-                object.take(content.len() as u64 + 1).read_to_end(&mut stored)?;
-                if stored[..] != content[..] {
+                object
+                    .take(content.len() as u64 + 1)
+                    .read_to_end(&mut stored_content)?;
+                if stored_content[..] != content[..] {
                     return Err(io::Error::other(format!("{key} differs from what was uploaded")));
                 }
                 Ok(true)
@@ -341,11 +343,11 @@ mod tests {
         let storage = Storage::directory(directory.path().to_owned());
         let mut dropped = storage.begin("dropped", 0).unwrap();
         dropped.write_all(b"half").unwrap();
-        let mut kept = storage.begin("kept", 0).unwrap();
-        kept.write_all(b"whole").unwrap();
+        let mut finished_file = storage.begin("kept", 0).unwrap();
+        finished_file.write_all(b"whole").unwrap();
         assert!(names(&storage).iter().all(|name| name.ends_with(".unfinished")));
         drop(dropped);
-        kept.finish().unwrap();
+        finished_file.finish().unwrap();
         assert_eq!(names(&storage), ["kept"]);
     }
 

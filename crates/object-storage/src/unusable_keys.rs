@@ -39,26 +39,26 @@ impl HttpService for MarkingClient {
 
 /// A printable form of the original key, if `key` has replaced one.
 pub(super) fn original_of(key: &Key) -> Option<String> {
-    let escaped = key.as_ref().strip_prefix(MARK)?;
-    Some(escaped.replace(ESCAPED_SLASH, "/"))
+    let escaped_key = key.as_ref().strip_prefix(MARK)?;
+    Some(escaped_key.replace(ESCAPED_SLASH, "/"))
 }
 
 fn mark_elements(xml: &str, start_tag: &str) -> String {
     let mut parts = xml.split(start_tag);
-    let mut marked = parts.next().unwrap_or_default().to_owned();
+    let mut marked_xml = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (key, rest) = part.split_at(part.find('<').unwrap_or(part.len()));
-        marked += start_tag;
+        marked_xml += start_tag;
         if Key::parse(key).is_ok() && !has_escaped_control(key) {
-            marked += key;
+            marked_xml += key;
         } else {
             let printable = key.replace(char::is_control, "?").replace("&#", "&amp;#");
-            marked += MARK;
-            marked += &printable.replace('/', ESCAPED_SLASH);
+            marked_xml += MARK;
+            marked_xml += &printable.replace('/', ESCAPED_SLASH);
         }
-        marked += rest;
+        marked_xml += rest;
     }
-    marked
+    marked_xml
 }
 
 /// Whether XML text has a reference to a control character, such as `&#13;` or `&#x1;`.

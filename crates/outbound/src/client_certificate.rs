@@ -48,27 +48,33 @@ impl ReloadingCertificate {
     pub fn read(certificate: &Path, key: &Path) -> Result<Self, ClientCertificateError> {
         let provider = default_provider();
         let files = file_states(certificate, key);
-        let certified = read(certificate, key, &provider)?;
+        let certified_key = read(certificate, key, &provider)?;
         Ok(Self {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             provider,
-            shown: Mutex::new(LoadedCertificate { files, certified }),
+            shown: Mutex::new(LoadedCertificate {
+                files,
+                certified: certified_key,
+            }),
         })
     }
 }
 
 impl ResolvesClientCert for ReloadingCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         let files = file_states(&self.certificate, &self.key);
         // If only one of the two files has been replaced so far, keep the old pair until they match.
-        if files != shown.files
-            && let Ok(certified) = read(&self.certificate, &self.key, &self.provider)
+        if files != current.files
+            && let Ok(certified_key) = read(&self.certificate, &self.key, &self.provider)
         {
-            *shown = LoadedCertificate { files, certified };
+            *current = LoadedCertificate {
+                files,
+                certified: certified_key,
+            };
         }
-        Some(shown.certified.clone())
+        Some(current.certified.clone())
     }
 
     fn has_certs(&self) -> bool {
@@ -89,14 +95,14 @@ fn read(
 ) -> Result<Arc<CertifiedKey>, ClientCertificateError> {
     let chain = pem::certificates(certificate)?;
     // Explain this here, because a server could only report an unknown certificate.
-    if let Some(flaw) = chain.first().and_then(|leaf| CertificateFlaw::of_version(leaf)) {
+    if let Some(defect) = chain.first().and_then(|leaf| CertificateFlaw::of_version(leaf)) {
         return Err(ClientCertificateError(format!(
-            "{}: {flaw}",
+            "{}: {defect}",
             certificate.display()
         )));
     }
-    let certified = CertifiedKey::from_der(chain, pem::private_key(key)?, provider);
-    certified.map(Arc::new).map_err(|error| {
+    let certified_key = CertifiedKey::from_der(chain, pem::private_key(key)?, provider);
+    certified_key.map(Arc::new).map_err(|error| {
         let (certificate, key) = (certificate.display(), key.display());
         ClientCertificateError(format!("{certificate} with {key}: {error}"))
     })
@@ -130,15 +136,15 @@ mod tests {
         replace(&certificate, &first_certificate);
         replace(&key, &first_key);
         let own = ReloadingCertificate::read(&certificate, &key).unwrap();
-        let shown = || own.resolve(&[], &[]).unwrap().cert[0].clone();
-        let first = shown();
+        let current_certificate = || own.resolve(&[], &[]).unwrap().cert[0].clone();
+        let first = current_certificate();
         let (second_certificate, second_key) = issue("second");
         replace(&certificate, &second_certificate);
-        assert_eq!(shown(), first, "its key is not there yet");
+        assert_eq!(current_certificate(), first, "its key is not there yet");
         replace(&key, &second_key);
-        let renewed = shown();
+        let renewed = current_certificate();
         assert_ne!(renewed, first);
         fs::remove_file(&certificate).unwrap();
-        assert_eq!(shown(), renewed);
+        assert_eq!(current_certificate(), renewed);
     }
 }

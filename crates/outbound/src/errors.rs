@@ -46,13 +46,13 @@ pub fn chain(error: &dyn Error) -> String {
 pub fn tls_error(error: &(dyn Error + 'static)) -> Option<TlsError> {
     let mut next = Some(error);
     while let Some(error) = next {
-        if let Some(found) = error.downcast_ref::<TlsError>() {
-            return Some(found.clone());
+        if let Some(tls_error) = error.downcast_ref::<TlsError>() {
+            return Some(tls_error.clone());
         }
         // `io::Error::source` skips the error that it wraps.
-        let wrapped = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
-        next = wrapped
-            .map(|wrapped| wrapped as &(dyn Error + 'static))
+        let inner_error = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+        next = inner_error
+            .map(|inner_error| inner_error as &(dyn Error + 'static))
             .or(error.source());
     }
     None

@@ -81,7 +81,7 @@ impl ServerTrust {
     /// Trusts the certificates in a PEM file, or the system's if there is no file.
     pub fn from_file(path: Option<&Path>) -> Result<Self, FileError> {
         match path {
-            Some(path) => Self::only(pem::certificates(path)?).map_err(|fault| fault.of(path)),
+            Some(path) => Self::only(pem::certificates(path)?).map_err(|error| error.of(path)),
             None => Ok(Self::system()),
         }
     }
@@ -120,12 +120,13 @@ impl ServerCertVerifier for ServerTrust {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verify =
-            |trusted: &TrustedCertificates| trusted.verify(leaf, intermediates, name, now, &self.algorithms);
+        let verify = |certificates: &TrustedCertificates| {
+            certificates.verify(leaf, intermediates, name, now, &self.algorithms)
+        };
         match &self.source {
-            TrustSource::Configured(trusted) => verify(trusted)?,
-            TrustSource::System(loaded) => {
-                verify(system_certificates(loaded)?).map_err(|error| match error {
+            TrustSource::Configured(certificates) => verify(certificates)?,
+            TrustSource::System(cache) => {
+                verify(system_certificates(cache)?).map_err(|error| match error {
                     Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
                         Error::from(SystemTrustError::UnknownIssuer)
                     }
@@ -169,12 +170,12 @@ impl TrustedCertificates {
         now: UnixTime,
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Error> {
-        let parsed = ParsedCertificate::try_from(leaf)?;
-        if self.pinned.iter().any(|pinned| pinned[..] == leaf[..]) {
+        let parsed_leaf = ParsedCertificate::try_from(leaf)?;
+        if self.pinned.iter().any(|certificate| certificate[..] == leaf[..]) {
             check_pinned(leaf, now)?;
         } else {
             verify_server_cert_signed_by_trust_anchor(
-                &parsed,
+                &parsed_leaf,
                 &self.roots,
                 intermediates,
                 now,
@@ -188,7 +189,7 @@ impl TrustedCertificates {
                 error => error,
             })?;
         }
-        verify_server_name(&parsed, name)
+        verify_server_name(&parsed_leaf, name)
     }
 }
 
@@ -199,17 +200,20 @@ impl From<SystemTrustError> for Error {
 }
 
 /// An empty result is not cached, so that certificates that are installed later take effect without a restart.
-fn system_certificates(loaded: &OnceLock<TrustedCertificates>) -> Result<&TrustedCertificates, Error> {
-    if let Some(trusted) = loaded.get() {
-        return Ok(trusted);
+fn system_certificates(cache: &OnceLock<TrustedCertificates>) -> Result<&TrustedCertificates, Error> {
+    if let Some(certificates) = cache.get() {
+        return Ok(certificates);
     }
-    let pinned = rustls_native_certs::load_native_certs().certs;
+    let native_certificates = rustls_native_certs::load_native_certs().certs;
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(pinned.iter().cloned());
+    roots.add_parsable_certificates(native_certificates.iter().cloned());
     if roots.is_empty() {
         return Err(SystemTrustError::NoRoots.into());
     }
-    Ok(loaded.get_or_init(|| TrustedCertificates { roots, pinned }))
+    Ok(cache.get_or_init(|| TrustedCertificates {
+        roots,
+        pinned: native_certificates,
+    }))
 }
 
 /// The checks of a leaf that chain verification would otherwise make.

@@ -175,7 +175,7 @@ impl CertificateAuthority {
     /// Issues a client certificate with exactly one name.
     pub fn issue_client(&self, name: &ClientName, validity: Validity) -> Result<IssuedCertificate, PkiError> {
         self.require_kind(CaKind::Clients)?;
-        let refused = || PkiError::Name {
+        let name_error = || PkiError::Name {
             name: name.to_string(),
         };
         let mut params = params("Conclave client", validity);
@@ -185,7 +185,7 @@ impl CertificateAuthority {
                     .iter()
                     .any(|scheme| uri.starts_with(scheme)) =>
             {
-                return Err(refused());
+                return Err(name_error());
             }
             ClientName::Uri(uri) => params.subject_alt_names = vec![SanType::URI(ia5(uri)?)],
             ClientName::Email(email) => params.subject_alt_names = vec![SanType::Rfc822Name(ia5(email)?)],
@@ -381,9 +381,9 @@ mod tests {
         let devices = CertificateAuthority::generate(CaKind::Devices, "test", Validity::days(10)).unwrap();
         let clients = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(10)).unwrap();
         let name = DeviceName::new("test", "n3Xk9").unwrap();
-        let mut wanted = CertificateParams::new(["api.example".to_owned()]).unwrap();
-        wanted.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let request = wanted.serialize_request(&KeyPair::generate().unwrap()).unwrap();
+        let mut params = CertificateParams::new(["api.example".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let request = params.serialize_request(&KeyPair::generate().unwrap()).unwrap();
         let key = CsrPublicKey::of_request(&request.pem().unwrap()).unwrap();
         let certificate_pem = devices.certify_device(&name, &key, Validity::days(7)).unwrap();
         let certificate = der(&certificate_pem);
@@ -432,13 +432,13 @@ mod tests {
     fn a_ca_is_read_back_and_files_are_never_overwritten() {
         let folder = tempfile::tempdir().unwrap();
         let (certificate, key) = (folder.path().join("ca.pem"), folder.path().join("ca.key"));
-        let made = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(10)).unwrap();
-        made.write(&certificate, &key).unwrap();
+        let ca = CertificateAuthority::generate(CaKind::Clients, "test", Validity::days(10)).unwrap();
+        ca.write(&certificate, &key).unwrap();
         assert_eq!(
             std::fs::metadata(&key).unwrap().permissions().mode() & 0o777,
             0o600
         );
-        assert!(made.write(&certificate, &key).is_err());
+        assert!(ca.write(&certificate, &key).is_err());
 
         let read = CertificateAuthority::load(CaKind::Clients, &certificate, &key).unwrap();
         let client = read
@@ -447,7 +447,7 @@ mod tests {
                 Validity::days(1),
             )
             .unwrap();
-        assert!(is_client_of(&made, &client));
+        assert!(is_client_of(&ca, &client));
     }
 
     #[test]

@@ -123,11 +123,11 @@ mod tests {
 
     #[test]
     fn a_key_pair_round_trips_through_pem() {
-        let made = NewKeyPair::generate().unwrap();
-        let again = NewKeyPair::from_pem(&made.private_key_pem()).unwrap();
+        let key_pair = NewKeyPair::generate().unwrap();
+        let again = NewKeyPair::from_pem(&key_pair.private_key_pem()).unwrap();
         let key = |pair: &NewKeyPair| CsrPublicKey::of_request(&pair.request_pem().unwrap()).unwrap();
-        assert_eq!(key(&made), key(&again));
-        assert_ne!(key(&made), key(&NewKeyPair::generate().unwrap()));
+        assert_eq!(key(&key_pair), key(&again));
+        assert_ne!(key(&key_pair), key(&NewKeyPair::generate().unwrap()));
     }
 
     #[test]

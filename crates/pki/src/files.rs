@@ -26,9 +26,9 @@ pub fn write_certificate(path: &Path, pem: &str) -> io::Result<()> {
 /// Converts a certificate from DER to PEM (RFC 7468).
 pub fn certificate_pem(der: &[u8]) -> String {
     const PEM_LINE_LENGTH: usize = 64;
-    let encoded = BASE64_STANDARD.encode(der);
+    let base64_text = BASE64_STANDARD.encode(der);
     let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
-    for line in encoded.as_bytes().chunks(PEM_LINE_LENGTH) {
+    for line in base64_text.as_bytes().chunks(PEM_LINE_LENGTH) {
         pem.extend(line.iter().map(|byte| char::from(*byte)));
         pem.push('\n');
     }

@@ -117,13 +117,13 @@ fn principal_of(certificate: &X509Certificate<'_>) -> Result<Principal, Certific
                 .map_err(|_| CertificateNameError::Malformed)
         })
         .collect::<Result<Vec<_>, _>>()?;
-    let by_rank = [
+    let candidates = [
         (PrincipalKind::Uri, "URI", uris),
         (PrincipalKind::Email, "e-mail", emails),
         (PrincipalKind::Dns, "DNS", dns_names),
         (PrincipalKind::Cn, "common", common_names),
     ];
-    for (kind, noun, mut names) in by_rank {
+    for (kind, noun, mut names) in candidates {
         match (names.pop(), names.is_empty()) {
             (None, _) => {}
             (Some(name), true) => return Ok(Principal::new(kind, name)?),

@@ -23,10 +23,12 @@ pub fn protect_memory() -> Vec<String> {
         ("core dumps could not be switched off", disable_core_dumps()),
         ("the process could not be made non-dumpable", make_non_dumpable()),
     ];
-    let failed = attempts
+    let failures = attempts
         .into_iter()
-        .filter_map(|(what, result)| Some((what, result.err()?)));
-    failed.map(|(what, reason)| format!("{what}: {reason}")).collect()
+        .filter_map(|(message, result)| Some((message, result.err()?)));
+    failures
+        .map(|(message, reason)| format!("{message}: {reason}"))
+        .collect()
 }
 
 /// The part of [`protect_memory`] that `exec` resets, for a process that starts a user's program. It prevents core dumps even

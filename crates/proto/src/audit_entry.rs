@@ -99,20 +99,23 @@ pub struct AuditedVaultRequest {
 /// A decrypted audit entry on a node. This crate cannot name that type, so the node's crate implements this trait.
 pub trait DecryptedEntry {
     /// See [`AuditEntry::with_access`].
-    fn with_access(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> AuditEntry;
+    fn with_access(&self, resolve_mount: impl Fn(&StorePath) -> Option<String>) -> AuditEntry;
 }
 
 /// Lets callers pass `&&entry` or `&Arc<_>`, as they can to a parameter of a concrete reference type.
 impl<T: Deref<Target: DecryptedEntry>> DecryptedEntry for T {
-    fn with_access(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> AuditEntry {
-        (**self).with_access(mount_of)
+    fn with_access(&self, resolve_mount: impl Fn(&StorePath) -> Option<String>) -> AuditEntry {
+        (**self).with_access(resolve_mount)
     }
 }
 
 impl AuditEntry {
-    /// Converts an entry and fills in [`access`](Self::access), even if no policy decision was made. `mount_of` returns
+    /// Converts an entry and fills in [`access`](Self::access), even if no policy decision was made. `resolve_mount` returns
     /// a store's mount path. Streams omit these fields, because consumers may validate against an earlier schema.
-    pub fn with_access(entry: &impl DecryptedEntry, mount_of: impl Fn(&StorePath) -> Option<String>) -> Self {
-        entry.with_access(mount_of)
+    pub fn with_access(
+        entry: &impl DecryptedEntry,
+        resolve_mount: impl Fn(&StorePath) -> Option<String>,
+    ) -> Self {
+        entry.with_access(resolve_mount)
     }
 }

@@ -88,22 +88,22 @@ impl AuditGap {
     /// Adds the gap to a list. If one there has the same kind and text, its ranges are extended instead. So is a pruned
     /// period with the same start, because pruning continues between the pages of a search.
     pub fn add_to(self, gaps: &mut Vec<Self>) {
-        let is_same = |listed: &&mut Self| match self.kind {
-            kind if kind != listed.kind => false,
-            GapKind::Pruned => listed.since_ms == self.since_ms,
-            _ => listed.text == self.text,
+        let is_same = |existing_gap: &&mut Self| match self.kind {
+            kind if kind != existing_gap.kind => false,
+            GapKind::Pruned => existing_gap.since_ms == self.since_ms,
+            _ => existing_gap.text == self.text,
         };
-        let Some(listed) = gaps.iter_mut().find(is_same) else {
+        let Some(existing_gap) = gaps.iter_mut().find(is_same) else {
             gaps.push(self);
             return;
         };
-        if self.until_ms > listed.until_ms {
-            listed.text = self.text;
+        if self.until_ms > existing_gap.until_ms {
+            existing_gap.text = self.text;
         }
-        listed.since_ms = listed.since_ms.min(self.since_ms);
-        listed.until_ms = listed.until_ms.zip(self.until_ms).map(|(a, b)| a.max(b));
-        let leaves = listed.leaves.take().zip(self.leaves);
-        listed.leaves = leaves.map(|(a, b)| a.start.min(b.start)..a.end.max(b.end));
+        existing_gap.since_ms = existing_gap.since_ms.min(self.since_ms);
+        existing_gap.until_ms = existing_gap.until_ms.zip(self.until_ms).map(|(a, b)| a.max(b));
+        let leaves = existing_gap.leaves.take().zip(self.leaves);
+        existing_gap.leaves = leaves.map(|(a, b)| a.start.min(b.start)..a.end.max(b.end));
     }
 }
 

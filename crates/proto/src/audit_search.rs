@@ -300,9 +300,9 @@ impl AuditCoverage {
         match self
             .pruned
             .iter_mut()
-            .find(|known| known.since_ms == period.since_ms)
+            .find(|existing_period| existing_period.since_ms == period.since_ms)
         {
-            Some(known) => known.until_ms = known.until_ms.max(period.until_ms),
+            Some(existing_period) => existing_period.until_ms = existing_period.until_ms.max(period.until_ms),
             None => self.pruned.push(period),
         }
     }

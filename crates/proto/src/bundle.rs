@@ -78,8 +78,15 @@ impl BundleScope {
 
     /// Whether `actions` and `outcome` select an entry.
     pub fn selects(&self, action: &str, outcome: &str) -> bool {
-        (self.actions.is_empty() || self.actions.iter().any(|selected| selected == action))
-            && self.outcome.as_deref().is_none_or(|selected| selected == outcome)
+        (self.actions.is_empty()
+            || self
+                .actions
+                .iter()
+                .any(|selected_action| selected_action == action))
+            && self
+                .outcome
+                .as_deref()
+                .is_none_or(|selected_outcome| selected_outcome == outcome)
     }
 }
 

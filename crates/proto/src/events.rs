@@ -168,12 +168,12 @@ impl StreamRequest {
     pub fn from_query(query: &str) -> Result<Self, QueryError> {
         let mut request = Self::default();
         for (parameter, value) in form_urlencoded::parse(query.as_bytes()) {
-            let refused = |reason| QueryError {
+            let query_error = |reason| QueryError {
                 // Truncate a long name; its start is enough to recognize it.
                 parameter: parameter.chars().take(30).collect(),
                 reason,
             };
-            let number = || value.parse::<u64>().map_err(|_| refused("must be a number"));
+            let number = || value.parse::<u64>().map_err(|_| query_error("must be a number"));
             let text = || value.clone().into_owned();
             let earlier = match &*parameter {
                 "after" => request.after.replace(number()?).is_some(),
@@ -188,10 +188,10 @@ impl StreamRequest {
                 "purpose" => request.purpose.replace(text()).is_some(),
                 "effect" => request.effect.replace(text()).is_some(),
                 "format" => request.format.replace(text()).is_some(),
-                _ => return Err(refused("is not known")),
+                _ => return Err(query_error("is not known")),
             };
             if earlier {
-                return Err(refused("is given twice"));
+                return Err(query_error("is given twice"));
             }
         }
         Ok(request)
@@ -214,11 +214,11 @@ impl StreamRequest {
             ("effect", self.effect.clone()),
             ("format", self.format.clone()),
         ];
-        let given = parameters
+        let pairs = parameters
             .into_iter()
             .filter_map(|(parameter, value)| Some((parameter, value?)));
         form_urlencoded::Serializer::new(String::new())
-            .extend_pairs(given)
+            .extend_pairs(pairs)
             .finish()
     }
 }
@@ -236,12 +236,15 @@ mod tests {
             (Some(7), Some("dev/*"), Some("setec"))
         );
         assert_eq!(StreamRequest::from_query(""), Ok(StreamRequest::default()));
-        for (query, said) in [
+        for (query, expected) in [
             ("after=x", "after: must be a number"),
             ("after=1&after=2", "after: is given twice"),
             ("since=1", "since: is not known"),
         ] {
-            assert_eq!(StreamRequest::from_query(query).unwrap_err().to_string(), said);
+            assert_eq!(
+                StreamRequest::from_query(query).unwrap_err().to_string(),
+                expected
+            );
         }
     }
 

@@ -85,10 +85,10 @@ impl AuditIdentity {
     /// `device:NAME`, `key:NAME` and `tag:NAME` of this identity and its creators, and `accessor:ACCESSOR` if the
     /// request creates a token. A creator that is a key adds `key:ID`. They name no mount, so moving or deleting one does not affect them.
     pub fn index_keys(&self) -> Vec<String> {
-        let issued = self
+        let accessor_key = self
             .issued_accessor()
             .map(|accessor| format!("accessor:{accessor}"));
-        let mut keys = Vec::from_iter(issued);
+        let mut keys = Vec::from_iter(accessor_key);
         keys.extend(self.secret_id_accessor.as_deref().map(Self::secret_id_key));
         for key in self.chain().flat_map(Self::own_keys) {
             if !keys.contains(&key) {
@@ -119,26 +119,28 @@ impl AuditIdentity {
     /// The chain starts with the direct creator and ends with the first one. Of those in between it keeps the
     /// nearest that add an index key, up to [`Self::CREATORS_MAX`] in total.
     pub fn as_creator(identity: Option<&Self>, principal: &str) -> Box<Self> {
-        let unlinked = |identity: &Self| Self {
+        let unlink = |identity: &Self| Self {
             created_by: None,
             issued: None,
             ..identity.clone()
         };
         let direct = Self {
             principal: Some(principal.to_owned()),
-            ..identity.map(unlinked).unwrap_or_default()
+            ..identity.map(unlink).unwrap_or_default()
         };
         let earlier: Vec<&Self> = identity.into_iter().flat_map(Self::chain).skip(1).collect();
-        let mut kept = vec![direct];
-        if let Some((first, between)) = earlier.split_last() {
-            for creator in between {
-                let known: Vec<String> = kept.iter().chain([*first]).flat_map(Self::own_keys).collect();
-                if kept.len() + 1 < Self::CREATORS_MAX && creator.own_keys().any(|key| !known.contains(&key))
+        let mut creators = vec![direct];
+        if let Some((first, intermediates)) = earlier.split_last() {
+            for creator in intermediates {
+                let known_keys: Vec<String> =
+                    creators.iter().chain([*first]).flat_map(Self::own_keys).collect();
+                if creators.len() + 1 < Self::CREATORS_MAX
+                    && creator.own_keys().any(|key| !known_keys.contains(&key))
                 {
-                    kept.push(unlinked(creator));
+                    creators.push(unlink(creator));
                 }
             }
-            kept.push(unlinked(first));
+            creators.push(unlink(first));
         }
         let link = |created_by, creator| {
             Some(Box::new(Self {
@@ -146,38 +148,38 @@ impl AuditIdentity {
                 ..creator
             }))
         };
-        kept.into_iter().rev().fold(None, link).unwrap_or_default()
+        creators.into_iter().rev().fold(None, link).unwrap_or_default()
     }
 
     /// The index keys of this identity without its creators.
     fn own_keys(&self) -> impl Iterator<Item = String> {
-        let named = [
+        let fields = [
             ("user", &self.user),
             ("role", &self.role),
             ("entity", &self.entity_id),
             ("device", &self.device),
             ("key", &self.key),
         ];
-        let named = named.into_iter();
-        let named = named.filter_map(|(kind, name)| Some(format!("{kind}:{}", name.as_ref()?)));
+        let fields = fields.into_iter();
+        let field_keys = fields.filter_map(|(kind, name)| Some(format!("{kind}:{}", name.as_ref()?)));
         // The entries of a device are also found by the ID of the auth key that enrolled it.
-        let enrolled_by = self
+        let enrollment_key = self
             .principal
             .iter()
             .filter(|principal| principal.starts_with("key:"));
-        named.chain(self.tags.iter().chain(enrolled_by).cloned())
+        field_keys.chain(self.tags.iter().chain(enrollment_key).cloned())
     }
 
     /// The most specific name of this identity without its creators, such as `user:ada`.
     pub fn label(&self) -> Option<String> {
-        let named = [
+        let fields = [
             ("user", &self.user),
             ("role", &self.role),
             ("device", &self.device),
             ("key", &self.key),
         ];
-        let mut named = named.into_iter();
-        named.find_map(|(kind, name)| Some(format!("{kind}:{}", name.as_ref()?)))
+        let mut fields = fields.into_iter();
+        fields.find_map(|(kind, name)| Some(format!("{kind}:{}", name.as_ref()?)))
     }
 }
 
@@ -189,9 +191,9 @@ impl fmt::Display for AuditIdentity {
         let creator = creator.or_else(|| creators().last()?.principal.clone());
         let entity = || Some(format!("entity:{}", self.entity_name.as_ref()?));
         match (self.label(), creator) {
-            (Some(own), Some(creator)) => write!(f, "{own} via {creator}"),
+            (Some(label), Some(creator)) => write!(f, "{label} via {creator}"),
             (None, Some(creator)) => write!(f, "via {creator}"),
-            (own, None) => f.write_str(&own.or_else(entity).unwrap_or_default()),
+            (label, None) => f.write_str(&label.or_else(entity).unwrap_or_default()),
         }
     }
 }

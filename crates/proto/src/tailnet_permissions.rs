@@ -86,9 +86,9 @@ impl Scopes {
 
     /// Whether the set allows this access to this scope.
     pub fn allow(&self, scope: Scope, access: Access) -> bool {
-        self.0.iter().any(|(granted, up_to)| {
-            let includes = *granted == scope || *granted == Scope::All && scope != Scope::Secrets;
-            includes && access <= *up_to
+        self.0.iter().any(|(granted_scope, max_access)| {
+            let includes = *granted_scope == scope || *granted_scope == Scope::All && scope != Scope::Secrets;
+            includes && access <= *max_access
         })
     }
 
@@ -105,15 +105,15 @@ impl Scopes {
     /// Whether an OAuth client with these scopes needs tags, because the keys and devices that it creates
     /// have no other owner.
     pub fn need_tags(&self) -> bool {
-        let needing = [Scope::AuthKeys, Scope::Devices];
-        needing
+        let tag_scopes = [Scope::AuthKeys, Scope::Devices];
+        tag_scopes
             .iter()
             .any(|scope| self.0.contains(&(*scope, Access::Write)))
     }
 
     /// The scopes as strings.
     pub fn texts(&self) -> impl Iterator<Item = String> {
-        self.0.iter().map(|granted| format_scope(*granted))
+        self.0.iter().map(|granted_scope| format_scope(*granted_scope))
     }
 }
 
@@ -143,11 +143,11 @@ impl Scope {
 const READ_ONLY: &str = ":read";
 
 fn parse_scope(text: &str) -> Result<GrantedScope, InvalidScopeError> {
-    let named = |name: &str| Scope::ALL_SCOPES.into_iter().find(|scope| scope.as_str() == name);
-    if let Some(scope) = named(text) {
+    let find_scope = |name: &str| Scope::ALL_SCOPES.into_iter().find(|scope| scope.as_str() == name);
+    if let Some(scope) = find_scope(text) {
         return Ok((scope, Access::Write));
     }
-    let read_only = text.strip_suffix(READ_ONLY).and_then(named);
+    let read_only = text.strip_suffix(READ_ONLY).and_then(find_scope);
     // There is no `secrets:read`, because grants determine access to secrets.
     let read_only = read_only.filter(|scope| *scope != Scope::Secrets);
     read_only
@@ -215,7 +215,7 @@ mod tests {
 
     #[test]
     fn delegated_scopes_must_be_a_subset() {
-        for (given, held, is_within) in [
+        for (delegated_scopes, parent_scopes, is_within) in [
             ("auth_keys:read", "auth_keys", true),
             ("auth_keys", "auth_keys:read", false),
             ("auth_keys devices:core", "all", true),
@@ -228,9 +228,9 @@ mod tests {
             ("", "", true),
         ] {
             assert_eq!(
-                scopes(given).are_within(&scopes(held)),
+                scopes(delegated_scopes).are_within(&scopes(parent_scopes)),
                 is_within,
-                "{given} of {held}"
+                "{delegated_scopes} of {parent_scopes}"
             );
         }
     }

@@ -14,11 +14,11 @@ impl SequentialSpec for Secret {
     type Ret = NodeResponse;
 
     fn invoke(&mut self, call: &Call) -> NodeResponse {
-        let (answer, next) = self.apply(call);
+        let (response, next) = self.apply(call);
         if let Some(next) = next {
             *self = next;
         }
-        answer
+        response
     }
 }
 
@@ -92,8 +92,8 @@ fn simulate(random: &mut StdRng) -> Vec<Event> {
                 Thread::Lost
             }
             Thread::Invoked(call) => Thread::Effective(secret.invoke(&call)),
-            Thread::Effective(answer) => {
-                events.push(Event::Return(number, answer));
+            Thread::Effective(response) => {
+                events.push(Event::Return(number, response));
                 Thread::Idle
             }
             Thread::Lost => Thread::Lost,
@@ -120,21 +120,21 @@ fn random_call(random: &mut StdRng) -> Call {
 
 /// Replaces one call's response with that of another.
 fn swap_in_wrong_response(events: &mut [Event], random: &mut StdRng) {
-    let answers: Vec<NodeResponse> = events
+    let responses: Vec<NodeResponse> = events
         .iter()
         .filter_map(|event| match event {
-            Event::Return(_, answer) => Some(answer.clone()),
+            Event::Return(_, response) => Some(response.clone()),
             Event::Invoke(..) => None,
         })
         .collect();
     let mut returns: Vec<&mut NodeResponse> = events
         .iter_mut()
         .filter_map(|event| match event {
-            Event::Return(_, answer) => Some(answer),
+            Event::Return(_, response) => Some(response),
             Event::Invoke(..) => None,
         })
         .collect();
-    if let Some(other) = answers.choose(random) {
+    if let Some(other) = responses.choose(random) {
         let position = random.random_range(0..returns.len());
         *returns[position] = other.clone();
     }
@@ -143,11 +143,11 @@ fn swap_in_wrong_response(events: &mut [Event], random: &mut StdRng) {
 fn stateright_accepts(events: &[Event]) -> bool {
     let mut tester = LinearizabilityTester::new(Secret::default());
     for event in events {
-        let taken = match event {
+        let tester_result = match event {
             Event::Invoke(thread, call) => tester.on_invoke(*thread, call.clone()),
-            Event::Return(thread, answer) => tester.on_return(*thread, answer.clone()),
+            Event::Return(thread, response) => tester.on_return(*thread, response.clone()),
         };
-        taken.expect("threads invoke and return in turn");
+        tester_result.expect("threads invoke and return in turn");
     }
     tester.is_consistent()
 }
@@ -167,9 +167,9 @@ fn entries(events: &[Event]) -> Vec<Entry> {
                     until: None,
                 });
             }
-            Event::Return(thread, answer) => {
+            Event::Return(thread, response) => {
                 let entry = under_way[*thread].take().expect("it was invoked");
-                entries[entry].until = Some((at_ns, answer.clone()));
+                entries[entry].until = Some((at_ns, response.clone()));
             }
         }
     }

@@ -26,28 +26,28 @@ pub fn check(history: &[Operation], audit: &[AuditEntry], denied_principals: &[S
         .iter()
         .filter(|operation| operation.call.token().is_none())
     {
-        let Some(answer) = operation.response() else {
+        let Some(response) = operation.response() else {
             continue;
         };
-        if matches!(answer, NodeResponse::Value { .. }) {
+        if matches!(response, NodeResponse::Value { .. }) {
             disclosures += 1;
         }
-        if *answer == NodeResponse::NotModified {
+        if *response == NodeResponse::NotModified {
             unchanged += 1;
         }
         let own = operation.request_id.as_deref().and_then(|id| positions.get(id));
         let own = without_superseded_reads(operation, own.map_or(&[][..], Vec::as_slice), audit);
         let is_denied = denied_principals.contains(&operation.principal);
         let shares = operation.call.is_metadata_read() && looks.may_be_aggregated(operation);
-        let wrong = match answer {
+        let wrong = match response {
             // Denials can be aggregated; see `check_denials`.
             NodeResponse::Denied if is_denied && own.is_empty() => None,
             // Identical metadata reads can be aggregated too; see `metadata_reads`.
             _ if own.is_empty() && shares => None,
-            _ if is_denied && *answer != NodeResponse::Denied => {
+            _ if is_denied && *response != NodeResponse::Denied => {
                 Some("a caller without permission was not denied".to_owned())
             }
-            _ => find_violation(operation, answer, &own, shares),
+            _ => find_violation(operation, response, &own, shares),
         };
         if let Some(text) = wrong {
             findings.push(Finding {
@@ -95,30 +95,30 @@ fn without_superseded_reads<'a>(
             && !matches!(operation.call, Call::Poll { version } if record.version == Some(version))
             && end.is_some_and(|end| audit[position..end].iter().any(is_change))
     };
-    let kept = (0..positions.len()).filter(|number| !is_superseded(*number));
-    kept.map(|number| &audit[positions[number]]).collect()
+    let remaining = (0..positions.len()).filter(|number| !is_superseded(*number));
+    remaining.map(|number| &audit[positions[number]]).collect()
 }
 
 /// Checks the denials of one caller. Most are aggregated, and a node that crashes loses its pending counts.
 /// So the log may count fewer denials than the caller saw, but it must count at least one, and never more
 /// than the calls made.
 fn check_denials(history: &[Operation], audit: &[AuditEntry], principal: &str) -> Option<Finding> {
-    let made: Vec<&Operation> = history
+    let operations: Vec<&Operation> = history
         .iter()
         .filter(|operation| operation.principal == principal)
         .collect();
     let is_denied = |operation: &&&Operation| operation.response() == Some(&NodeResponse::Denied);
-    let answered = made.iter().filter(is_denied).count();
+    let denial_count = operations.iter().filter(is_denied).count();
     let records = audit
         .iter()
         .filter(|record| record.principal.as_deref() == Some(principal));
     let recorded: u64 = records.map(|record| u64::from(record.attempts)).sum();
-    let text = if answered > 0 && recorded == 0 {
-        format!("{answered} denials have no audit entry")
-    } else if recorded > u64::try_from(made.len()).unwrap_or(u64::MAX) {
+    let text = if denial_count > 0 && recorded == 0 {
+        format!("{denial_count} denials have no audit entry")
+    } else if recorded > u64::try_from(operations.len()).unwrap_or(u64::MAX) {
         format!(
             "the audit log counts {recorded} denials for only {} calls",
-            made.len()
+            operations.len()
         )
     } else {
         return None;
@@ -132,17 +132,17 @@ fn check_denials(history: &[Operation], audit: &[AuditEntry], principal: &str) -
 
 fn find_violation(
     operation: &Operation,
-    answer: &NodeResponse,
+    response: &NodeResponse,
     own: &[&AuditEntry],
     shares: bool,
 ) -> Option<String> {
     if operation.request_id.is_none() {
         return Some("the response has no request ID".to_owned());
     }
-    if *answer == NodeResponse::NotModified {
+    if *response == NodeResponse::NotModified {
         return (!own.is_empty()).then(|| "an unchanged poll has an audit entry".to_owned());
     }
-    let expected: &[&str] = match (answer, &operation.call) {
+    let expected: &[&str] = match (response, &operation.call) {
         // The read succeeded, its response was lost, and the secret was gone when the node retried.
         (NodeResponse::NotFound, Call::Info) => &["not-found", "refused", "done"],
         // A missing secret is `not-found`; a missing version is `refused`.
@@ -188,7 +188,7 @@ fn find_violation(
         "move" if is_by_id(&operation.call) => "move",
         _ => action(&operation.call),
     };
-    let version = match (answer, &operation.call) {
+    let version = match (response, &operation.call) {
         (NodeResponse::Value { version, .. } | NodeResponse::Version { version }, _) => Some(*version),
         _ => None,
     };
@@ -340,8 +340,8 @@ mod tests {
     fn a_read_is_audited_twice_only_if_its_secret_changed_in_between() {
         let write = completed_operation(9, put(8), 2, 3, version(2));
         let change = entry_for(&write, "put", "done", Some(2));
-        let is_valid = |call: Call, answer: NodeResponse, entries: &[Option<(&str, Option<u32>)>]| {
-            let history = [completed_operation(0, call, 2, 3, answer)];
+        let is_valid = |call: Call, response: NodeResponse, entries: &[Option<(&str, Option<u32>)>]| {
+            let history = [completed_operation(0, call, 2, 3, response)];
             // `None` is the other client's change.
             let entry = |entry: &Option<(&str, Option<u32>)>| match *entry {
                 Some((outcome, version)) => entry_for(&history[0], "get", outcome, version),

@@ -63,11 +63,11 @@ pub fn entries(history: &[Operation], stale_ns: Option<u64>) -> BTreeMap<String,
     let mut entries: BTreeMap<String, Vec<Entry>> = BTreeMap::new();
     let mut add = |secret: &str, entry: Entry| entries.entry(secret.to_owned()).or_default().push(entry);
     for operation in history {
-        let entry = |call: &Call, from_ns: u64, answer: Option<NodeResponse>| Entry {
+        let entry = |call: &Call, from_ns: u64, response: Option<NodeResponse>| Entry {
             id: operation.id,
             call: call.clone(),
             from_ns,
-            until: operation.completed_ns.zip(answer),
+            until: operation.completed_ns.zip(response),
         };
         match (&operation.secret, &operation.outcome) {
             (_, Outcome::Fail { .. })
@@ -197,7 +197,10 @@ fn search_within(entries: &[Entry], most: usize) -> SearchOutcome {
             return SearchOutcome::GaveUp;
         };
         if next.is_empty() {
-            let mut states: Vec<Secret> = configurations.into_iter().map(|kept| kept.state).collect();
+            let mut states: Vec<Secret> = configurations
+                .into_iter()
+                .map(|configuration| configuration.state)
+                .collect();
             states.truncate(SHOWN_STATES);
             return SearchOutcome::Stuck { id: entry.id, states };
         }
@@ -258,9 +261,9 @@ impl<'a> PendingOperations<'a> {
                 let Some(entry) = entry.filter(|_| !configuration.effective.contains(position)) else {
                     continue;
                 };
-                let (answer, next) = configuration.state.apply(&entry.call);
+                let (response, next) = configuration.state.apply(&entry.call);
                 let possible = match &entry.until {
-                    Some((_, seen)) => *seen == answer,
+                    Some((_, seen)) => *seen == response,
                     // A write of unknown outcome that changes nothing is the same as one that never happened.
                     None => next.is_some(),
                 };
@@ -410,7 +413,7 @@ mod tests {
 
     #[test]
     fn a_not_modified_may_be_as_old_as_the_bound_and_no_older() {
-        let operation = |id, call: Call, invoked_ns, completed_ns, answer| Operation {
+        let operation = |id, call: Call, invoked_ns, completed_ns, response| Operation {
             id,
             process: 0,
             principal: String::new(),
@@ -420,7 +423,7 @@ mod tests {
             call,
             invoked_ns,
             completed_ns: Some(completed_ns),
-            outcome: Outcome::Ok { answer },
+            outcome: Outcome::Ok { answer: response },
             request_id: None,
         };
         let history = [
@@ -437,7 +440,7 @@ mod tests {
 
     #[test]
     fn a_listing_counts_as_an_info_on_each_secret() {
-        let operation = |id, secret: Option<&str>, call: Call, at, answer| Operation {
+        let operation = |id, secret: Option<&str>, call: Call, at, response| Operation {
             id,
             process: 0,
             principal: String::new(),
@@ -447,7 +450,7 @@ mod tests {
             call,
             invoked_ns: at,
             completed_ns: Some(at + 1),
-            outcome: Outcome::Ok { answer },
+            outcome: Outcome::Ok { answer: response },
             request_id: None,
         };
         let listed = |name: &str| crate::history::ListedSecret {

@@ -119,7 +119,7 @@ fn find_unaudited_run<'a>(
             first = None;
         } else if look
             .response()
-            .is_some_and(|answer| *answer != NodeResponse::Denied)
+            .is_some_and(|response| *response != NodeResponse::Denied)
         {
             let first = *first.get_or_insert(look);
             if look.invoked_ns - first.invoked_ns > WRITTEN_WITHIN_NS {
@@ -168,8 +168,8 @@ mod tests {
     }
 
     fn findings(history: &[Operation], audit: &[AuditEntry]) -> Vec<String> {
-        let found = check(history, audit, &[]).findings;
-        found.into_iter().map(|finding| finding.text).collect()
+        let findings = check(history, audit, &[]).findings;
+        findings.into_iter().map(|finding| finding.text).collect()
     }
 
     #[test]

@@ -103,7 +103,7 @@ mod test_history {
         call: Call,
         from_ms: u64,
         until_ms: u64,
-        answer: NodeResponse,
+        response: NodeResponse,
     ) -> Operation {
         Operation {
             id,
@@ -115,7 +115,7 @@ mod test_history {
             call,
             invoked_ns: from_ms * 1_000_000,
             completed_ns: Some(until_ms * 1_000_000),
-            outcome: Outcome::Ok { answer },
+            outcome: Outcome::Ok { answer: response },
             request_id: Some(format!("request {id}")),
         }
     }

@@ -37,26 +37,26 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
         // Denials and identical metadata reads can share an entry, which is written later under the first
         // one's request ID.
         let is_late = operation.call.is_metadata_read() && looks.may_be_aggregated(operation);
-        let answered = operation
+        let is_comparable = operation
             .response()
-            .is_some_and(|answer| *answer != NodeResponse::Denied)
+            .is_some_and(|response| *response != NodeResponse::Denied)
             && !is_late;
         let place = places.get(operation.request_id.as_deref()?).copied().flatten()?;
-        Some((operation, place)).filter(|_| answered)
+        Some((operation, place)).filter(|_| is_comparable)
     });
     let mut by_invocation: Vec<(&Operation, LogPosition)> = recorded.collect();
     let mut by_answer = by_invocation.clone();
     by_invocation.sort_by_key(|(operation, _)| operation.invoked_ns);
     by_answer.sort_by_key(|(operation, _)| operation.completed_ns);
-    let mut answers = by_answer.into_iter().peekable();
+    let mut completions = by_answer.into_iter().peekable();
     let mut latest: Option<(&Operation, LogPosition)> = None;
     let compared = by_invocation.len();
     for (operation, place) in by_invocation {
         let before = |(other, _): &(&Operation, LogPosition)| other.completed_ns < Some(operation.invoked_ns);
-        while let Some(answered) = answers.next_if(before) {
+        while let Some(completion) = completions.next_if(before) {
             latest = latest
                 .into_iter()
-                .chain([answered])
+                .chain([completion])
                 .max_by_key(|(_, place)| *place);
         }
         if let Some((earlier, record)) = latest

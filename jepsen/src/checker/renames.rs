@@ -26,14 +26,14 @@ pub fn check(history: &[Operation]) -> Check {
         }
     }
     let (mut renamed, mut refused) = (0_u64, 0_u64);
-    let mut held = ObservedValues::default();
+    let mut observed_values = ObservedValues::default();
     for operation in history {
         match (&operation.call, operation.response()) {
             (Call::ByKey(KeyCall::Rename { secret, to }), Some(NodeResponse::Done)) => {
                 renamed += 1;
                 for (by, version, value) in added.get(secret).into_iter().flatten() {
                     if by.completed_ns < Some(operation.invoked_ns) {
-                        held.record(&rename_target(*to), *version, *value, &[by.id, operation.id]);
+                        observed_values.record(&rename_target(*to), *version, *value, &[by.id, operation.id]);
                     }
                 }
             }
@@ -41,7 +41,7 @@ pub fn check(history: &[Operation]) -> Check {
             (Call::Poll { .. }, Some(NodeResponse::Value { version, value })) => {
                 let name = operation.secret.as_deref().unwrap_or_default();
                 if names.contains(name) {
-                    held.record(name, *version, *value, &[operation.id]);
+                    observed_values.record(name, *version, *value, &[operation.id]);
                 }
             }
             _ => {}
@@ -50,9 +50,9 @@ pub fn check(history: &[Operation]) -> Check {
     let figures = vec![
         ("renamed", renamed.into()),
         ("refused", refused.into()),
-        ("versions", held.values.len().into()),
+        ("versions", observed_values.values.len().into()),
     ];
-    Check::of("renames", held.findings, figures)
+    Check::of("renames", observed_values.findings, figures)
 }
 
 /// The value of each name and version, with the operations that showed it.
@@ -88,20 +88,20 @@ mod tests {
 
     #[test]
     fn a_version_that_another_secret_brings_is_caught() {
-        let by_key = |id, call, from_ms, answer| {
-            completed_operation(id, Call::ByKey(call), from_ms, from_ms + 1, answer)
+        let by_key = |id, call, from_ms, response| {
+            completed_operation(id, Call::ByKey(call), from_ms, from_ms + 1, response)
         };
-        let polled = |id, from_ms, answer| Operation {
+        let polled = |id, from_ms, response| Operation {
             secret: Some(rename_target(9)),
-            ..completed_operation(id, Call::Poll { version: 1 }, from_ms, from_ms + 1, answer)
+            ..completed_operation(id, Call::Poll { version: 1 }, from_ms, from_ms + 1, response)
         };
         let add = KeyCall::Add { secret: 2, value: 8 };
         let rename = KeyCall::Rename { secret: 2, to: 9 };
-        let history = |number, answer| {
+        let history = |number, response| {
             [
                 polled(0, 0, value(3, 7)),
                 by_key(1, add, 2, version(number)),
-                by_key(2, rename, 4, answer),
+                by_key(2, rename, 4, response),
                 polled(3, 6, NodeResponse::NotModified),
             ]
         };

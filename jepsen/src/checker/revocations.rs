@@ -23,15 +23,15 @@ struct Revocation {
 impl Revocation {
     /// Returns the earliest revocation of a token or any of its ancestors.
     fn of(tokens: &BTreeMap<u64, Token>, token: u64) -> Option<Self> {
-        let mut found = tokens.get(&token)?.revocation;
+        let mut earliest = tokens.get(&token)?.revocation;
         let mut above = tokens.get(&token)?.above;
         while let Some(token) = above.and_then(|above| tokens.get(&above)) {
             let Self { invoked_ns, answered } = token.revocation;
-            found.invoked_ns = found.invoked_ns.into_iter().chain(invoked_ns).min();
-            found.answered = found.answered.into_iter().chain(answered).min();
+            earliest.invoked_ns = earliest.invoked_ns.into_iter().chain(invoked_ns).min();
+            earliest.answered = earliest.answered.into_iter().chain(answered).min();
             above = token.above;
         }
-        Some(found)
+        Some(earliest)
     }
 }
 
@@ -52,9 +52,9 @@ pub fn check(history: &[Operation]) -> Check {
                 };
                 // The history is in order of invocation, so the first is the earliest.
                 revocation.invoked_ns.get_or_insert(operation.invoked_ns);
-                let answered = operation.completed_ns.filter(|_| is_accepted(operation));
-                let answered = answered.map(|at_ns| (at_ns, operation.id));
-                revocation.answered = revocation.answered.into_iter().chain(answered).min();
+                let acknowledgement = operation.completed_ns.filter(|_| is_accepted(operation));
+                let acknowledgement = acknowledgement.map(|at_ns| (at_ns, operation.id));
+                revocation.answered = revocation.answered.into_iter().chain(acknowledgement).min();
             }
             _ => {}
         }
@@ -72,7 +72,7 @@ pub fn check(history: &[Operation]) -> Check {
         let Some(revocation) = Revocation::of(&tokens, token) else {
             continue;
         };
-        let mut found = |operations: Vec<usize>, text: &str| {
+        let mut report = |operations: Vec<usize>, text: &str| {
             findings.push(Finding {
                 secret: None,
                 operations,
@@ -82,7 +82,7 @@ pub fn check(history: &[Operation]) -> Check {
         match revocation.answered {
             Some((at_ns, by)) if is_accepted(operation) && operation.invoked_ns > at_ns => {
                 let node = operation.node + 1;
-                found(
+                report(
                     vec![by, operation.id],
                     &format!("was accepted by node {node} after its revocation was acknowledged"),
                 );
@@ -95,7 +95,7 @@ pub fn check(history: &[Operation]) -> Check {
                 .invoked_ns
                 .is_none_or(|at_ns| Some(at_ns) > operation.completed_ns)
             {
-                found(vec![operation.id], "was denied before it was revoked");
+                report(vec![operation.id], "was denied before it was revoked");
             }
         }
     }
@@ -123,8 +123,9 @@ mod tests {
     const REVOKE: Call = Call::RevokeToken { token: 1 };
 
     fn verdict(operations: &[Operation]) -> Verdict {
-        let made = completed_operation(0, Call::MakeToken { token: 1, uses: 0 }, 0, 1, NodeResponse::Done);
-        let mut history = vec![made];
+        let creation =
+            completed_operation(0, Call::MakeToken { token: 1, uses: 0 }, 0, 1, NodeResponse::Done);
+        let mut history = vec![creation];
         history.extend_from_slice(operations);
         check(&history).verdict
     }
@@ -144,7 +145,7 @@ mod tests {
 
     #[test]
     fn child_tokens_are_revoked_with_their_parent() {
-        let (made, revoked) = (
+        let (creation, revoked) = (
             completed_operation(
                 3,
                 Call::MakeTokenBelow { token: 2, above: 1 },
@@ -154,9 +155,9 @@ mod tests {
             ),
             completed_operation(1, REVOKE, 10, 20, NodeResponse::Done),
         );
-        let used = |call, from_ms, answer| completed_operation(2, call, from_ms, from_ms + 5, answer);
+        let used = |call, from_ms, response| completed_operation(2, call, from_ms, from_ms + 5, response);
         let below = Call::UseToken { token: 2 };
-        let verdict = |used: Operation| verdict(&[made.clone(), revoked.clone(), used]);
+        let verdict = |used: Operation| verdict(&[creation.clone(), revoked.clone(), used]);
         assert_eq!(
             verdict(used(below.clone(), 21, NodeResponse::Denied)),
             Verdict::Valid

@@ -37,8 +37,8 @@ pub fn check(history: &[Operation]) -> Check {
                 None
             }
             NodeResponse::UsedUp => None,
-            answer => Some(format!(
-                "version {version} holds {:?}, but the response was {answer:?}",
+            response => Some(format!(
+                "version {version} holds {:?}, but the response was {response:?}",
                 put.get(&version)
             )),
         };
@@ -50,7 +50,7 @@ pub fn check(history: &[Operation]) -> Check {
     };
     let read = versions
         .iter()
-        .flat_map(|(version, asked)| asked.iter().map(|operation| (*version, *operation)));
+        .flat_map(|(version, reads)| reads.iter().map(|operation| (*version, *operation)));
     let wrong: Vec<Finding> = read.filter_map(wrong).collect();
     let counted = versions.into_iter().map(|(version, presented)| LimitedUse {
         what: format!("version {version}"),

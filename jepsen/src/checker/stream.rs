@@ -26,22 +26,22 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
         .collect();
     let mut findings = Vec::new();
     let mut readers: BTreeMap<&str, Reader> = BTreeMap::new();
-    let (mut streams, mut told) = (0, 0);
+    let (mut streams, mut delivered_count) = (0, 0);
     for operation in history {
-        let (Call::Follow { .. }, Some(answer)) = (&operation.call, operation.response()) else {
+        let (Call::Follow { .. }, Some(response)) = (&operation.call, operation.response()) else {
             continue;
         };
         let reader = readers.entry(&operation.principal).or_default();
         reader.stream = operation.id;
         streams += 1;
-        let wrong = match answer {
+        let wrong = match response {
             NodeResponse::Told {
                 records,
                 is_caught_up,
                 ..
             } => {
                 reader.is_caught_up = *is_caught_up;
-                told += records.len();
+                delivered_count += records.len();
                 // Report only the first error of a stream, because it can cause the rest.
                 let wrong = records.iter().map(|record| reader.observe(*record, &recorded));
                 wrong.fold(None, Option::or)
@@ -54,14 +54,17 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
         let text = format!("{principal} never received the entries after {}", reader.last);
         findings.push(finding(reader.stream, text));
     }
-    let figures = vec![("streams", streams.into()), ("records-told", told.into())];
+    let figures = vec![
+        ("streams", streams.into()),
+        ("records-told", delivered_count.into()),
+    ];
     Check::of("stream", findings, figures)
 }
 
 impl Reader {
     /// Processes one entry, and returns a description if it is wrong.
-    fn observe(&mut self, told: DeliveredEntry, recorded: &[DeliveredEntry]) -> Option<String> {
-        let (number, next) = (told.number, self.last + 1);
+    fn observe(&mut self, entry: DeliveredEntry, recorded: &[DeliveredEntry]) -> Option<String> {
+        let (number, next) = (entry.number, self.last + 1);
         self.last = number;
         if number > next {
             return Some(format!("entries {next} to {} were skipped", number - 1));
@@ -69,11 +72,11 @@ impl Reader {
         if number < next {
             return Some(format!("entry {number} was delivered again after {}", next - 1));
         }
-        let kept = usize::try_from(number - 1)
+        let recorded_entry = usize::try_from(number - 1)
             .ok()
             .and_then(|index| recorded.get(index));
-        match kept {
-            Some(kept) if *kept == told => None,
+        match recorded_entry {
+            Some(recorded_entry) if *recorded_entry == entry => None,
             Some(_) => Some(format!("entry {number} differs from the audit log")),
             None => Some(format!(
                 "entry {number} was delivered but is not in the audit log"
@@ -107,19 +110,19 @@ mod tests {
     /// Checks a reader that received these sequence numbers on consecutive streams.
     fn findings(streams: &[&[u64]], change: impl Fn(&mut DeliveredEntry), is_caught_up: bool) -> Vec<String> {
         let audit = audit();
-        let told = |number: &u64| {
-            let mut told = DeliveredEntry::new(*number, &audit[*number as usize - 1]);
-            change(&mut told);
-            told
+        let delivered_entry = |number: &u64| {
+            let mut entry = DeliveredEntry::new(*number, &audit[*number as usize - 1]);
+            change(&mut entry);
+            entry
         };
         let streams = streams.iter().enumerate().map(|(id, numbers)| {
-            let answer = NodeResponse::Told {
-                records: numbers.iter().map(told).collect(),
+            let response = NodeResponse::Told {
+                records: numbers.iter().map(delivered_entry).collect(),
                 position: 0,
                 is_caught_up,
             };
             let call = Call::Follow { after: 0, for_ms: 1 };
-            completed_operation(id, call, id as u64, id as u64, answer)
+            completed_operation(id, call, id as u64, id as u64, response)
         });
         let check = check(&streams.collect::<Vec<_>>(), &audit);
         assert_eq!(check.verdict == Verdict::Valid, check.findings.is_empty());
@@ -163,7 +166,7 @@ mod tests {
 
     #[test]
     fn uncommitted_and_undelivered_entries_are_caught() {
-        let other = |told: &mut DeliveredEntry| told.checksum ^= u32::from(told.number == 2);
+        let other = |entry: &mut DeliveredEntry| entry.checksum ^= u32::from(entry.number == 2);
         assert_eq!(
             findings(&[&[1, 2, 3]], other, true),
             ["entry 2 differs from the audit log"]
@@ -174,13 +177,13 @@ mod tests {
         );
         let follow = Call::Follow { after: 0, for_ms: 1 };
         let first = DeliveredEntry::new(1, &audit()[0]);
-        let told = NodeResponse::Told {
+        let delivery = NodeResponse::Told {
             records: vec![first],
             position: 1,
             is_caught_up: true,
         };
-        for answer in [told, NodeResponse::Denied] {
-            let history = [completed_operation(0, follow.clone(), 0, 1, answer)];
+        for response in [delivery, NodeResponse::Denied] {
+            let history = [completed_operation(0, follow.clone(), 0, 1, response)];
             assert_eq!(check(&history, &[]).verdict, Verdict::Invalid);
         }
     }

@@ -23,10 +23,10 @@ pub fn check(history: &[Operation], load: Duration, workloads: &[&str]) -> Check
     });
     let [ok, failed, unknown] = total;
     let mut lacking = Vec::new();
-    let wanted = load.as_secs() * MIN_RESPONSES_PER_S;
-    if ok < wanted {
+    let min_responses = load.as_secs() * MIN_RESPONSES_PER_S;
+    if ok < min_responses {
         lacking.push(format!(
-            "only {ok} operations succeeded in {} s; at least {wanted} are required",
+            "only {ok} operations succeeded in {} s; at least {min_responses} are required",
             load.as_secs()
         ));
     }

@@ -22,19 +22,19 @@ struct ReceivedCheckpoint {
 /// Checks the checkpoints in the order in which they were taken.
 pub fn check(history: &[Operation]) -> Check {
     let mut findings = Vec::new();
-    let mut kept: Vec<ReceivedCheckpoint> = Vec::new();
+    let mut checkpoints: Vec<ReceivedCheckpoint> = Vec::new();
     for operation in history {
-        let (Call::Checkpoint { previous_size }, Some(answer)) = (&operation.call, operation.response())
+        let (Call::Checkpoint { previous_size }, Some(response)) = (&operation.call, operation.response())
         else {
             continue;
         };
-        let previous = kept.last().copied();
-        let wrong = match parse_checkpoint(operation, answer) {
+        let previous = checkpoints.last().copied();
+        let wrong = match parse_checkpoint(operation, response) {
             Some((next, proof)) => {
-                kept.push(next);
+                checkpoints.push(next);
                 previous.and_then(|previous| find_inconsistency(&previous, *previous_size, &next, &proof))
             }
-            None => Some(format!("expected a checkpoint, got {answer:?}")),
+            None => Some(format!("expected a checkpoint, got {response:?}")),
         };
         findings.extend(wrong.map(|text| {
             Finding {
@@ -49,13 +49,13 @@ pub fn check(history: &[Operation]) -> Check {
         }));
     }
     let nodes: BTreeSet<usize> = history.iter().map(|operation| operation.node).collect();
-    let last: BTreeSet<usize> = kept
+    let last: BTreeSet<usize> = checkpoints
         .iter()
         .rev()
         .take(nodes.len())
-        .map(|kept| kept.node)
+        .map(|checkpoint| checkpoint.node)
         .collect();
-    if !kept.is_empty() && last != nodes {
+    if !checkpoints.is_empty() && last != nodes {
         let missing: Vec<usize> = nodes.difference(&last).map(|node| node + 1).collect();
         findings.push(Finding {
             secret: None,
@@ -64,31 +64,37 @@ pub fn check(history: &[Operation]) -> Check {
         });
     }
     let figures = vec![
-        ("checkpoints", kept.len().into()),
-        ("records", kept.last().map(|kept| kept.size).into()),
+        ("checkpoints", checkpoints.len().into()),
+        (
+            "records",
+            checkpoints.last().map(|checkpoints| checkpoints.size).into(),
+        ),
     ];
     Check::of("tree", findings, figures)
 }
 
 /// Parses the size and root of a signed checkpoint, and its consistency proof.
-fn parse_checkpoint(operation: &Operation, answer: &NodeResponse) -> Option<(ReceivedCheckpoint, TreeProof)> {
+fn parse_checkpoint(
+    operation: &Operation,
+    response: &NodeResponse,
+) -> Option<(ReceivedCheckpoint, TreeProof)> {
     let NodeResponse::Checkpoint {
         note,
         consistency_proof,
         ..
-    } = answer
+    } = response
     else {
         return None;
     };
     let mut lines = note.lines().skip(1);
-    let kept = ReceivedCheckpoint {
+    let checkpoint = ReceivedCheckpoint {
         size: lines.next()?.parse().ok()?,
         root: Hash::parse_hash(lines.next()?).ok()?,
         node: operation.node,
         operation: operation.id,
     };
     let proof = consistency_proof.iter().map(|hash| Hash::parse_hash(hash).ok());
-    Some((kept, proof.collect::<Option<_>>()?))
+    Some((checkpoint, proof.collect::<Option<_>>()?))
 }
 
 /// Returns a description unless the proof shows that the earlier tree is a prefix of the later one.
@@ -119,14 +125,14 @@ mod tests {
 
     /// Builds an operation that returns a checkpoint.
     fn checkpoint(id: usize, previous_size: Option<u64>, size: u64, root: Hash, proof: &[Hash]) -> Operation {
-        let answer = NodeResponse::Checkpoint {
+        let response = NodeResponse::Checkpoint {
             note: format!("conclave/1\n{size}\n{root}\nentry 7\n\n— conclave/1 AAAA\n"),
             size,
             consistency_proof: proof.iter().map(Hash::to_string).collect(),
         };
         Operation {
             node: id % 2,
-            ..completed_operation(id, Call::Checkpoint { previous_size }, 0, 1, answer)
+            ..completed_operation(id, Call::Checkpoint { previous_size }, 0, 1, response)
         }
     }
 
@@ -166,14 +172,14 @@ mod tests {
 
     #[test]
     fn each_node_has_to_sign_at_the_end() {
-        let taken = checkpoint(0, None, 1, record_hash(b"a"), &[]);
-        assert_eq!(findings(std::slice::from_ref(&taken)), Vec::<String>::new());
+        let operation = checkpoint(0, None, 1, record_hash(b"a"), &[]);
+        assert_eq!(findings(std::slice::from_ref(&operation)), Vec::<String>::new());
         let elsewhere = Operation {
             node: 1,
             ..completed_operation(1, Call::Get, 0, 1, NodeResponse::NotFound)
         };
         assert_eq!(
-            findings(&[taken, elsewhere]),
+            findings(&[operation, elsewhere]),
             ["at the end nodes [2] signed no checkpoint"]
         );
     }

@@ -102,7 +102,9 @@ impl LimitedUse<'_> {
 }
 
 pub(super) fn is_accepted(operation: &Operation) -> bool {
-    operation.response().is_some_and(|answer| !is_rejection(answer))
+    operation
+        .response()
+        .is_some_and(|response| !is_rejection(response))
 }
 
 fn may_have_spent(operation: &Operation) -> bool {
@@ -113,8 +115,8 @@ fn may_have_spent(operation: &Operation) -> bool {
     }
 }
 
-fn is_rejection(answer: &NodeResponse) -> bool {
-    matches!(answer, NodeResponse::Denied | NodeResponse::UsedUp)
+fn is_rejection(response: &NodeResponse) -> bool {
+    matches!(response, NodeResponse::Denied | NodeResponse::UsedUp)
 }
 
 #[cfg(test)]
@@ -128,8 +130,9 @@ mod tests {
     const USE: Call = Call::UseToken { token: 1 };
 
     fn verdict(presented: &[Operation]) -> Verdict {
-        let made = completed_operation(0, Call::MakeToken { token: 1, uses: 2 }, 0, 1, NodeResponse::Done);
-        let mut history = vec![made];
+        let creation =
+            completed_operation(0, Call::MakeToken { token: 1, uses: 2 }, 0, 1, NodeResponse::Done);
+        let mut history = vec![creation];
         history.extend_from_slice(presented);
         check(&history).verdict
     }

@@ -29,7 +29,7 @@ pub(super) async fn read_stream(
     after: u64,
     request_id: Option<&str>,
 ) -> NodeResponse {
-    let mut told = StreamProgress {
+    let mut progress = StreamProgress {
         records: Vec::new(),
         position: after,
         request_id,
@@ -44,7 +44,7 @@ pub(super) async fn read_stream(
         let rest = unread.split_off(end + 2);
         let whole = String::from_utf8_lossy(&unread);
         for block in whole.split_terminator("\n\n") {
-            if told.process_block(block).is_none() {
+            if progress.process_block(block).is_none() {
                 let text = block.chars().take(200).collect();
                 return NodeResponse::Foreign { text };
             }
@@ -52,9 +52,9 @@ pub(super) async fn read_stream(
         unread = rest;
     }
     NodeResponse::Told {
-        records: told.records,
-        position: told.position,
-        is_caught_up: told.is_caught_up,
+        records: progress.records,
+        position: progress.position,
+        is_caught_up: progress.is_caught_up,
     }
 }
 
@@ -91,7 +91,7 @@ mod tests {
             "id": "7-0-0", "time_ms": 5, "action": "audit-read", "outcome": "done", "node_id": 1, "attempts": 1,
             "request_id": "own",
         });
-        let mut told = StreamProgress {
+        let mut progress = StreamProgress {
             records: Vec::new(),
             position: 3,
             request_id: Some("own"),
@@ -99,21 +99,21 @@ mod tests {
         };
         let mut event = json!({ "type": "dev.conclave.audit.audit-read", "data": record });
         event["data"]["leaf"] = 4.into();
-        assert_eq!(told.process_block("retry: 1000\n: \nid: 4"), Some(()));
-        assert_eq!((told.position, told.is_caught_up), (4, false));
-        assert_eq!(told.process_block(&format!("id: 5\ndata: {event}")), Some(()));
+        assert_eq!(progress.process_block("retry: 1000\n: \nid: 4"), Some(()));
+        assert_eq!((progress.position, progress.is_caught_up), (4, false));
+        assert_eq!(progress.process_block(&format!("id: 5\ndata: {event}")), Some(()));
         let record: AuditEntry = serde_json::from_value(record).expect("a record");
-        assert_eq!(told.records, [DeliveredEntry::new(5, &record)]);
-        assert!(told.is_caught_up);
+        assert_eq!(progress.records, [DeliveredEntry::new(5, &record)]);
+        assert!(progress.is_caught_up);
         let closing = json!({ "type": "dev.conclave.stream.closing", "data": { "reason": "stopping" } });
-        assert_eq!(told.process_block(&format!("data: {closing}")), Some(()));
-        assert_eq!((told.position, told.records.len()), (5, 1));
+        assert_eq!(progress.process_block(&format!("data: {closing}")), Some(()));
+        assert_eq!((progress.position, progress.records.len()), (5, 1));
         for foreign in [
             "id: x",
             "id: 6\ndata: {",
             "id: 6\ndata: {\"type\":\"dev.conclave.audit.get\",\"data\":1}",
         ] {
-            assert_eq!(told.process_block(foreign), None, "{foreign}");
+            assert_eq!(progress.process_block(foreign), None, "{foreign}");
         }
     }
 }

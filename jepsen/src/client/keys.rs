@@ -58,8 +58,9 @@ impl Keys {
             let name = rename_target(position);
             keys.create_secret(http, api, &name, json!({})).await?;
             let value = encode_value(FIRST_VALUES + u64::from(position));
-            let made = administrator.create_version(&name, first_version, value.as_bytes());
-            made.await
+            let creation = administrator.create_version(&name, first_version, value.as_bytes());
+            creation
+                .await
                 .map_err(|error| HarnessError::with_context(&name, error))?;
         }
         Ok(keys)
@@ -75,21 +76,21 @@ impl Keys {
         http: &reqwest::Client,
         api: &str,
         name: &str,
-        mut said: Value,
+        mut body: Value,
     ) -> Result<(), HarnessError> {
         let (folder, last) = name.split_once('/').unwrap_or_default();
-        said["path"] = format!("/{folder}").into();
-        said["name"] = last.into();
-        said["project_id"] = self.project_id.as_str().into();
+        body["path"] = format!("/{folder}").into();
+        body["name"] = last.into();
+        body["project_id"] = self.project_id.as_str().into();
         let failed = |error: reqwest::Error| HarnessError::with_context(name, error.without_url());
         let request = http
             .post(format!("{api}{SECRETS}"))
             .header(HEADER, &self.secret_key);
-        let answer = request.body(said.to_string()).send().await.map_err(failed)?;
-        let text = answer.text().await.map_err(failed)?;
-        let made: CreatedSecret =
+        let response = request.body(body.to_string()).send().await.map_err(failed)?;
+        let text = response.text().await.map_err(failed)?;
+        let secret: CreatedSecret =
             serde_json::from_str(&text).map_err(|_| HarnessError::with_context(name, &text))?;
-        self.ids.push(made.id);
+        self.ids.push(secret.id);
         Ok(())
     }
 
@@ -132,7 +133,7 @@ pub(super) fn classify_response(call: &KeyCall, status: StatusCode, body: &[u8])
     let text = String::from_utf8_lossy(body);
     let precondition = serde_json::from_slice::<PreconditionFailure>(body).map(|unmet| unmet.precondition);
     let precondition = precondition.unwrap_or_default();
-    let answer = match (status, call) {
+    let response = match (status, call) {
         (StatusCode::OK, KeyCall::Add { .. }) => {
             let added = serde_json::from_slice::<Version>(body).ok();
             added.map(|added| NodeResponse::Version {
@@ -150,8 +151,8 @@ pub(super) fn classify_response(call: &KeyCall, status: StatusCode, body: &[u8])
         },
         _ => None,
     };
-    match answer {
-        Some(answer) => Outcome::Ok { answer },
+    match response {
+        Some(response) => Outcome::Ok { answer: response },
         None => classify_rejection(status, text.trim()),
     }
 }
@@ -201,11 +202,11 @@ mod tests {
             let status = StatusCode::from_u16(status).expect("a status");
             classify_response(call, status, body.as_bytes())
         };
-        let ok = |answer| Outcome::Ok { answer };
+        let ok = |response| Outcome::Ok { answer: response };
         let (once, value) = (KeyCall::ReadOnce { version: 3 }, 7);
         let disclosed = json!({ "revision": 3, "data": STANDARD.encode(encode_value(value)) }).to_string();
-        let answer = NodeResponse::Value { version: 3, value };
-        assert_eq!(read(&once, 200, &disclosed), ok(answer));
+        let response = NodeResponse::Value { version: 3, value };
+        assert_eq!(read(&once, 200, &disclosed), ok(response));
         let used_up = r#"{"precondition":"version_already_accessed"}"#;
         assert_eq!(read(&once, 412, used_up), ok(NodeResponse::UsedUp));
         let foreign = read(&once, 412, r#"{"precondition":"another"}"#);

@@ -146,8 +146,8 @@ impl Caller {
         };
         let request_id = header("x-request-id");
         if let (Call::Follow { after, .. }, StatusCode::OK) = (call, status) {
-            let answer = events::read_stream(response, *after, request_id.as_deref()).await;
-            return (Outcome::Ok { answer }, request_id);
+            let response = events::read_stream(response, *after, request_id.as_deref()).await;
+            return (Outcome::Ok { answer: response }, request_id);
         }
         let asks_to_try_again = response.headers().contains_key(RETRY_AFTER);
         let outcome = match response.bytes().await {
@@ -215,18 +215,18 @@ pub const INTERNAL_ERROR: &str = "internal error";
 
 /// Classifies a response of Vault's or Scaleway's API that is none of the call's expected results.
 fn classify_rejection(status: StatusCode, text: &str) -> Outcome {
-    let said = format!("{}: {text}", status.as_u16());
+    let reason = format!("{}: {text}", status.as_u16());
     match status {
-        StatusCode::SERVICE_UNAVAILABLE if text.contains(UNKNOWN_OUTCOME) => Outcome::Info { reason: said },
+        StatusCode::SERVICE_UNAVAILABLE if text.contains(UNKNOWN_OUTCOME) => Outcome::Info { reason },
         StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS | StatusCode::REQUEST_TIMEOUT => {
-            Outcome::Fail { reason: said }
+            Outcome::Fail { reason }
         }
         StatusCode::INTERNAL_SERVER_ERROR => Outcome::Info {
-            reason: format!("{INTERNAL_ERROR}: {said}"),
+            reason: format!("{INTERNAL_ERROR}: {reason}"),
         },
         _ => Outcome::Ok {
             answer: NodeResponse::Foreign {
-                text: said.chars().take(200).collect(),
+                text: reason.chars().take(200).collect(),
             },
         },
     }
@@ -304,11 +304,11 @@ const VALUE_PREFIX: &str = "value ";
 
 fn classify_response(call: &Call, status: StatusCode, asks_to_try_again: bool, body: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(body);
-    let ok = |answer| Outcome::Ok { answer };
-    let said = format!("{}: {}", status.as_u16(), text.trim());
+    let ok = |response| Outcome::Ok { answer: response };
+    let reason = format!("{}: {}", status.as_u16(), text.trim());
     match status {
         StatusCode::OK => match parse_response(call, body) {
-            Some(answer) => ok(answer),
+            Some(response) => ok(response),
             None => ok(NodeResponse::Foreign {
                 text: text.chars().take(200).collect(),
             }),
@@ -324,18 +324,18 @@ fn classify_response(call: &Call, status: StatusCode, asks_to_try_again: bool, b
         StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE
             if text.contains(UNKNOWN_OUTCOME) =>
         {
-            Outcome::Info { reason: said }
+            Outcome::Info { reason }
         }
-        StatusCode::INTERNAL_SERVER_ERROR if asks_to_try_again => Outcome::Fail { reason: said },
+        StatusCode::INTERNAL_SERVER_ERROR if asks_to_try_again => Outcome::Fail { reason },
         StatusCode::INTERNAL_SERVER_ERROR => Outcome::Info {
-            reason: format!("{INTERNAL_ERROR}: {said}"),
+            reason: format!("{INTERNAL_ERROR}: {reason}"),
         },
         StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE | StatusCode::REQUEST_TIMEOUT => {
-            Outcome::Fail { reason: said }
+            Outcome::Fail { reason }
         }
         // A node that starts with an empty state has no tree for a moment.
-        StatusCode::CONFLICT if matches!(call, Call::Checkpoint { .. }) => Outcome::Fail { reason: said },
-        _ => ok(NodeResponse::Foreign { text: said }),
+        StatusCode::CONFLICT if matches!(call, Call::Checkpoint { .. }) => Outcome::Fail { reason },
+        _ => ok(NodeResponse::Foreign { text: reason }),
     }
 }
 
@@ -461,8 +461,8 @@ mod tests {
             panic!("an internal error says nothing about what was done");
         };
         assert!(reason.starts_with(INTERNAL_ERROR));
-        let answer = NodeResponse::Version { version: 3 };
-        assert_eq!(is(200, false, "3"), Outcome::Ok { answer });
+        let response = NodeResponse::Version { version: 3 };
+        assert_eq!(is(200, false, "3"), Outcome::Ok { answer: response });
         assert!(matches!(
             is(200, false, "null"),
             Outcome::Ok {
@@ -489,8 +489,8 @@ mod tests {
     fn a_value_that_no_client_put_is_foreign() {
         let body = |text: &str| json!({ "Value": STANDARD.encode(text), "Version": 2 }).to_string();
         let get = |text: &str| classify_response(&Call::Get, StatusCode::OK, false, body(text).as_bytes());
-        let answer = NodeResponse::Value { version: 2, value: 4 };
-        assert_eq!(get("value 4"), Outcome::Ok { answer });
+        let response = NodeResponse::Value { version: 2, value: 4 };
+        assert_eq!(get("value 4"), Outcome::Ok { answer: response });
         assert!(matches!(
             get("valuf 4"),
             Outcome::Ok {

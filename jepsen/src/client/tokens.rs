@@ -94,7 +94,7 @@ impl Tokens {
     /// Classifies a response as an outcome.
     pub(super) fn classify_response(&self, call: &Call, status: StatusCode, body: &[u8]) -> Outcome {
         let text = String::from_utf8_lossy(body);
-        let answer = match (status, call) {
+        let response = match (status, call) {
             (StatusCode::OK, Call::CheckAndSet { .. }) => {
                 let written = serde_json::from_slice::<DataEnvelope<WriteResponse>>(body).ok();
                 written.map(|written| NodeResponse::Version {
@@ -105,9 +105,9 @@ impl Tokens {
                 text.contains(MISMATCH).then_some(NodeResponse::AnotherVersion)
             }
             (StatusCode::OK, Call::MakeToken { token, .. } | Call::MakeTokenBelow { token, .. }) => {
-                let made = serde_json::from_slice::<CreateTokenResponse>(body).ok();
-                made.map(|made| {
-                    self.created_tokens().insert(*token, made.auth.client_token);
+                let creation = serde_json::from_slice::<CreateTokenResponse>(body).ok();
+                creation.map(|creation| {
+                    self.created_tokens().insert(*token, creation.auth.client_token);
                     NodeResponse::Done
                 })
             }
@@ -115,8 +115,8 @@ impl Tokens {
             (StatusCode::FORBIDDEN, _) => Some(NodeResponse::Denied),
             _ => None,
         };
-        match answer {
-            Some(answer) => Outcome::Ok { answer },
+        match response {
+            Some(response) => Outcome::Ok { answer: response },
             None => classify_rejection(status, text.trim()),
         }
     }
@@ -173,10 +173,10 @@ mod tests {
             let status = StatusCode::from_u16(status).expect("a status");
             tokens.classify_response(call, status, body.as_bytes())
         };
-        let ok = |answer| Outcome::Ok { answer };
+        let ok = |response| Outcome::Ok { answer: response };
         let write = Call::CheckAndSet { version: 1, value: 7 };
-        let answer = NodeResponse::Version { version: 2 };
-        assert_eq!(read(&write, 200, r#"{"data":{"version":2}}"#), ok(answer));
+        let response = NodeResponse::Version { version: 2 };
+        assert_eq!(read(&write, 200, r#"{"data":{"version":2}}"#), ok(response));
         let mismatch = r#"{"errors":["check-and-set parameter did not match the current version"]}"#;
         assert_eq!(read(&write, 400, mismatch), ok(NodeResponse::AnotherVersion));
         let unknown = r#"{"errors":["no majority answered in time; the outcome is unknown"]}"#;
@@ -191,9 +191,12 @@ mod tests {
             }
         ));
 
-        let (made, used) = (Call::MakeToken { token: 3, uses: 1 }, Call::UseToken { token: 3 });
-        let answer = read(&made, 200, r#"{"auth":{"client_token":"s.x"}}"#);
-        assert_eq!((answer, tokens.text(3).as_str()), (ok(NodeResponse::Done), "s.x"));
+        let (create_call, used) = (Call::MakeToken { token: 3, uses: 1 }, Call::UseToken { token: 3 });
+        let response = read(&create_call, 200, r#"{"auth":{"client_token":"s.x"}}"#);
+        assert_eq!(
+            (response, tokens.text(3).as_str()),
+            (ok(NodeResponse::Done), "s.x")
+        );
         assert_eq!(read(&used, 403, "{}"), ok(NodeResponse::Denied));
     }
 }

@@ -111,10 +111,10 @@ impl Proxy {
             .spawn()
             .map_err(about)?;
         let mut listens = [0];
-        let mut said = child.stdout.take().expect("stdout is piped");
-        let heard = said.read_exact(&mut listens);
+        let mut stdout = child.stdout.take().expect("stdout is piped");
+        let read_result = stdout.read_exact(&mut listens);
         let proxy = Self { child };
-        heard.map_err(about)?;
+        read_result.map_err(about)?;
         Ok(proxy)
     }
 }
@@ -281,8 +281,8 @@ mod tests {
         });
         let (mut other, _) = there.accept().await.expect("a connection");
         let began = Instant::now();
-        let mut heard = vec![0; 128 << 10];
-        other.read_exact(&mut heard).await.expect("it arrives");
+        let mut buffer = vec![0; 128 << 10];
+        other.read_exact(&mut buffer).await.expect("it arrives");
         // There is no pause after the last chunk.
         assert!(began.elapsed() >= Duration::from_millis(400));
         drop(sending.await);
@@ -304,17 +304,17 @@ mod tests {
         let mut here = TcpStream::connect(at).await.expect("it connects");
         here.write_all(b"one two").await.expect("it writes");
         let (mut other, _) = there.accept().await.expect("a connection");
-        let mut heard = [0; 7];
-        other.read_exact(&mut heard).await.expect("it arrives");
-        assert_eq!(&heard, b"one two");
+        let mut buffer = [0; 7];
+        other.read_exact(&mut buffer).await.expect("it arrives");
+        assert_eq!(&buffer, b"one two");
         other.write_all(b"three").await.expect("it answers");
-        let mut answer = [0; 5];
-        here.read_exact(&mut answer).await.expect("it comes back");
-        assert_eq!(&answer, b"three");
+        let mut reply = [0; 5];
+        here.read_exact(&mut reply).await.expect("it comes back");
+        assert_eq!(&reply, b"three");
         // One round trip for the handshake, and one for the data.
         assert!(began.elapsed() >= Duration::from_millis(400));
         drop(other);
-        assert_eq!(here.read(&mut answer).await.expect("an end"), 0);
+        assert_eq!(here.read(&mut reply).await.expect("an end"), 0);
         serving.abort();
     }
 }

@@ -281,11 +281,11 @@ impl Cluster {
     /// Fails if the file cannot be moved.
     pub async fn restore_seal_key(&self, node: usize) -> Result<(), HarnessError> {
         let key = self.files.seal_key(node);
-        let taken = key.with_extension("taken");
-        if !taken.exists() {
+        let moved_key = key.with_extension("taken");
+        if !moved_key.exists() {
             return Ok(());
         }
-        move_if_exists(&taken, &key)?;
+        move_if_exists(&moved_key, &key)?;
         // SIGHUP would work too, but it kills a process that has not installed its handler yet.
         let operator = self.operator.at(node).with_timeout(QUERY_TIMEOUT);
         for _ in 0..UNSEAL_ATTEMPTS {
@@ -337,9 +337,9 @@ impl Cluster {
 
     /// Returns a node's log from this byte offset on.
     pub fn log_since(&self, node: usize, bytes: u64) -> String {
-        let said = fs::read(&self.files.nodes[node].log).unwrap_or_default();
-        let from = usize::try_from(bytes).unwrap_or(usize::MAX).min(said.len());
-        String::from_utf8_lossy(&said[from..]).into_owned()
+        let log = fs::read(&self.files.nodes[node].log).unwrap_or_default();
+        let from = usize::try_from(bytes).unwrap_or(usize::MAX).min(log.len());
+        String::from_utf8_lossy(&log[from..]).into_owned()
     }
 
     /// Returns a node's data directory.
@@ -382,9 +382,9 @@ impl Cluster {
     pub fn restore_disk_copy(&mut self, node: usize) -> Result<(), HarnessError> {
         assert!(!self.is_running(node), "stop a node before replacing its disk");
         let data_dir = &self.files.nodes[node].data_dir;
-        let kept = self.saved_copy_path(node);
+        let copy_path = self.saved_copy_path(node);
         let replaced = fs::remove_dir_all(data_dir)
-            .and_then(|()| fs::rename(&kept, data_dir))
+            .and_then(|()| fs::rename(&copy_path, data_dir))
             .and_then(|()| fs::set_permissions(data_dir, fs::Permissions::from_mode(0o700)));
         replaced.map_err(|error| HarnessError::with_context(data_dir.display(), error))?;
         self.nodes[node].faults.mark_durable(data_dir);
@@ -396,8 +396,8 @@ impl Cluster {
     pub async fn is_member(&self, node: usize) -> Option<bool> {
         let mut newest = None;
         for other in (0..self.len()).filter(|other| *other != node) {
-            let asked = self.operator.at(other).with_timeout(QUERY_TIMEOUT);
-            if let Ok(members) = asked.members().await
+            let client = self.operator.at(other).with_timeout(QUERY_TIMEOUT);
+            if let Ok(members) = client.members().await
                 && newest
                     .as_ref()
                     .is_none_or(|newest: &ClusterMembers| newest.term < members.term)
@@ -457,8 +457,8 @@ impl Cluster {
     pub async fn bytes_behind(&self, node: usize) -> Option<u64> {
         let name = &self.files.nodes[node].name;
         for other in (0..self.len()).filter(|other| *other != node) {
-            let asked = self.operator.at(other).with_timeout(QUERY_TIMEOUT);
-            let members = asked.members().await.ok().map(|members| members.members);
+            let client = self.operator.at(other).with_timeout(QUERY_TIMEOUT);
+            let members = client.members().await.ok().map(|members| members.members);
             let member = members.and_then(|members| members.into_iter().find(|member| member.name == *name));
             if let Some(behind_bytes) = member.and_then(|member| member.behind_bytes) {
                 return Some(behind_bytes);

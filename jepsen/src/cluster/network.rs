@@ -358,8 +358,8 @@ fn require_tools() -> Result<(), HarnessError> {
         ));
     }
     for (tool, package) in [("ip", "iproute2"), ("iptables-restore", "iptables")] {
-        let found = Command::new(tool).arg("-V").output();
-        if !found.is_ok_and(|output| output.status.success()) {
+        let output = Command::new(tool).arg("-V").output();
+        if !output.is_ok_and(|output| output.status.success()) {
             return Err(HarnessError(format!(
                 "{tool} is missing: install the package {package} (scripts/install-jepsen-needs does)"
             )));
@@ -376,8 +376,8 @@ fn run(words: &[&str]) -> Result<(), HarnessError> {
     if output.status.success() {
         return Ok(());
     }
-    let said = String::from_utf8_lossy(&output.stderr);
-    Err(HarnessError::with_context(words.join(" "), said.trim()))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(HarnessError::with_context(words.join(" "), stderr.trim()))
 }
 
 fn bridge(number: u8) -> String {

@@ -76,8 +76,8 @@ fn format_call(call: &Call) -> String {
     }
 }
 
-fn format_response(answer: &NodeResponse) -> String {
-    match answer {
+fn format_response(response: &NodeResponse) -> String {
+    match response {
         NodeResponse::Done => ":done".to_owned(),
         NodeResponse::Version { version } => version.to_string(),
         NodeResponse::Value { version, value } => format!("{version} {value}"),
@@ -136,14 +136,14 @@ mod tests {
             outcome,
             request_id: None,
         };
-        let (reason, answer) = (
+        let (reason, response) = (
             "time-out".to_owned(),
             NodeResponse::Value { version: 1, value: 8 },
         );
         let history = History {
             operations: vec![
                 operation(0, Call::Put { value: 8 }, 1, 30, Outcome::Info { reason }),
-                operation(1, Call::Get, 2, 20, Outcome::Ok { answer }),
+                operation(1, Call::Get, 2, 20, Outcome::Ok { answer: response }),
             ],
         };
         let mut text = Vec::new();

@@ -357,11 +357,11 @@ mod tests {
             request_id: None,
         };
         let (reason, value) = ("timed out".to_owned(), 7);
-        let answer = NodeResponse::Value { version: 2, value };
+        let response = NodeResponse::Value { version: 2, value };
         let history = History {
             operations: vec![
                 operation(0, Call::Put { value }, Outcome::Info { reason }),
-                operation(1, Call::Get, Outcome::Ok { answer }),
+                operation(1, Call::Get, Outcome::Ok { answer: response }),
             ],
         };
         let mut lines = Vec::new();

@@ -121,7 +121,7 @@ fn write_timelines(report: &Report<'_>, out: &mut impl Write) -> io::Result<()> 
         }
     }
     let rest = by_secret.keys().copied().filter(|secret| !first.contains(secret));
-    let shown: Vec<&str> = first
+    let timeline_secrets: Vec<&str> = first
         .iter()
         .copied()
         .chain(rest)
@@ -133,10 +133,10 @@ fn write_timelines(report: &Report<'_>, out: &mut impl Write) -> io::Result<()> 
          <p class=\"legend\"><span style=\"background:#17803d\">write</span><span style=\"background:#4c8fd6\">read</span>\
          <span style=\"background:#e6a23c\">unknown</span><span style=\"background:#bbb\">not done</span>\
          <span style=\"background:#c01818\">outlined: offending</span></p>",
-        shown.len(),
+        timeline_secrets.len(),
         by_secret.len()
     )?;
-    for secret in shown {
+    for secret in timeline_secrets {
         if let Some(operations) = by_secret.get(secret) {
             write_timeline(secret, operations, report.done, &offending, out)?;
         }

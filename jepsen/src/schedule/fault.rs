@@ -534,16 +534,20 @@ mod tests {
                         cuts.iter()
                             .all(|(from, to)| from != to && cuts.contains(&(*to, *from)))
                     );
-                    let heard = |node| {
+                    let reachable_count = |node| {
                         (1..nodes)
                             .filter(|step| !cuts.contains(&(node, (node + step) % nodes)))
                             .count()
                     };
                     match between {
-                        Partition::LeaderAlone => assert_eq!(heard(leader), 0),
-                        Partition::Minority => assert_eq!(heard(leader), nodes / 2),
-                        Partition::MajorityWithoutLeader => assert_eq!(heard(leader), nodes / 2 - 1),
-                        Partition::Ring if nodes == 5 => assert!((0..nodes).all(|node| heard(node) == 2)),
+                        Partition::LeaderAlone => assert_eq!(reachable_count(leader), 0),
+                        Partition::Minority => assert_eq!(reachable_count(leader), nodes / 2),
+                        Partition::MajorityWithoutLeader => {
+                            assert_eq!(reachable_count(leader), nodes / 2 - 1)
+                        }
+                        Partition::Ring if nodes == 5 => {
+                            assert!((0..nodes).all(|node| reachable_count(node) == 2))
+                        }
                         Partition::Ring => assert_eq!(cuts.len(), 2),
                     }
                 }

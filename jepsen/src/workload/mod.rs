@@ -228,7 +228,7 @@ impl Workload {
         let shape = self.params();
         let mut same = random.random_range(0..caller.nodes());
         // Like a real polling client, this one learns of changes only from its own polls.
-        let mut held: HashMap<String, u32> = HashMap::new();
+        let mut cached_versions: HashMap<String, u32> = HashMap::new();
         while !shared.is_stopped() {
             let kind = shape.weights.draw(&mut random);
             let node = choose_node(&shape, kind, (same, caller.nodes()), &shared, &mut random);
@@ -239,7 +239,7 @@ impl Workload {
                 let repeats = random.random_range(0..10) < shape.repeated_of_ten;
                 let mut call = secret.call(kind, repeats, || shared.new_value(), &mut random);
                 if let (Call::Poll { version }, NodeChoice::OneFollower) = (&mut call, shape.nodes) {
-                    *version = held.get(&secret.name).copied().unwrap_or(1);
+                    *version = cached_versions.get(&secret.name).copied().unwrap_or(1);
                 }
                 let outcome = caller.call(node, Some(&secret.name), call.clone()).await;
                 secret.learn(&call, &outcome);
@@ -250,7 +250,7 @@ impl Workload {
                     },
                 ) = (&call, &outcome)
                 {
-                    held.insert(secret.name.clone(), *version);
+                    cached_versions.insert(secret.name.clone(), *version);
                 }
                 if shape.nodes == NodeChoice::Same && !matches!(outcome, Outcome::Ok { .. }) {
                     same = (same + 1) % caller.nodes();
@@ -485,12 +485,12 @@ impl pool::PooledSecret {
 
     /// Remembers a response, to choose plausible later calls. No checker relies on this.
     fn learn(&self, call: &Call, outcome: &Outcome) {
-        let answer = match outcome {
+        let response = match outcome {
             Outcome::Ok { answer } => answer,
             Outcome::Info { .. } if call.is_write() => return self.observe_unknown_write(),
             Outcome::Info { .. } | Outcome::Fail { .. } => return,
         };
-        match (answer, call) {
+        match (response, call) {
             (NodeResponse::Version { version }, Call::Put { value }) => self.observe_value(*version, *value),
             (NodeResponse::Version { version }, Call::CheckAndSet { value, .. }) => {
                 self.observe_value(*version, *value);

@@ -52,8 +52,8 @@ const THINK_MS: u64 = 25;
 
 /// Waits for a new single-access version, and races the other clients to read it.
 pub(super) async fn single_access(mut caller: Caller, shared: &SharedState, mut random: StdRng) {
-    let told = &shared.by_key;
-    let mut newest = told.once.subscribe();
+    let key_state = &shared.by_key;
+    let mut newest = key_state.once.subscribe();
     while !shared.is_stopped() {
         let patience = Duration::from_millis(random.random_range(WAIT_MS));
         if let Ok(Ok(())) = timeout(patience, newest.changed()).await {
@@ -74,7 +74,7 @@ pub(super) async fn single_access(mut caller: Caller, shared: &SharedState, mut 
             answer: NodeResponse::Version { version },
         } = outcome
         {
-            told.once.send_replace(version);
+            key_state.once.send_replace(version);
         }
         back_off_after_failure(&outcome).await;
     }
@@ -82,7 +82,7 @@ pub(super) async fn single_access(mut caller: Caller, shared: &SharedState, mut 
 
 /// Renames secrets, and polls each name with the version that it last returned.
 pub(super) async fn renames(mut caller: Caller, shared: &SharedState, mut random: StdRng) {
-    let mut held: HashMap<u32, u32> = HashMap::new();
+    let mut cached_versions: HashMap<u32, u32> = HashMap::new();
     while !shared.is_stopped() {
         let renamed = &shared.by_key.renamed;
         let name = renamed.load(Ordering::Relaxed) / RENAMES_PER_NAME + random.random_range(1..=NAMES);
@@ -105,7 +105,7 @@ pub(super) async fn renames(mut caller: Caller, shared: &SharedState, mut random
                 .call(node, None, Call::ByKey(KeyCall::Add { secret, value }))
                 .await
         } else {
-            let version = held.get(&name).copied().unwrap_or(u32::MAX);
+            let version = cached_versions.get(&name).copied().unwrap_or(u32::MAX);
             let outcome = caller
                 .call(node, Some(&rename_target(name)), Call::Poll { version })
                 .await;
@@ -113,7 +113,7 @@ pub(super) async fn renames(mut caller: Caller, shared: &SharedState, mut random
                 answer: NodeResponse::Value { version, .. },
             } = outcome
             {
-                held.insert(name, version);
+                cached_versions.insert(name, version);
             }
             outcome
         };

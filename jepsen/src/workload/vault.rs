@@ -29,8 +29,8 @@ pub struct TokenPool(Mutex<Vec<u64>>);
 impl TokenPool {
     /// Picks a random token, or returns `None` if there are fewer than `TOKENS`.
     fn draw(&self, random: &mut StdRng) -> Option<u64> {
-        let held = self.lock();
-        held.choose(random).copied().filter(|_| held.len() >= TOKENS)
+        let tokens = self.lock();
+        tokens.choose(random).copied().filter(|_| tokens.len() >= TOKENS)
     }
 
     /// Picks a random token, however few there are.
@@ -43,7 +43,7 @@ impl TokenPool {
     }
 
     fn drop(&self, token: u64) {
-        self.lock().retain(|held| *held != token);
+        self.lock().retain(|other| *other != token);
     }
 
     fn lock(&self) -> MutexGuard<'_, Vec<u64>> {
@@ -72,22 +72,22 @@ pub(super) async fn check_and_set(mut caller: Caller, pool: &Pool, shared: &Shar
 /// Races the other clients to use up limited-use tokens.
 pub(super) async fn run_limited_uses(
     mut caller: Caller,
-    held: &TokenPool,
+    pool: &TokenPool,
     shared: &SharedState,
     mut random: StdRng,
 ) {
     while !shared.is_stopped() {
-        let Some(token) = held.draw(&mut random) else {
+        let Some(token) = pool.draw(&mut random) else {
             let uses = random.random_range(1..=USES_MAX);
             let token = shared.new_value();
             let call = Call::MakeToken { token, uses };
-            create_token(&mut caller, held, token, call, &mut random).await;
+            create_token(&mut caller, pool, token, call, &mut random).await;
             continue;
         };
         let node = random.random_range(0..caller.nodes());
         let outcome = caller.call(node, None, Call::UseToken { token }).await;
         if is_denied(&outcome) {
-            held.drop(token);
+            pool.drop(token);
         }
         pause(&outcome, &mut random).await;
     }
@@ -97,18 +97,18 @@ pub(super) async fn run_limited_uses(
 /// revocation it tries the token on every node.
 pub(super) async fn run_revocations(
     mut caller: Caller,
-    held: &TokenPool,
+    pool: &TokenPool,
     shared: &SharedState,
     mut random: StdRng,
 ) {
     while !shared.is_stopped() {
-        let Some(token) = held.draw(&mut random) else {
+        let Some(token) = pool.draw(&mut random) else {
             let token = shared.new_value();
-            let call = match held.any(&mut random) {
+            let call = match pool.any(&mut random) {
                 Some(above) => Call::MakeTokenBelow { token, above },
                 None => Call::MakeToken { token, uses: 0 },
             };
-            create_token(&mut caller, held, token, call, &mut random).await;
+            create_token(&mut caller, pool, token, call, &mut random).await;
             continue;
         };
         let node = random.random_range(0..caller.nodes());
@@ -123,21 +123,21 @@ pub(super) async fn run_revocations(
         };
         let outcome = caller.call(node, None, call).await;
         if revokes && !matches!(outcome, Outcome::Fail { .. }) {
-            held.drop(token);
+            pool.drop(token);
             for step in 1..=caller.nodes() {
                 let node = (node + step) % caller.nodes();
                 caller.call(node, None, Call::UseToken { token }).await;
             }
         }
         if is_denied(&outcome) {
-            held.drop(token);
+            pool.drop(token);
         }
         pause(&outcome, &mut random).await;
     }
 }
 
-/// Creates a token and adds it to `held`. If the parent was revoked, it drops the parent instead.
-async fn create_token(caller: &mut Caller, held: &TokenPool, token: u64, call: Call, random: &mut StdRng) {
+/// Creates a token and adds it to `pool`. If the parent was revoked, it drops the parent instead.
+async fn create_token(caller: &mut Caller, pool: &TokenPool, token: u64, call: Call, random: &mut StdRng) {
     let node = random.random_range(0..caller.nodes());
     let above = match call {
         Call::MakeTokenBelow { above, .. } => Some(above),
@@ -148,10 +148,10 @@ async fn create_token(caller: &mut Caller, held: &TokenPool, token: u64, call: C
         answer: NodeResponse::Done,
     } = outcome
     {
-        held.add(token);
+        pool.add(token);
     }
     if let (true, Some(above)) = (is_denied(&outcome), above) {
-        held.drop(above);
+        pool.drop(above);
     }
     pause(&outcome, random).await;
 }

@@ -78,11 +78,11 @@ pub fn provenance() -> Result<Provenance, BenchmarkError> {
     )
     .unwrap_or_else(|_| "unknown".to_owned());
     // Hide local paths, which mean nothing to readers.
-    let shown = |argument: String| match argument.contains('/') {
+    let redact_path = |argument: String| match argument.contains('/') {
         true => "PATH".to_owned(),
         false => argument,
     };
-    let arguments: Vec<String> = std::env::args().skip(1).map(shown).collect();
+    let arguments: Vec<String> = std::env::args().skip(1).map(redact_path).collect();
     Ok(Provenance {
         began,
         commit,
@@ -126,17 +126,17 @@ fn memory() -> String {
 fn disk(folder: &Path) -> String {
     let folder = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap_or_default();
-    let mut found = (0, "unknown".to_owned());
+    let mut best_match = (0, "unknown".to_owned());
     for line in mounts.lines() {
         let mut words = line.split(' ');
         let (Some(device), Some(at), Some(kind)) = (words.next(), words.next(), words.next()) else {
             continue;
         };
-        if folder.starts_with(at) && at.len() >= found.0 {
-            found = (at.len(), format!("{kind} on {device}"));
+        if folder.starts_with(at) && at.len() >= best_match.0 {
+            best_match = (at.len(), format!("{kind} on {device}"));
         }
     }
-    found.1
+    best_match.1
 }
 
 #[cfg(test)]

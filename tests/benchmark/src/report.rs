@@ -57,9 +57,9 @@ impl Table {
     }
 
     /// Adds a target and whether it was met.
-    pub fn verdict(&mut self, target: &str, found: impl std::fmt::Display, met: bool) {
+    pub fn verdict(&mut self, target: &str, measurement: impl std::fmt::Display, met: bool) {
         let verdict = if met { "met" } else { "missed" };
-        self.remark(format!("Target: {target}. Found: {found}. **{verdict}**"));
+        self.remark(format!("Target: {target}. Found: {measurement}. **{verdict}**"));
     }
 
     /// Prints the table to the terminal only. It is for breakdowns that are not part of the report.

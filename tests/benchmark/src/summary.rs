@@ -125,12 +125,12 @@ impl SummaryLine {
         if let Some(caveat) = failed.or(self.caveat) {
             return format!("not judged: {caveat}");
         }
-        let found = self.current.value.median();
+        let median = self.current.value.median();
         let reaches = |bound: f64| {
             if goal > must {
-                found >= bound
+                median >= bound
             } else {
-                found <= bound
+                median <= bound
             }
         };
         let result = match (reaches(must), reaches(goal)) {

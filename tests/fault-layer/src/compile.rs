@@ -14,14 +14,14 @@ use std::{
 pub fn compile(source: &Path, folder: &Path) -> PathBuf {
     let name = source.file_stem().expect("a source has a name").to_string_lossy();
     let library = folder.join(format!("{name}.so"));
-    let made = folder.join(format!("{name}.so.{}", std::process::id()));
+    let temporary_path = folder.join(format!("{name}.so.{}", std::process::id()));
     let compiled = Command::new("cc")
         .args(["-shared", "-fPIC", "-O1", "-o"])
-        .args([&*made, source])
+        .args([&*temporary_path, source])
         .status()
         .expect("cc is installed, because RocksDB needs it too");
     assert!(compiled.success(), "{} does not compile", source.display());
     // Rename atomically, because other processes may be compiling the same library.
-    fs::rename(&made, &library).expect("the library is renamed into place");
+    fs::rename(&temporary_path, &library).expect("the library is renamed into place");
     library
 }

@@ -98,7 +98,7 @@ impl FaultLayer {
     pub fn forget_durable_removals(&self) {
         // List the files before reading the journal. A directory sync after a file's deletion cannot list
         // that file.
-        let kept = files_below(&self.removed).expect("the directory is accessible");
+        let removed_files = files_below(&self.removed).expect("the directory is accessible");
         let synced = SyncJournal::read(&self.synced);
         let named: HashSet<FileIdentity> = synced
             .directories
@@ -106,7 +106,10 @@ impl FaultLayer {
             .flatten()
             .map(|(_, identity)| *identity)
             .collect();
-        for file in kept.iter().filter(|file| !named.contains(&identity(file))) {
+        for file in removed_files
+            .iter()
+            .filter(|file| !named.contains(&identity(file)))
+        {
             fs::remove_file(file).expect("the path can be removed");
         }
     }
@@ -154,13 +157,13 @@ impl FaultLayer {
         let mut back = HashMap::new();
         for (identity, path) in contents {
             let (device, inode, birth) = identity;
-            let kept = match fs::read(self.overwritten.join(format!("{device}-{inode}-{birth}"))) {
-                Ok(kept) => kept,
+            let undo_log = match fs::read(self.overwritten.join(format!("{device}-{inode}-{birth}"))) {
+                Ok(undo_log) => undo_log,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 Err(error) => panic!("{}: {error}", path.display()),
             };
             let mut records = Vec::new();
-            let mut rest = &kept[..];
+            let mut rest = &undo_log[..];
             // Ignore a record that a kill tore, because its overwrite never happened.
             while let Some((header, after)) = rest.split_first_chunk::<16>()
                 && let (at, length) = header.split_at(8)
@@ -259,10 +262,10 @@ impl SyncJournal {
             match contents.get(identity) {
                 Some(content) => {
                     fs::hard_link(content, &path).expect("the hard link is created");
-                    let kept = self.files.get(identity).copied().unwrap_or(0);
+                    let synced_bytes = self.files.get(identity).copied().unwrap_or(0);
                     let file = OpenOptions::new().write(true).open(&path).expect("a file");
-                    if kept < file.metadata().expect("its size").len() {
-                        file.set_len(kept).expect("the file can be truncated");
+                    if synced_bytes < file.metadata().expect("its size").len() {
+                        file.set_len(synced_bytes).expect("the file can be truncated");
                     }
                 }
                 None => {
@@ -278,7 +281,7 @@ impl SyncJournal {
 
 /// Lists a directory and everything below it, by relative path.
 fn tree(directory: &Path) -> BTreeMap<PathBuf, Entry> {
-    fn walk(root: &Path, path: &Path, found: &mut BTreeMap<PathBuf, Entry>) {
+    fn walk(root: &Path, path: &Path, entries: &mut BTreeMap<PathBuf, Entry>) {
         let metadata = fs::metadata(path).expect("the path exists");
         let entry = Entry {
             identity: identity(path),
@@ -288,16 +291,16 @@ fn tree(directory: &Path) -> BTreeMap<PathBuf, Entry> {
             .strip_prefix(root)
             .expect("the path is below the root")
             .to_owned();
-        found.insert(relative, entry);
+        entries.insert(relative, entry);
         if metadata.is_dir() {
             for entry in fs::read_dir(path).expect("a directory") {
-                walk(root, &entry.expect("an entry").path(), found);
+                walk(root, &entry.expect("an entry").path(), entries);
             }
         }
     }
-    let mut found = BTreeMap::new();
-    walk(directory, directory, &mut found);
-    found
+    let mut entries = BTreeMap::new();
+    walk(directory, directory, &mut entries);
+    entries
 }
 
 struct Entry {

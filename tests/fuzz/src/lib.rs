@@ -97,8 +97,8 @@ pub fn replay(name: &str, property: &mut dyn FnMut(&[u8])) {
 fn inputs_directory() -> PathBuf {
     let current = env::current_dir().expect("a working directory");
     let mut candidates = current.ancestors().map(|above| above.join("tests/fuzz"));
-    let found = candidates.find(|directory| directory.join("corpus").is_dir());
-    found.expect("tests run inside the repository")
+    let directory = candidates.find(|directory| directory.join("corpus").is_dir());
+    directory.expect("tests run inside the repository")
 }
 
 /// The files of a directory, sorted; none if it does not exist.
@@ -118,7 +118,7 @@ fn files_in(directory: &Path) -> Vec<PathBuf> {
 /// Panics if it uses more.
 pub fn in_bounded_memory<T>(input_bytes: usize, read: impl FnOnce() -> T) -> T {
     let mut result = None;
-    let held = allocation_counter::measure(|| result = Some(catch_unwind(AssertUnwindSafe(read))));
+    let allocations = allocation_counter::measure(|| result = Some(catch_unwind(AssertUnwindSafe(read))));
     // Resume a panic only after the measurement has ended.
     let result = match result.expect("the closure was run") {
         Ok(result) => result,
@@ -127,9 +127,9 @@ pub fn in_bounded_memory<T>(input_bytes: usize, read: impl FnOnce() -> T) -> T {
     let input_bytes = u64::try_from(input_bytes).expect("lengths fit into 64 bits");
     let limit_bytes = CONSTANT_BYTES + BYTES_PER_BYTE * input_bytes;
     assert!(
-        held.bytes_max <= limit_bytes,
+        allocations.bytes_max <= limit_bytes,
         "parsing used {} bytes of memory for {input_bytes} bytes of input; the limit is {limit_bytes}",
-        held.bytes_max
+        allocations.bytes_max
     );
     result
 }

@@ -27,22 +27,22 @@ async fn prompts_and_confirmations_work_on_a_terminal() {
     let mut put = Terminal::run(&cluster, &["put", "app/typed"]).await;
     put.answer_hidden("Value: ", "typed secret").await;
     put.answer_hidden("Value again: ", "typed secret").await;
-    let (shown, code) = put.wait_for_exit().await;
-    assert_eq!(code, 0, "{shown}");
-    assert!(!shown.contains("typed secret"), "{shown}");
+    let (screen, code) = put.wait_for_exit().await;
+    assert_eq!(code, 0, "{screen}");
+    assert!(!screen.contains("typed secret"), "{screen}");
     let mut differs = Terminal::run(&cluster, &["put", "app/typed"]).await;
     differs.answer_hidden("Value: ", "one").await;
     differs.answer_hidden("Value again: ", "another").await;
-    let (shown, code) = differs.wait_for_exit().await;
-    assert_eq!(code, 5, "{shown}");
-    assert!(shown.contains("differ"), "{shown}");
+    let (screen, code) = differs.wait_for_exit().await;
+    assert_eq!(code, 5, "{screen}");
+    assert!(screen.contains("differ"), "{screen}");
 
     // A terminal gets a trailing newline, and a pipe gets the exact bytes.
-    let (shown, code) = Terminal::run(&cluster, &["get", "app/typed"])
+    let (screen, code) = Terminal::run(&cluster, &["get", "app/typed"])
         .await
         .wait_for_exit()
         .await;
-    assert_eq!((shown.as_str(), code), ("typed secret\r\n", 0));
+    assert_eq!((screen.as_str(), code), ("typed secret\r\n", 0));
     let piped = cluster
         .command()
         .args(["get", "app/typed"])
@@ -54,36 +54,36 @@ async fn prompts_and_confirmations_work_on_a_terminal() {
     let obeyed = b"\x1b]0;title\x07\x1b[31mred";
     let put = cluster.client().put("app/typed-over", obeyed).await;
     put.expect("a put");
-    let (shown, code) = Terminal::run(&cluster, &["get", "app/typed-over"])
+    let (screen, code) = Terminal::run(&cluster, &["get", "app/typed-over"])
         .await
         .wait_for_exit()
         .await;
-    assert_eq!(code, 5, "{shown}");
-    assert!(shown.contains("--raw"), "{shown}");
-    assert!(!shown.contains("title") && !shown.contains("mred"), "{shown}");
+    assert_eq!(code, 5, "{screen}");
+    assert!(screen.contains("--raw"), "{screen}");
+    assert!(!screen.contains("title") && !screen.contains("mred"), "{screen}");
     let raw = ["get", "app/typed-over", "--raw"];
-    let (shown, code) = Terminal::run(&cluster, &raw).await.wait_for_exit().await;
-    assert_eq!((shown.as_bytes(), code), (&obeyed[..], 0));
+    let (screen, code) = Terminal::run(&cluster, &raw).await.wait_for_exit().await;
+    assert_eq!((screen.as_bytes(), code), (&obeyed[..], 0));
     let piped = cluster.run(&["get", "app/typed-over"]);
     assert_eq!(piped.stdout, obeyed);
 
     // Destructive commands ask for confirmation, and accept only "yes".
-    for (destructive, answer, expected) in [
+    for (destructive, reply, expected) in [
         (&["delete", "app/typed"][..], "no", 1),
         (&["delete", "app/typed"][..], "y", 1),
         (&["cluster", "remove", "node-1"][..], "", 1),
         (&["delete", "app/typed"][..], "yes", 0),
     ] {
         let mut asking = Terminal::run(&cluster, destructive).await;
-        asking.answer("Type \"yes\"", answer).await;
-        let (shown, code) = asking.wait_for_exit().await;
-        assert_eq!(code, expected, "{destructive:?} {answer}: {shown}");
-        let found = cluster
+        asking.answer("Type \"yes\"", reply).await;
+        let (screen, code) = asking.wait_for_exit().await;
+        assert_eq!(code, expected, "{destructive:?} {reply}: {screen}");
+        let output = cluster
             .command()
             .args(["info", "app/typed"])
             .output()
             .expect("it runs");
-        assert_eq!(found.status.code(), Some(if expected == 0 { 3 } else { 0 }));
+        assert_eq!(output.status.code(), Some(if expected == 0 { 3 } else { 0 }));
     }
 
     // A revocation asks on a terminal only, because scripts run it without --yes.
@@ -94,11 +94,11 @@ async fn prompts_and_confirmations_work_on_a_terminal() {
     assert_eq!(asking.wait_for_exit().await.1, 1);
     assert!(cluster.succeed(&revoke).contains("is revoked"));
 
-    let (shown, code) = Terminal::run(&cluster, &["put", "password=typed"])
+    let (screen, code) = Terminal::run(&cluster, &["put", "password=typed"])
         .await
         .wait_for_exit()
         .await;
-    assert!(code == 2 && shown.contains("NAME=VALUE"), "{shown}");
+    assert!(code == 2 && screen.contains("NAME=VALUE"), "{screen}");
 
     check_verify_on_a_terminal(&cluster).await;
 }
@@ -114,10 +114,10 @@ async fn check_verify_on_a_terminal(cluster: &TestCluster) {
         put.expect("a put");
     }
     let arguments = ["cluster", "verify", "--wait-s", "60"];
-    let (shown, code) = Terminal::run(cluster, &arguments).await.wait_for_exit().await;
-    assert_eq!(code, 0, "{shown}");
+    let (screen, code) = Terminal::run(cluster, &arguments).await.wait_for_exit().await;
+    assert_eq!(code, 0, "{screen}");
     for expected in ["scanning every node's state", "scanned", "All nodes agree."] {
-        assert!(shown.contains(expected), "{expected} is not in:\n{shown}");
+        assert!(screen.contains(expected), "{expected} is not in:\n{screen}");
     }
 }
 
@@ -185,22 +185,22 @@ fn config_check_reports_errors_by_line() {
             String::from_utf8(output.stdout).expect("text"),
         )
     };
-    let shown = path.display();
+    let path_text = path.display();
     let text = "node_name = \"A\"\ncluster_name = \"c\"\n\n[api]\nlisten = \"127.0.0.1:0\"\n\n[limits]\nheader_bytes = 5\n";
-    let (code, said) = check(text, &[]);
+    let (code, report) = check(text, &[]);
     assert_eq!(code, Some(5));
     for expected in [
-        format!("{shown}:1: error: node_name: "),
-        format!("{shown}: error: data_dir: is required"),
-        format!("{shown}:8: error: limits.header_bytes: must be at least 8192"),
-        format!("{shown}: error: tls.node_certificate: is required"),
-        format!("{shown}: warning: seal.key_file: is missing: the node starts sealed"),
+        format!("{path_text}:1: error: node_name: "),
+        format!("{path_text}: error: data_dir: is required"),
+        format!("{path_text}:8: error: limits.header_bytes: must be at least 8192"),
+        format!("{path_text}: error: tls.node_certificate: is required"),
+        format!("{path_text}: warning: seal.key_file: is missing: the node starts sealed"),
     ] {
-        assert!(said.contains(&expected), "{expected} is not in:\n{said}");
+        assert!(report.contains(&expected), "{expected} is not in:\n{report}");
     }
-    let (code, said) = check(text, &["--json"]);
+    let (code, report) = check(text, &["--json"]);
     assert_eq!(code, Some(5));
-    let findings: Vec<Value> = said
+    let findings: Vec<Value> = report
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))
         .collect();
@@ -224,16 +224,16 @@ fn config_check_reports_errors_by_line() {
             ":3: error: ",
         ),
     ] {
-        let (code, said) = check(text, &[]);
-        assert_eq!(code, Some(5), "{said}");
-        assert!(said.contains(expected), "{expected} is not in:\n{said}");
+        let (code, report) = check(text, &[]);
+        assert_eq!(code, Some(5), "{report}");
+        assert!(report.contains(expected), "{expected} is not in:\n{report}");
     }
     // Flags and environment variables override the file.
-    let (_, said) = check(text, &["--set", "limits.header_bytes=16384"]);
-    assert!(!said.contains("header_bytes"), "{said}");
-    let (code, said) = check(text, &["--set", "limits.haeder_bytes=16384"]);
+    let (_, report) = check(text, &["--set", "limits.header_bytes=16384"]);
+    assert!(!report.contains("header_bytes"), "{report}");
+    let (code, report) = check(text, &["--set", "limits.haeder_bytes=16384"]);
     assert_eq!(code, Some(5));
-    assert!(said.contains("haeder_bytes"), "{said}");
+    assert!(report.contains("haeder_bytes"), "{report}");
 }
 
 #[test]
@@ -269,35 +269,35 @@ async fn the_commands_that_dev_prints_can_be_pasted() {
         .spawn()
         .expect("it starts");
     let mut lines = BufReader::new(dev.stdout.take().expect("piped")).lines();
-    let mut said = Vec::new();
-    while said
+    let mut stdout_lines = Vec::new();
+    while stdout_lines
         .last()
         .is_none_or(|line: &String| !line.starts_with("Ctrl-C"))
     {
         let line = tokio::time::timeout(2 * TIMEOUT, lines.next_line())
             .await
             .expect("a line in time");
-        said.push(line.expect("text").expect("it keeps running"));
+        stdout_lines.push(line.expect("text").expect("it keeps running"));
     }
     let announced: Value =
         serde_json::from_slice(&fs::read(folder.join("dev.json")).expect("dev.json")).expect("JSON");
     for path in ["ca", "client_cert", "client_key"] {
         let path = announced[path].as_str().expect("a path");
         assert!(
-            Path::new(path).exists() && said.iter().any(|line| line.contains(path)),
-            "{path} in {said:#?}"
+            Path::new(path).exists() && stdout_lines.iter().any(|line| line.contains(path)),
+            "{path} in {stdout_lines:#?}"
         );
     }
-    let after = said
+    let after = stdout_lines
         .iter()
         .position(|line| line == "In another terminal:")
         .expect("lines to paste");
     // The commands for Vault's clients, which may not be installed, follow an empty line.
-    let pasted: Vec<&str> = said[after + 1..]
+    let pasted: Vec<&str> = stdout_lines[after + 1..]
         .iter()
         .map_while(|line| line.strip_prefix("  "))
         .collect();
-    assert!(pasted.len() >= 5, "{said:#?}");
+    assert!(pasted.len() >= 5, "{stdout_lines:#?}");
     let script = format!("set -e\n{}\n", pasted.join("\n"));
     let output = run(
         Command::new("sh")
@@ -368,8 +368,8 @@ async fn dev_at_a_terminal() {
     })
     .await;
     dev.interrupt().await;
-    let (shown, code) = dev.wait_for_exit().await;
-    assert_eq!(code, 0, "{shown}");
+    let (screen, code) = dev.wait_for_exit().await;
+    assert_eq!(code, 0, "{screen}");
     let ended = tokio::time::timeout(TIMEOUT, again.wait())
         .await
         .expect("it is stopped, too")

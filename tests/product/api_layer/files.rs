@@ -64,8 +64,8 @@ async fn every_ca_in_a_bundle_is_loaded_whatever_its_formatting() {
         errors[0].contains(&format!("client-ca.pem:{line}: ")),
         "{errors:?}"
     );
-    let told = cluster.succeed(&["status"]);
-    assert!(told.contains("the client CAs were not reloaded: "), "{told}");
+    let stdout = cluster.succeed(&["status"]);
+    assert!(stdout.contains("the client CAs were not reloaded: "), "{stdout}");
     client(&cluster, &their_client)
         .health()
         .await
@@ -213,12 +213,12 @@ async fn check_start_and_reload_apply_the_same_key_file_permissions() {
         assert_eq!(errors.len(), if allowed { 0 } else { 2 }, "{case}: {errors:?}");
         let checked = check(&cluster);
         assert_eq!(checked.status.success(), allowed, "{case}: {checked:?}");
-        let said = if allowed {
+        let expected = if allowed {
             "read by its group"
         } else {
             "read by others"
         };
-        assert!(text(&checked.stdout).contains(said), "{case}: {checked:?}");
+        assert!(text(&checked.stdout).contains(expected), "{case}: {checked:?}");
         let mut start = Command::new(*BINARY);
         start.args(["server", "--config"]).arg(&cluster.node(0).config);
         let started = start.output().expect("it runs");

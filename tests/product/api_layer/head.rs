@@ -30,10 +30,10 @@ async fn a_response_to_head_has_no_body() {
         // This request is rejected before routing.
         head(&cluster, None, path, "elsewhere.example").await;
         let request = format!("HEAD {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-        let answer = raw::send(&cluster, 0, &request).await;
-        assert!(answer.ends_with("\r\n\r\n"), "{path}: {answer}");
+        let response = raw::send(&cluster, 0, &request).await;
+        assert!(response.ends_with("\r\n\r\n"), "{path}: {response}");
         let status = by_second[1].to_string();
-        assert_eq!(answer.split(' ').nth(1), Some(&*status), "{path}: {answer}");
+        assert_eq!(response.split(' ').nth(1), Some(&*status), "{path}: {response}");
     }
 }
 
@@ -43,11 +43,11 @@ async fn head(cluster: &TestCluster, identity: Option<&Identity>, path: &str, ho
         .http(identity)
         .request(Method::HEAD, format!("{}{path}", cluster.api(0)))
         .header("host", host);
-    let answer = request.send().await.expect("a response");
-    assert_eq!(answer.version(), Version::HTTP_2);
-    let status = answer.status().as_u16();
+    let response = request.send().await.expect("a response");
+    assert_eq!(response.version(), Version::HTTP_2);
+    let status = response.status().as_u16();
     // A body would violate the protocol and reset the stream.
-    let body = answer.bytes().await.expect("a complete response");
+    let body = response.bytes().await.expect("a complete response");
     assert!(body.is_empty(), "{path}: {body:?}");
     status
 }

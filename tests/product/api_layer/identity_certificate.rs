@@ -94,10 +94,10 @@ async fn a_certificate_names_one_principal() {
         "dns:app.example.org",
         "cn:app@example.org",
     ] {
-        let found = recorded
+        let is_recorded = recorded
             .iter()
             .any(|record| record.principal.as_deref() == Some(principal));
-        assert!(found, "{principal}: {recorded:#?}");
+        assert!(is_recorded, "{principal}: {recorded:#?}");
     }
     certificates_that_fail_the_handshake(&cluster).await;
     without_a_certificate(&cluster).await;
@@ -191,18 +191,18 @@ async fn certificates_that_fail_the_handshake(cluster: &TestCluster) {
     let before = requests::metric(cluster, 0, "conclave_refused_connections_total").await;
     for (what, reason, identity) in &bad {
         let http = cluster.http(Some(identity));
-        let answer = requests::setec(&http, cluster, 0, "list", json!({})).await;
-        assert!(answer.is_err(), "{what}: {answer:?}");
+        let response = requests::setec(&http, cluster, 0, "list", json!({})).await;
+        assert!(response.is_err(), "{what}: {response:?}");
         // The Rust client reports the problem immediately and does not retry.
         let client = cluster.client_as(Some(identity)).with_timeout(LONG_TIMEOUT);
         let mut follower = client.follow_events(StreamRequest::default());
-        let (asked, followed) = (client.list().await.err(), follower.next().await.err());
-        for refused in [asked, followed] {
-            let said = match refused {
-                Some(ClientError::Denied(said)) => said,
+        let (list_error, followed) = (client.list().await.err(), follower.next().await.err());
+        for refused in [list_error, followed] {
+            let message = match refused {
+                Some(ClientError::Denied(message)) => message,
                 other => panic!("{what}: {other:?}"),
             };
-            assert!(said.contains(reason), "{what}: {said}");
+            assert!(message.contains(reason), "{what}: {message}");
         }
     }
     let refused = requests::metric(cluster, 0, "conclave_refused_connections_total").await - before;
@@ -228,11 +228,11 @@ async fn without_a_certificate(cluster: &TestCluster) {
         assert!(text.contains("could not be identified"), "{text}");
     }
     for route in ["status", "cluster", "seal"] {
-        let answer = nobody
+        let response = nobody
             .get(format!("{}/conclave/v1/{route}", cluster.api(0)))
             .send()
             .await;
-        assert_eq!(requests::status_and_body(answer).await.0, 403, "{route}");
+        assert_eq!(requests::status_and_body(response).await.0, 403, "{route}");
     }
     let health = nobody
         .get(format!("{}/conclave/v1/health", cluster.api(0)))

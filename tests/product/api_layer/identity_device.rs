@@ -107,8 +107,8 @@ async fn a_device_certificate_from_another_ca_is_denied() {
 async fn a_ca_rotation_keeps_devices_unless_it_follows_a_leak() {
     let (cluster, tailnet) = &start().await;
     let old = join(cluster, tailnet, "old", "tag:ci").await;
-    let said = cluster.succeed(&["pki", "rotate"]);
-    assert!(said.contains("stay valid until"), "{said}");
+    let stdout = cluster.succeed(&["pki", "rotate"]);
+    assert!(stdout.contains("stay valid until"), "{stdout}");
     let new = join(cluster, tailnet, "new", "tag:ci").await;
     for node in 0..3 {
         for machine in [&old, &new] {
@@ -150,16 +150,16 @@ async fn a_sealed_or_isolated_node_reports_an_outage_to_a_device() {
     cluster.spawn(2);
     eventually("the node is up, and sealed", TIMEOUT, async || {
         let http = cluster.http(Some(&machine.identity));
-        let asked = http.post(format!("{}/api/get", cluster.api(2)));
-        let asked = asked.header("sec-x-tailscale-no-browsers", "setec");
-        let asked = asked.header("content-type", "application/json");
-        let answer = asked.body(json!({ "Name": SECRET }).to_string()).send().await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        let (status, said) = (answer.status(), answer.text().await.unwrap_or_default());
-        if status.is_server_error() && said.contains("sealed") {
+        let request = http.post(format!("{}/api/get", cluster.api(2)));
+        let request = request.header("sec-x-tailscale-no-browsers", "setec");
+        let request = request.header("content-type", "application/json");
+        let response = request.body(json!({ "Name": SECRET }).to_string()).send().await;
+        let response = response.map_err(|error| error.to_string())?;
+        let (status, body) = (response.status(), response.text().await.unwrap_or_default());
+        if status.is_server_error() && body.contains("sealed") {
             Ok(())
         } else {
-            Err(format!("{status}: {said}"))
+            Err(format!("{status}: {body}"))
         }
     })
     .await;

@@ -28,12 +28,12 @@ const TEAM: &str = "6170692d-7363-616c-6577-61792e636f6d";
 #[tokio::test]
 async fn a_key_works_everywhere_until_it_is_deleted() {
     let cluster = TestCluster::builder().nodes(3).start().await;
-    let made = create_key(&cluster, 0, Permission::Full, None).await;
-    let holder = KeyClient::of(&cluster, &made.secret_key);
+    let key = create_key(&cluster, 0, Permission::Full, None).await;
+    let holder = KeyClient::of(&cluster, &key.secret_key);
     for node in [1, 2, 0] {
         holder.at(node).list("fr-par").await.expect(200);
     }
-    let upper_case = made.secret_key.to_uppercase();
+    let upper_case = key.secret_key.to_uppercase();
     KeyClient::of(&cluster, &upper_case)
         .list("nl-ams")
         .await
@@ -68,11 +68,11 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
 
     let listed = cluster.succeed(&["keys", "list"]);
     assert!(
-        listed.contains(&made.access_key) && !listed.contains(made.secret_key.as_str()),
+        listed.contains(&key.access_key) && !listed.contains(key.secret_key.as_str()),
         "{listed}"
     );
-    let deleted = cluster.succeed(&["keys", "delete", &made.access_key]);
-    assert!(deleted.contains(&made.access_key), "{deleted}");
+    let deleted = cluster.succeed(&["keys", "delete", &key.access_key]);
+    assert!(deleted.contains(&key.access_key), "{deleted}");
     for node in 0..cluster.len() {
         // Authentication also applies to routes that read no data, and to invalid requests.
         for path in [
@@ -88,7 +88,7 @@ async fn a_key_works_everywhere_until_it_is_deleted() {
             );
         }
     }
-    let again = cluster.run(&["keys", "delete", &made.access_key]);
+    let again = cluster.run(&["keys", "delete", &key.access_key]);
     assert_eq!(again.status.code(), Some(3), "{again:?}");
     reader.call(Method::GET, "fr-par", &path, None).await.expect(200);
 }
@@ -108,7 +108,7 @@ async fn an_unauthenticated_caller_gets_the_reason() {
     let short = KeyClient::of(&cluster, &short.secret_key);
     let refused = eventually("the key expires", TIMEOUT, async || {
         match short.list("fr-par").await {
-            answer if answer.status == 401 => Ok(answer),
+            response if response.status == 401 => Ok(response),
             other => Err(format!("{other:?}")),
         }
     });
@@ -120,7 +120,7 @@ async fn an_unauthenticated_caller_gets_the_reason() {
         presents: presents.map(str::to_owned),
         project_id: DEFAULT_PROJECT,
     };
-    for (presents, told) in [
+    for (presents, expected) in [
         (None, ["api_key", "invalid_argument"]),
         (Some(""), ["api_key", "invalid_argument"]),
         (Some("s3cret"), ["api_key", "invalid_argument"]),
@@ -129,7 +129,7 @@ async fn an_unauthenticated_caller_gets_the_reason() {
     ] {
         for node in 0..cluster.len() {
             let refused = holder(presents).at(node).list("fr-par").await.expect(401);
-            assert_eq!(denial_method_and_reason(&refused), told, "{presents:?}");
+            assert_eq!(denial_method_and_reason(&refused), expected, "{presents:?}");
         }
     }
     let known = create_key(&cluster, 0, Permission::Read, None).await;
@@ -144,10 +144,10 @@ async fn an_unauthenticated_caller_gets_the_reason() {
     for presents in [known.presents.as_deref(), Some(TEAM), None] {
         eventually("the node is sealed", TIMEOUT, async || {
             let request = holder(presents).at(2).request(Method::GET, "fr-par", "secrets");
-            let answer = request.send().await.map_err(|error| error.to_string())?;
+            let response = request.send().await.map_err(|error| error.to_string())?;
             let (status, after) = (
-                answer.status().as_u16(),
-                answer.headers().contains_key("retry-after"),
+                response.status().as_u16(),
+                response.headers().contains_key("retry-after"),
             );
             match (status, after) {
                 (503, true) => Ok(()),
@@ -273,8 +273,13 @@ async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
             scopes: scopes.parse().expect("scopes"),
             ..CreateApiKey::default()
         };
-        let made = operator.create_api_key(&request).await;
-        assert_eq!(made.is_ok(), is_made, "{scopes}: {:?}", made.err());
+        let create_result = operator.create_api_key(&request).await;
+        assert_eq!(
+            create_result.is_ok(),
+            is_made,
+            "{scopes}: {:?}",
+            create_result.err()
+        );
     }
     let tagged = CreateAuthKey {
         tags: Tags::new(["tag:ci".parse().expect("a tag")]).expect("a valid request"),
@@ -293,8 +298,8 @@ async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
         "1h",
         "--json",
     ];
-    let made: Value = serde_json::from_str(&cluster.succeed(&line)).expect("JSON");
-    let secret_key = made["secret_key"].as_str().expect("a secret key");
+    let key: Value = serde_json::from_str(&cluster.succeed(&line)).expect("JSON");
+    let secret_key = key["secret_key"].as_str().expect("a secret key");
     let holder = KeyClient::of(&cluster, secret_key);
     for node in 0..cluster.len() {
         holder.at(node).list("fr-par").await.expect(200);
@@ -305,7 +310,7 @@ async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
     };
     let audit = cluster.client().audit_list(&page).await.expect("the audit log");
     let audit = serde_json::to_string(&audit).expect("JSON");
-    let access_key = made["access_key"].as_str().expect("an access key");
+    let access_key = key["access_key"].as_str().expect("an access key");
     assert!(
         audit.contains(&format!("key:{access_key}")),
         "the key's principal is in the audit log"
@@ -322,8 +327,8 @@ async fn keys_cannot_escalate_permissions_and_secret_keys_are_not_stored() {
         each_file(&cluster.node(node).data_dir, &mut |path, content| {
             files += 1;
             for mark in marks {
-                let found = content.windows(mark.len()).any(|window| window == mark);
-                assert!(!found, "{} has a secret key", path.display());
+                let has_mark = content.windows(mark.len()).any(|window| window == mark);
+                assert!(!has_mark, "{} has a secret key", path.display());
             }
         });
         assert!(files > 4, "{files}");
@@ -357,8 +362,8 @@ async fn create_key(
     permission: Permission,
     path: Option<&str>,
 ) -> ScalewayKey {
-    let (client, wanted) = (cluster.client_of(node), key_request(permission, path));
-    client.create_scaleway_key(&wanted).await.expect("a key")
+    let (client, request) = (cluster.client_of(node), key_request(permission, path));
+    client.create_scaleway_key(&request).await.expect("a key")
 }
 
 /// Calls the Vault API with the root token.

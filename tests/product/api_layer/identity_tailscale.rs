@@ -55,12 +55,12 @@ async fn users_and_tagged_nodes_have_their_own_capabilities() {
     assert_status(cluster, &alice, "get", json!({"Name": "dev/a"}), 200).await;
     assert_status(cluster, &alice, "info", json!({"Name": "dev/a"}), 403).await;
     assert_status(cluster, &alice, "get", json!({"Name": "prod/a"}), 403).await;
-    let asked = daemon.requests();
-    let who: Vec<&String> = asked.iter().filter(|route| route.contains("/whois")).collect();
-    assert_eq!(who.len(), 1, "each connection is looked up once: {asked:?}");
+    let routes = daemon.requests();
+    let who: Vec<&String> = routes.iter().filter(|route| route.contains("/whois")).collect();
+    assert_eq!(who.len(), 1, "each connection is looked up once: {routes:?}");
     assert!(
         who[0].starts_with("/localapi/v0/whois?addr=127.0.0.1:"),
-        "{asked:?}"
+        "{routes:?}"
     );
 
     // A tailnet user does not get the grants of a certificate with the same name, and a user does not share
@@ -94,7 +94,7 @@ async fn users_and_tagged_nodes_have_their_own_capabilities() {
         ("info", "done", "tailscale:tag:ci,tag:prod", "runner.tail0.ts.net"),
         ("get", "denied", "tailscale:bob@example.org", "phone.tail0.ts.net"),
     ] {
-        let found = records.iter().any(|record| {
+        let is_recorded = records.iter().any(|record| {
             record.action == action
                 && record.outcome == outcome
                 && record.principal.as_deref() == Some(principal)
@@ -105,7 +105,7 @@ async fn users_and_tagged_nodes_have_their_own_capabilities() {
                     .is_some_and(|remote| remote.starts_with("127.0.0.1:"))
         });
         assert!(
-            found,
+            is_recorded,
             "{action} {outcome} by {principal} on {device}: {records:#?}"
         );
     }
@@ -171,14 +171,14 @@ async fn a_userspace_daemon_identifies_callers_by_port() {
     daemon.set_status(running_status(&["100.64.0.1"], false));
     eventually("the daemon's new status takes effect", TIMEOUT, async || {
         assert_status(cluster, &caller(cluster), "get", json!({"Name": "dev/a"}), 200).await;
-        let asked = daemon.requests();
-        let by_port = asked
+        let routes = daemon.requests();
+        let by_port = routes
             .iter()
             .any(|route| route.contains("whois?proto=tcp&addr=127.0.0.1:"));
         if by_port {
             Ok(())
         } else {
-            Err(format!("{asked:?}"))
+            Err(format!("{routes:?}"))
         }
     })
     .await;
@@ -358,10 +358,10 @@ async fn assert_status(
     body: Value,
     expected: u16,
 ) {
-    let shown = body.to_string();
+    let body_text = body.to_string();
     let (status, text) =
         requests::status_and_body(requests::setec(http, cluster, 0, method, body).await).await;
-    assert_eq!(status.as_u16(), expected, "{method} {shown}: {text}");
+    assert_eq!(status.as_u16(), expected, "{method} {body_text}: {text}");
 }
 
 fn alice() -> Value {
@@ -460,16 +460,16 @@ async fn serve(listener: UnixListener, script: Arc<Mutex<Script>>) {
         let service = service_fn(move |request: Request<Incoming>| {
             let route = request.uri().to_string();
             let mut script = script.lock().expect("no panic");
-            let answer = if route.starts_with("/localapi/v0/status") {
+            let reply_body = if route.starts_with("/localapi/v0/status") {
                 Some(script.status.clone())
             } else {
                 script.who.clone()
             };
             script.asked.push(route);
             let mut response = Response::new(Full::new(Bytes::from(
-                answer.as_ref().map(Value::to_string).unwrap_or_default(),
+                reply_body.as_ref().map(Value::to_string).unwrap_or_default(),
             )));
-            if answer.is_none() {
+            if reply_body.is_none() {
                 *response.status_mut() = hyper::StatusCode::NOT_FOUND;
             }
             async move { Ok::<_, Infallible>(response) }

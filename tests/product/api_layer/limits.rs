@@ -70,9 +70,12 @@ async fn a_connection_limit_above_the_open_file_limit_fails_at_startup() {
         .await
         .expect("it finishes")
         .expect("it ran");
-    let said = String::from_utf8_lossy(&ended.stderr);
-    assert!(!ended.status.success(), "{said}");
-    assert!(said.contains("limits.connections: 4096 connections"), "{said}");
+    let stderr = String::from_utf8_lossy(&ended.stderr);
+    assert!(!ended.status.success(), "{stderr}");
+    assert!(
+        stderr.contains("limits.connections: 4096 connections"),
+        "{stderr}"
+    );
 }
 
 const IN_FLIGHT_PER_PRINCIPAL: usize = 2;
@@ -108,29 +111,29 @@ async fn requests_in_flight_per_principal_are_limited() {
     let mut busy = Vec::new();
     for _ in 0..IN_FLIGHT_PER_PRINCIPAL {
         let accepted = eventually("the caller is within its rate limit", TIMEOUT, async || {
-            let (raw, answer) = send_headers_only(cluster, &slow, 30).await;
-            if answer.starts_with("HTTP/1.1 100 ") {
+            let (raw, response) = send_headers_only(cluster, &slow, 30).await;
+            if response.starts_with("HTTP/1.1 100 ") {
                 Ok(raw)
             } else {
-                Err(answer)
+                Err(response)
             }
         });
         let mut accepted = accepted.await;
         accepted.write("{\"Na").await;
         busy.push(accepted);
     }
-    let (mut refused, answer) = send_headers_only(cluster, &slow, 30).await;
-    let answer = refused
-        .read_more_until(answer, "too many requests from this caller")
+    let (mut refused, response) = send_headers_only(cluster, &slow, 30).await;
+    let response = refused
+        .read_more_until(response, "too many requests from this caller")
         .await;
-    assert!(answer.starts_with("HTTP/1.1 429 "), "{answer}");
-    assert!(answer.to_lowercase().contains("retry-after: 1"), "{answer}");
+    assert!(response.starts_with("HTTP/1.1 429 "), "{response}");
+    assert!(response.to_lowercase().contains("retry-after: 1"), "{response}");
     let quick = Setec::principal(cluster, "uri:quick");
     eventually("other callers are unaffected", TIMEOUT, async || {
-        let answer = quick.json("get", json!({"Name": "size"})).await;
-        match answer.status {
+        let response = quick.json("get", json!({"Name": "size"})).await;
+        match response.status {
             404 => Ok(()),
-            _ => Err(answer.text()),
+            _ => Err(response.text()),
         }
     })
     .await;
@@ -139,11 +142,11 @@ async fn requests_in_flight_per_principal_are_limited() {
     first.write("me\":\"size\"}").await;
     assert!(first.read_until("\r\n\r\n").await.starts_with("HTTP/1.1 404 "));
     eventually("a slot is free again", TIMEOUT, async || {
-        let (_, answer) = send_headers_only(cluster, &slow, 30).await;
-        if answer.starts_with("HTTP/1.1 100 ") {
+        let (_, response) = send_headers_only(cluster, &slow, 30).await;
+        if response.starts_with("HTTP/1.1 100 ") {
             Ok(())
         } else {
-            Err(answer)
+            Err(response)
         }
     })
     .await;
@@ -156,9 +159,9 @@ async fn requests_per_second_per_principal_are_limited() {
     let mut refused: Option<TestResponse> = None;
     for _ in 0..40 * PER_SECOND {
         // Malformed requests count too, and they are fast.
-        let answer = quick.call("get", "{").await;
-        if answer.status != 400 {
-            refused = Some(answer);
+        let response = quick.call("get", "{").await;
+        if response.status != 400 {
+            refused = Some(response);
             break;
         }
     }
@@ -171,10 +174,10 @@ async fn requests_per_second_per_principal_are_limited() {
         "{refused:?}"
     );
     eventually("the caller is accepted again", TIMEOUT, async || {
-        let answer = quick.json("get", json!({"Name": "size"})).await;
-        match answer.status {
+        let response = quick.json("get", json!({"Name": "size"})).await;
+        match response.status {
             404 => Ok(()),
-            _ => Err(answer.text()),
+            _ => Err(response.text()),
         }
     })
     .await;
@@ -229,8 +232,8 @@ async fn oversized_values_bodies_and_headers_are_rejected() {
         raw.write(format!("1000\r\n{}\r\n", " ".repeat(0x1000))).await;
     }
     raw.write("1\r\n \r\n").await;
-    let answer = raw.read_until("131072").await;
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    let response = raw.read_until("131072").await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
 
     let own = http
         .post(format!("{}/conclave/v1/audit/list", cluster.api(0)))
@@ -247,8 +250,8 @@ async fn oversized_values_bodies_and_headers_are_rejected() {
         "x".repeat(9_000)
     ))
     .await;
-    let answer = raw.read_to_end().await;
-    assert!(answer.starts_with("HTTP/1.1 431 "), "{answer}");
+    let response = raw.read_to_end().await;
+    assert!(response.starts_with("HTTP/1.1 431 "), "{response}");
 }
 
 #[tokio::test]
@@ -270,8 +273,8 @@ async fn http_1_and_2_are_served() {
             head("list")
         ))
         .await;
-        let answer = raw.read_until("]").await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        let response = raw.read_until("]").await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     }
 }
 
@@ -315,13 +318,13 @@ async fn slow_clients_time_out() {
         .await
         .expect("it is closed");
     assert!(closed.is_err() || nothing.is_empty());
-    let answer = headers.read_to_end().await;
+    let response = headers.read_to_end().await;
     assert!(
-        answer.is_empty() || answer.starts_with("HTTP/1.1 408 "),
-        "{answer}"
+        response.is_empty() || response.starts_with("HTTP/1.1 408 "),
+        "{response}"
     );
-    let answer = body.read_until(&format!("{SLOW_MS} ms")).await;
-    assert!(answer.starts_with("HTTP/1.1 408 "), "{answer}");
+    let response = body.read_until(&format!("{SLOW_MS} ms")).await;
+    assert!(response.starts_with("HTTP/1.1 408 "), "{response}");
     let took = began.elapsed();
     assert!(
         took >= Duration::from_millis(SLOW_MS) - Duration::from_millis(200),
@@ -336,10 +339,10 @@ async fn callers_without_grants_take_no_capacity_from_others() {
     let cluster = &start_with_principals().await;
     let stranger = cluster.identity("uri:stranger");
     let mut first = send_partial_body(cluster, &stranger, 28, "{\"Na").await;
-    let (mut more, answer) = send_headers_only(cluster, &stranger, 28).await;
-    let answer = more.read_more_until(answer, "too many requests").await;
-    assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
-    assert!(answer.to_lowercase().contains("retry-after: 1"), "{answer}");
+    let (mut more, response) = send_headers_only(cluster, &stranger, 28).await;
+    let response = more.read_more_until(response, "too many requests").await;
+    assert!(response.starts_with("HTTP/1.1 503 "), "{response}");
+    assert!(response.to_lowercase().contains("retry-after: 1"), "{response}");
     // Other callers still have the full capacity.
     let mut others = Vec::new();
     for (principal, count) in [("uri:slow", 2), ("uri:quick", 1)] {
@@ -351,8 +354,8 @@ async fn callers_without_grants_take_no_capacity_from_others() {
     drop(others);
     // Its one admitted request is eventually denied, and audited with the secret's name.
     first.write("me\":\"size\"}").await;
-    let answer = first.read_until("denied").await;
-    assert!(answer.starts_with("HTTP/1.1 403 "), "{answer}");
+    let response = first.read_until("denied").await;
+    assert!(response.starts_with("HTTP/1.1 403 "), "{response}");
     let request = AuditListRequest {
         principal: Some("uri:stranger".into()),
         ..AuditListRequest::default()
@@ -388,12 +391,12 @@ async fn requests_in_flight_are_limited() {
     // Each pending request completes and frees its slot.
     for raw in &mut busy {
         raw.write("me\":\"size\"}").await;
-        let answer = raw.read_until("}").await;
-        assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+        let response = raw.read_until("}").await;
+        assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     }
     eventually("a slot is free again", TIMEOUT, async || {
-        let answer = requests::setec(&http, cluster, 0, "list", json!({})).await;
-        match requests::status_and_body(answer).await {
+        let response = requests::setec(&http, cluster, 0, "list", json!({})).await;
+        match requests::status_and_body(response).await {
             (status, _) if status == 200 => Ok(()),
             (status, text) => Err(format!("{status}: {text}")),
         }
@@ -408,8 +411,8 @@ async fn a_response_over_the_limit_is_not_to_be_retried() {
     const NAME_BYTES: usize = 1_000;
     let http = cluster.http(Some(&cluster.administrator()));
     let listed = async || {
-        let answer = requests::setec(&http, cluster, 0, "list", json!({})).await;
-        answer.expect("a response")
+        let response = requests::setec(&http, cluster, 0, "list", json!({})).await;
+        response.expect("a response")
     };
     assert_eq!(listed().await.status(), 200);
     for number in 0..=BODY_BYTES / NAME_BYTES {
@@ -443,8 +446,8 @@ async fn a_stop_finishes_the_accepted_requests() {
     .await;
     // It still responds to the accepted request.
     accepted.write("me\":\"size\"}").await;
-    let answer = accepted.read_to_end().await;
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
+    let response = accepted.read_to_end().await;
+    assert!(response.starts_with("HTTP/1.1 200 "), "{response}");
     assert!(cluster.wait_for_exit(0).await.success());
 }
 
@@ -472,8 +475,8 @@ async fn send_headers_only(
         head("get")
     ))
     .await;
-    let answer = raw.read_until("\r\n\r\n").await;
-    (raw, answer)
+    let response = raw.read_until("\r\n\r\n").await;
+    (raw, response)
 }
 
 /// Starts a `get` for the secret `size`, waits until the node reads the body, and sends this part of it.
@@ -483,8 +486,8 @@ async fn send_partial_body(
     source: u8,
     sent: &str,
 ) -> RawConnection {
-    let (mut raw, answer) = send_headers_only(cluster, identity, source).await;
-    assert!(answer.starts_with("HTTP/1.1 100 "), "{answer}");
+    let (mut raw, response) = send_headers_only(cluster, identity, source).await;
+    assert!(response.starts_with("HTTP/1.1 100 "), "{response}");
     raw.write(sent).await;
     raw
 }

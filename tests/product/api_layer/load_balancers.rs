@@ -53,13 +53,13 @@ async fn the_default_check_of_every_load_balancer_works() {
     let leader = cluster.leader().await;
     for node in [leader, (leader + 1) % cluster.len()] {
         for (who, check) in CHECKS {
-            let answer = raw::send(&cluster, node, check).await;
+            let response = raw::send(&cluster, node, check).await;
             // Checks without a path treat only 200 as healthy.
             let has_path = check.contains("/conclave/v1/health");
             let status = if has_path && node != leader { "202" } else { "200" };
-            assert_eq!(answer.split(' ').nth(1), Some(status), "{who}: {answer}");
-            let (_, body) = answer.split_once("\r\n\r\n").expect("a complete response");
-            assert_eq!(body.is_empty(), check.starts_with("HEAD"), "{who}: {answer}");
+            assert_eq!(response.split(' ').nth(1), Some(status), "{who}: {response}");
+            let (_, body) = response.split_once("\r\n\r\n").expect("a complete response");
+            assert_eq!(body.is_empty(), check.starts_with("HEAD"), "{who}: {response}");
         }
         // All other routes require a valid Host.
         for path in [
@@ -72,8 +72,8 @@ async fn the_default_check_of_every_load_balancer_works() {
             "/v1/sys/health?help=1",
         ] {
             let stranger = format!("GET {path} HTTP/1.0\r\n\r\n");
-            let answer = raw::send(&cluster, node, &stranger).await;
-            assert_eq!(answer.split(' ').nth(1), Some("421"), "{path}: {answer}");
+            let response = raw::send(&cluster, node, &stranger).await;
+            assert_eq!(response.split(' ').nth(1), Some("421"), "{path}: {response}");
         }
     }
 
@@ -83,9 +83,9 @@ async fn the_default_check_of_every_load_balancer_works() {
     }
     eventually("the node is reported as unhealthy", TIMEOUT, async || {
         let check = "GET /v1/sys/health?standbyok=true&standbycode=200 HTTP/1.0\r\n\r\n";
-        let answer = raw::send(&cluster, leader, check).await;
-        let is_taken_out = answer.split(' ').nth(1) == Some("474");
-        is_taken_out.then_some(()).ok_or(answer)
+        let response = raw::send(&cluster, leader, check).await;
+        let is_taken_out = response.split(' ').nth(1) == Some("474");
+        is_taken_out.then_some(()).ok_or(response)
     })
     .await;
 }

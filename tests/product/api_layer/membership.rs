@@ -289,13 +289,13 @@ async fn members(cluster: &TestCluster) -> Vec<Value> {
 }
 
 /// Polls a node's health, which may lag briefly, until it has one of these statuses.
-async fn wait_for_health(cluster: &TestCluster, node: usize, query: &str, wanted: &[&str]) {
+async fn wait_for_health(cluster: &TestCluster, node: usize, query: &str, expected_statuses: &[&str]) {
     eventually("the node has the expected health", TIMEOUT, async || {
         let request = format!("GET /conclave/v1/health{query} HTTP/1.0\r\n\r\n");
-        let answer = raw::send(cluster, node, &request).await;
-        match answer.split(' ').nth(1) {
-            Some(status) if wanted.contains(&status) => Ok(()),
-            _ => Err(answer),
+        let response = raw::send(cluster, node, &request).await;
+        match response.split(' ').nth(1) {
+            Some(status) if expected_statuses.contains(&status) => Ok(()),
+            _ => Err(response),
         }
     })
     .await;

@@ -31,10 +31,10 @@ async fn running_nodes_load_new_cas_and_drop_the_old_ones() {
         .expect("the client's files are there")
     };
     // Open connections that use the old API certificate and the old client certificate.
-    let mut held: Vec<Client> = (0..2)
+    let mut old_clients: Vec<Client> = (0..2)
         .map(|node| client(node, &old_authority, &old_client))
         .collect();
-    for client in &held {
+    for client in &old_clients {
         client.get("a", None).await.expect("the secret");
     }
     let new = |node| client(node, &renewed.authority, &renewed.client);
@@ -73,7 +73,7 @@ async fn running_nodes_load_new_cas_and_drop_the_old_ones() {
     })
     .await;
     second.get("a", Some(2)).await.expect("the new version");
-    for client in held.drain(..) {
+    for client in old_clients.drain(..) {
         let refused = client.with_timeout(SHORT_TIMEOUT).get("a", None).await.map(drop);
         assert!(refused.is_err(), "an old connection still serves: {refused:?}");
     }

@@ -72,7 +72,7 @@ async fn assert_serves_immediately(cluster: &TestCluster, node: usize) {
     let first = eventually("the node listens", TIMEOUT, async || {
         match requests::setec(&http, cluster, node, "get", get.clone()).await {
             Err(error) if error.is_connect() => Err(error.to_string()),
-            answered => Ok(requests::status_and_body(answered).await),
+            response => Ok(requests::status_and_body(response).await),
         }
     })
     .await;
@@ -80,8 +80,8 @@ async fn assert_serves_immediately(cluster: &TestCluster, node: usize) {
     let first: Value = serde_json::from_str(&first.1).expect("a secret");
     assert_eq!(first["Value"], "dmFsdWU=");
     for (method, body) in [("list", json!({})), ("info", get)] {
-        let answer = requests::setec(&http, cluster, node, method, body).await;
-        let (status, text) = requests::status_and_body(answer).await;
+        let response = requests::setec(&http, cluster, node, method, body).await;
+        let (status, text) = requests::status_and_body(response).await;
         assert!(status == 200 && text.contains("app/password"), "{status} {text}");
     }
 }
@@ -103,12 +103,12 @@ mod slow {
         assert_eq!((seal.sealed, seal.reason), (true, None));
         assert_eq!(seal.waits_for, status.waits_for);
         for command in [["status"].as_slice(), &["seal", "status"]] {
-            let said = cluster.run(command);
-            let said = String::from_utf8_lossy(&said.stdout);
-            let standing = said
+            let output = cluster.run(command);
+            let stdout = String::from_utf8_lossy(&output.stdout);
+            let seal_state = stdout
                 .split_whitespace()
                 .find(|word| ["waiting", "sealed", "unsealed"].contains(word));
-            assert_eq!(standing, Some("waiting"), "{said}");
+            assert_eq!(seal_state, Some("waiting"), "{stdout}");
         }
         assert_eq!(requests::metric(&cluster, 0, "conclave_sealed").await, 0.0);
         // Client requests get the same explanation.
@@ -165,10 +165,10 @@ async fn a_disk_that_was_lost_twice_waits_for_the_operator_and_is_not_sealed() {
     assert_eq!(health.state, HealthState::NoQuorum);
     let retried = cluster.run(&["seal", "retry"]);
     assert_eq!(retried.status.code(), Some(6), "{retried:?}");
-    let said = String::from_utf8_lossy(&retried.stderr);
+    let stderr = String::from_utf8_lossy(&retried.stderr);
     assert!(
-        said.contains("is not sealed") && said.contains("conclave cluster replace"),
-        "{said}"
+        stderr.contains("is not sealed") && stderr.contains("conclave cluster replace"),
+        "{stderr}"
     );
 
     let name = cluster.node(lost).name.clone();

@@ -48,21 +48,21 @@ async fn a_node_serves_and_stops_while_its_log_is_blocked() {
     let dropped = more_is_dropped(0.0).await;
 
     let mut lines = BufReader::new(node.stderr.take().expect("piped")).lines();
-    let told = async {
+    let drop_report = async {
         while let Some(line) = lines.next_line().await.expect("text") {
             let line: serde_json::Value = serde_json::from_str(&line).expect("whole lines of JSON");
-            if let Some(told) = line["dropped_lines"].as_f64() {
-                return told;
+            if let Some(reported_count) = line["dropped_lines"].as_f64() {
+                return reported_count;
             }
         }
         panic!("it exited");
     };
-    let told = timeout(TIMEOUT, told)
+    let reported_count = timeout(TIMEOUT, drop_report)
         .await
         .expect("the node reports the dropped lines");
-    assert!(told >= dropped, "{told}, not {dropped}");
+    assert!(reported_count >= dropped, "{reported_count}, not {dropped}");
 
-    more_is_dropped(told).await;
+    more_is_dropped(reported_count).await;
     let pid = i32::try_from(node.id().expect("it runs"))
         .ok()
         .and_then(Pid::from_raw);

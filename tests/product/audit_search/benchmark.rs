@@ -109,12 +109,12 @@ async fn measure_searches_and_reports() {
             let mut request = request(selection.clone());
             request.newest_first = newest_first;
             let started = Instant::now();
-            let found = client.audit_search(&request).await.expect("a page").records.len();
+            let count = client.audit_search(&request).await.expect("a page").records.len();
             println!(
-                "{selection}, newest first {newest_first}: {found} entries in {:.1?}",
+                "{selection}, newest first {newest_first}: {count} entries in {:.1?}",
                 started.elapsed()
             );
-            assert!(found > 0);
+            assert!(count > 0);
         }
     }
     for report in [

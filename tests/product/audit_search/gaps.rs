@@ -151,8 +151,8 @@ async fn a_restore_and_a_recovery_are_gaps_of_the_period_that_they_lost() {
     }
     Verdicts::of(&cluster, &reads_of_db).assert_gap("restored", true);
     Verdicts::of(&cluster, &[]).assert_gap("restored", true);
-    let shown = printed(&cluster, &["audit", "show", &file(&cluster, "bundle")]);
-    assert!(shown.contains("The cluster was restored or recovered"), "{shown}");
+    let text = printed(&cluster, &["audit", "show", &file(&cluster, "bundle")]);
+    assert!(text.contains("The cluster was restored or recovered"), "{text}");
 
     // The entry before this period is from after the restore, which proves that the period is not affected.
     let mut newest = search(&cluster, json!({})).await.entries;
@@ -242,8 +242,8 @@ async fn aggregated_denials_are_found_by_name_or_are_a_gap() {
     Verdicts::of(&cluster, &["--secret", "p/14", "--outcome", "denied"]).assert_gap("aggregated", true);
     Verdicts::of(&cluster, &["--secret", "p/14", "--outcome", "done"]).assert_gap("aggregated", false);
     Verdicts::of(&cluster, &["--outcome", "denied"]).assert_gap("aggregated", false);
-    let shown = cluster.succeed(&["audit", "show", &file(&cluster, "bundle")]);
-    assert!(shown.contains("secret/p/14"), "{shown}");
+    let text = cluster.succeed(&["audit", "show", &file(&cluster, "bundle")]);
+    assert!(text.contains("secret/p/14"), "{text}");
 }
 
 #[tokio::test]

@@ -25,7 +25,7 @@ impl SearchResult {
     fn paths(&self) -> Vec<&str> {
         self.entries
             .iter()
-            .filter_map(|found| found.path.as_deref())
+            .filter_map(|entry| entry.path.as_deref())
             .collect()
     }
 
@@ -33,7 +33,7 @@ impl SearchResult {
     fn all_paths(&self) -> Vec<String> {
         let entries = self.entries.iter();
         entries
-            .flat_map(|found| found.path.iter().chain(&found.paths))
+            .flat_map(|entry| entry.path.iter().chain(&entry.paths))
             .cloned()
             .collect()
     }
@@ -43,7 +43,7 @@ impl SearchResult {
     }
 
     fn ids(&self) -> Vec<&str> {
-        self.entries.iter().map(|found| found.entry.id.as_str()).collect()
+        self.entries.iter().map(|entry| entry.entry.id.as_str()).collect()
     }
 
     #[track_caller]

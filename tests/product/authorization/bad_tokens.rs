@@ -17,8 +17,8 @@ async fn only_a_token_that_does_not_exist_is_called_invalid() {
         .json();
     let bound = root.with(bound["auth"]["client_token"].as_str().expect("a token"));
     for denied in [&client, &bound, &root.with("")] {
-        let answer = denied.get("secret/data/app").await.expect(403);
-        assert!(!answer.text().contains("invalid token"), "{}", answer.text());
+        let response = denied.get("secret/data/app").await.expect(403);
+        assert!(!response.text().contains("invalid token"), "{}", response.text());
     }
 
     client.post("auth/token/revoke-self", json!({})).await.expect(204);
@@ -70,12 +70,12 @@ async fn a_token_in_a_path_does_not_reach_the_audit_log() {
 
 async fn repeat_until_limited(status_before: u16, request: impl AsyncFn() -> TestResponse) {
     for _ in 0..300 {
-        let answer = request().await;
-        if answer.status == 429 {
-            assert_eq!(answer.header("retry-after"), "1");
+        let response = request().await;
+        if response.status == 429 {
+            assert_eq!(response.header("retry-after"), "1");
             return;
         }
-        answer.expect(status_before);
+        response.expect(status_before);
     }
     panic!("300 unknown credentials were not rate limited");
 }

@@ -68,25 +68,25 @@ async fn every_write_without_a_token_has_small_limits() {
             continue;
         }
         let path = path.trim_start_matches('/').replace("{name}", "ada");
-        let answer = anonymous.post(&path, many_values.clone().into()).await;
+        let response = anonymous.post(&path, many_values.clone().into()).await;
         // On these paths only the read needs no token.
-        if answer.status == 403 && (path.ends_with("/init") || path.ends_with("/attempt")) {
+        if response.status == 403 && (path.ends_with("/init") || path.ends_with("/attempt")) {
             continue;
         }
-        assert_error(&answer, 400, "more than 512 values");
-        let answer = announce_body(&cluster, &format!("/v1/{path}"), 200_000).await;
-        assert!(answer.starts_with("HTTP/1.1 413 "), "{path}: {answer}");
+        assert_error(&response, 400, "more than 512 values");
+        let response = announce_body(&cluster, &format!("/v1/{path}"), 200_000).await;
+        assert!(response.starts_with("HTTP/1.1 413 "), "{path}: {response}");
         tried += 1;
     }
     assert!(tried >= 15, "only {tried} paths");
     for path in ["/conclave/v1/join", "/api/v2/oauth/token"] {
-        let answer = announce_body(&cluster, path, 200_000).await;
-        assert!(answer.starts_with("HTTP/1.1 413 "), "{path}: {answer}");
+        let response = announce_body(&cluster, path, 200_000).await;
+        assert!(response.starts_with("HTTP/1.1 413 "), "{path}: {response}");
     }
 
     let largest_jwt = json!({"role": "none", "jwt": "a".repeat(64 << 10)});
-    let answer = anonymous.post("auth/jwt/login", largest_jwt).await.expect(400);
-    assert!(!answer.text().contains("body"), "{}", answer.text());
+    let response = anonymous.post("auth/jwt/login", largest_jwt).await.expect(400);
+    assert!(!response.text().contains("body"), "{}", response.text());
 }
 
 #[tokio::test]

@@ -34,16 +34,16 @@ async fn start() -> (TestCluster, Vault) {
 /// Writes a policy and returns a client whose token has only that policy.
 async fn with_policy(root: &Vault, name: &str, text: &str) -> Vault {
     root.write_policy(name, text).await;
-    let wanted = json!({"policies": [name], "no_default_policy": true});
-    root.create_token(wanted).await.0
+    let body = json!({"policies": [name], "no_default_policy": true});
+    root.create_token(body).await.0
 }
 
 #[track_caller]
-fn assert_error(answer: &TestResponse, status: u16, message: &str) {
-    let text = answer.text();
+fn assert_error(response: &TestResponse, status: u16, message: &str) {
+    let text = response.text();
     assert!(
-        answer.status == status && text.contains(message),
+        response.status == status && text.contains(message),
         "{} {text}",
-        answer.status
+        response.status
     );
 }

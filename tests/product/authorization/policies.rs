@@ -39,10 +39,10 @@ async fn allowed_parameters_apply_to_each_item_of_a_list() {
         (json!(["app-a", "admin"]), 403),
         (json!("app-a,admin"), 403),
     ] {
-        let answer = client
+        let response = client
             .post("auth/approle/role/web", json!({ "token_policies": policies }))
             .await;
-        assert_eq!(answer.status, status, "{policies}");
+        assert_eq!(response.status, status, "{policies}");
     }
     let role = root.get("auth/approle/role/web").await.expect(200).json();
     assert_eq!(role["data"]["token_policies"], json!(["app-a", "app-b"]));

@@ -42,13 +42,13 @@ async fn no_spelling_of_a_path_bypasses_a_deny() {
         );
         let mut bypasses = Vec::new();
         for path in spellings(route) {
-            let answer = call(&denied, route.method, &path, "{}").await;
-            if answer.status != canonical && !is_rejected(&answer) && !is_open {
+            let response = call(&denied, route.method, &path, "{}").await;
+            if response.status != canonical && !is_rejected(&response) && !is_open {
                 bypasses.push(format!(
                     "{} {path}: {} {}",
                     route.method,
-                    answer.status,
-                    answer.text()
+                    response.status,
+                    response.text()
                 ));
             }
         }
@@ -96,8 +96,8 @@ async fn a_deny_on_a_name_covers_every_case_that_reaches_the_object() {
     let denied = restricted(&root, &routes, |_| r#"capabilities = ["deny"]"#.to_owned()).await;
     let is_affected = |route: &&Route| case_insensitive.iter().any(|path| route.path.starts_with(*path));
     for route in routes.iter().filter(is_affected) {
-        let answer = call(&denied, route.method, &other_case(&route.path), "{}").await;
-        assert_eq!(answer.status, 403, "{} {}", route.method, route.path);
+        let response = call(&denied, route.method, &other_case(&route.path), "{}").await;
+        assert_eq!(response.status, 403, "{} {}", route.method, route.path);
     }
 }
 
@@ -111,8 +111,8 @@ async fn a_query_does_not_supply_a_required_parameter_of_a_write() {
 
     let check = async |route: &Route| {
         for body in ["", "null", "{}"] {
-            let answer = call(&client, route.method, &format!("{}?needed=1", route.path), body).await;
-            assert_eq!(answer.status, 403, "{} {} {body:?}", route.method, route.path);
+            let response = call(&client, route.method, &format!("{}?needed=1", route.path), body).await;
+            assert_eq!(response.status, 403, "{} {} {body:?}", route.method, route.path);
         }
     };
     stream::iter(&routes)
@@ -141,7 +141,7 @@ async fn no_spelling_of_a_value_bypasses_denied_parameters() {
 
     let check = async |route: &Route| {
         // The router treats all fields of one type alike.
-        let first_of = |wanted: &str| route.fields.iter().find(|(_, kind)| kind == wanted);
+        let first_of = |field_kind: &str| route.fields.iter().find(|(_, kind)| kind == field_kind);
         for (name, _) in first_of("array").into_iter().chain(first_of("string")) {
             for value in [
                 json!("admin"),
@@ -149,14 +149,14 @@ async fn no_spelling_of_a_value_bypasses_denied_parameters() {
                 json!("app, admin"),
                 json!([" Admin"]),
             ] {
-                let answer = client.post(&route.path, json!({ name: value })).await;
-                assert_eq!(answer.status, 403, "{} {name}: {value}", route.path);
+                let response = client.post(&route.path, json!({ name: value })).await;
+                assert_eq!(response.status, 403, "{} {name}: {value}", route.path);
             }
             let form = client
                 .request("POST", &route.path)
                 .body(format!("{name}=app&{name}=%61dmin"));
-            let answer = send(form.header(CONTENT_TYPE, "application/x-www-form-urlencoded")).await;
-            assert_eq!(answer.status, 403, "{} {name} in a form", route.path);
+            let response = send(form.header(CONTENT_TYPE, "application/x-www-form-urlencoded")).await;
+            assert_eq!(response.status, 403, "{} {name} in a form", route.path);
         }
     };
     stream::iter(&routes)
@@ -229,14 +229,14 @@ fn spellings(route: &Route) -> Vec<String> {
 }
 
 /// Whether the router rejected the request, so that no handler ran.
-fn is_rejected(answer: &TestResponse) -> bool {
+fn is_rejected(response: &TestResponse) -> bool {
     let messages = [
         "cannot write to a path ending in '/'",
         "no handler for route",
         "unsupported path",
         "unsupported operation",
     ];
-    messages.iter().any(|message| answer.text().contains(message))
+    messages.iter().any(|message| response.text().contains(message))
 }
 
 async fn call(client: &Vault, method: &str, path: &str, body: &'static str) -> TestResponse {

@@ -64,38 +64,39 @@ async fn a_page_of_a_listed_origin_follows_changes_with_its_users_certificate() 
         return skip("chromium, certutil, pk12util or openssl is missing (scripts/install-bridge-needs)");
     }
 
-    let told = Arc::new(Mutex::new(Vec::new()));
-    let page = told.clone();
+    let reports = Arc::new(Mutex::new(Vec::new()));
+    let page = reports.clone();
     let _serving = port.serve(&cluster, move |request| {
-        let answer = handle_request(&page, &request);
-        async move { Some(answer) }
+        let response = handle_request(&page, &request);
+        async move { Some(response) }
     });
     let browser = Browser::new(&cluster, &reader);
     put(&cluster, "hidden/b", 1..=1).await;
     put(&cluster, "shared/a", 1..=2).await;
-    let shown = browser.open(&format!("{listed}/?{}", cluster.api(0)));
-    wait_for(&told, &json!(2)).await;
+    let browser_process = browser.open(&format!("{listed}/?{}", cluster.api(0)));
+    wait_for(&reports, &json!(2)).await;
     put(&cluster, "shared/a", 3..=3).await;
-    wait_for(&told, &json!(3)).await;
+    wait_for(&reports, &json!(3)).await;
     cluster.kill(0).await;
     cluster.restart(0).await;
     put(&cluster, "shared/a", 4..=4).await;
-    wait_for(&told, &json!(4)).await;
-    kill(shown).await;
-    let mut told_of = told.lock().expect("no panic").split_off(0);
+    wait_for(&reports, &json!(4)).await;
+    kill(browser_process).await;
+    let mut told_of = reports.lock().expect("no panic").split_off(0);
     // The node may reject requests while it starts, and the page retries.
     told_of.retain(|what| what != "refused");
     let key = told_of.iter().position(|what| what == "key not read");
     told_of.remove(key.expect("it tried"));
     assert_eq!(told_of, [1, 2, 3, 4].map(Value::from));
 
-    let _shown = browser.open(&format!("{other}/?{}", cluster.api(0)));
-    wait_for(&told, &json!("refused")).await;
-    let told = told.lock().expect("no panic");
+    let _browser_process = browser.open(&format!("{other}/?{}", cluster.api(0)));
+    wait_for(&reports, &json!("refused")).await;
+    let reports = reports.lock().expect("no panic");
     assert!(
-        told.iter()
+        reports
+            .iter()
             .all(|what| what == "refused" || what == "key not read"),
-        "{told:?}"
+        "{reports:?}"
     );
 }
 
@@ -109,8 +110,8 @@ async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, ori
     ] {
         let url = format!("{}/conclave/v1/{path}", cluster.api(0));
         let request = cluster.http(Some(reader)).get(&url).header("origin", origin);
-        let answer = request.send().await.expect("a response");
-        let headers = answer.headers();
+        let response = request.send().await.expect("a response");
+        let headers = response.headers();
         let allowed = headers
             .get("access-control-allow-origin")
             .map(|origin| origin.as_bytes());
@@ -134,21 +135,22 @@ async fn only_streams_are_readable(cluster: &TestCluster, reader: &Identity, ori
 }
 
 /// Serves the page and collects its reports.
-fn handle_request(told: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<Bytes>> {
+fn handle_request(reports: &Mutex<Vec<Value>>, request: &Request<Bytes>) -> Response<Full<Bytes>> {
     if request.method() == Method::GET {
         return Response::new(PAGE.into());
     }
     let what = serde_json::from_slice(request.body()).expect("JSON");
-    told.lock().expect("no panic").push(what);
+    reports.lock().expect("no panic").push(what);
     Response::default()
 }
 
-async fn wait_for(told: &Mutex<Vec<Value>>, what: &Value) {
+async fn wait_for(reports: &Mutex<Vec<Value>>, what: &Value) {
     eventually("the page reports it", TIMEOUT, async || {
-        let told = told.lock().expect("no panic");
-        told.contains(what)
+        let reports = reports.lock().expect("no panic");
+        reports
+            .contains(what)
             .then_some(())
-            .ok_or(format!("{what}: {told:?}"))
+            .ok_or(format!("{what}: {reports:?}"))
     })
     .await;
 }

@@ -136,10 +136,10 @@ impl Elasticsearch {
     /// The indexed events, ordered by ID.
     async fn events(&self) -> Vec<Value> {
         self.request(Method::POST, "conclave-audit/_refresh", None).await;
-        let found = self
+        let response = self
             .request(Method::GET, "conclave-audit/_search?size=10000", None)
             .await;
-        let hits = found["hits"]["hits"].as_array().expect("hits");
+        let hits = response["hits"]["hits"].as_array().expect("hits");
         let mut events: Vec<Value> = hits.iter().map(|hit| hit["_source"].clone()).collect();
         events.sort_by_key(id);
         events

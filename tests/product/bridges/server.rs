@@ -46,7 +46,7 @@ impl Port {
     pub fn serve<Answering>(
         self,
         cluster: &TestCluster,
-        answer: impl Fn(Request<Bytes>) -> Answering + Clone + Send + 'static,
+        handler: impl Fn(Request<Bytes>) -> Answering + Clone + Send + 'static,
     ) -> JoinSet<()>
     where
         Answering: Future<Output = Option<Response<Full<Bytes>>>> + Send + 'static,
@@ -58,18 +58,18 @@ impl Port {
             let mut connections = JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.expect("a connection");
-                let (acceptor, answer) = (acceptor.clone(), answer.clone());
+                let (acceptor, handler) = (acceptor.clone(), handler.clone());
                 connections.spawn(async move {
                     let Ok(stream) = acceptor.accept(stream).await else {
                         return;
                     };
                     let service = service_fn(move |request: Request<Incoming>| {
-                        let answer = answer.clone();
+                        let handler = handler.clone();
                         async move {
                             let (head, body) = request.into_parts();
                             let body = body.collect().await.map_err(io::Error::other)?.to_bytes();
-                            let answered = answer(Request::from_parts(head, body)).await;
-                            answered.ok_or_else(|| io::Error::other("it hangs up"))
+                            let response = handler(Request::from_parts(head, body)).await;
+                            response.ok_or_else(|| io::Error::other("it hangs up"))
                         }
                     });
                     let _ = http1::Builder::new()

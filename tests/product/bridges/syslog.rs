@@ -46,8 +46,8 @@ async fn rsyslog_receives_every_entry_in_order() {
         put(&cluster, "a", versions).await;
         eventually("rsyslog has the last entry", TIMEOUT, async || {
             let records = received_entries(&received);
-            let found = records.iter().any(|record| record["data"]["version"] == last);
-            found.then_some(()).ok_or(format!("it has {}", records.len()))
+            let has_last = records.iter().any(|record| record["data"]["version"] == last);
+            has_last.then_some(()).ok_or(format!("it has {}", records.len()))
         })
         .await;
         kill(follower).await;

@@ -129,14 +129,14 @@ async fn wait_until_accepted(posts: &Mutex<Vec<Post>>, version: u64) {
 }
 
 async fn receive(posts: Arc<Mutex<Vec<Post>>>, request: Request<Bytes>) -> Option<Response<Full<Bytes>>> {
-    let answer = {
+    let behaviour = {
         let mut posts = posts.lock().expect("no panic");
         let post = Post::read(posts.len(), &request);
         posts.push(post.clone());
         post.answer
     };
     let response = Response::builder();
-    let response = match answer {
+    let response = match behaviour {
         ReceiverBehaviour::Accepted => response.status(204),
         ReceiverBehaviour::AcceptedInSilence => return None,
         ReceiverBehaviour::Refused => response.status(500),

@@ -66,12 +66,12 @@ async fn the_link_logs_in_once_to_a_cluster_with_demo_data() {
         )
     };
 
-    let found = call("store/search", json!({"query": "prod gateway"}))
+    let response = call("store/search", json!({"query": "prod gateway"}))
         .await
         .expect(200)
         .json();
     assert_eq!(
-        texts(&found["matches"], "path"),
+        texts(&response["matches"], "path"),
         ["eu/shop/prod/gateway", "payments/prod/gateway"]
     );
     let database = call("store/info", json!({"secret": "prod/checkout/database"}))

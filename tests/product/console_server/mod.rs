@@ -168,8 +168,8 @@ async fn one_node() -> TestCluster {
 async fn staff_token(cluster: &TestCluster) -> Vault {
     let root = Vault::root(cluster);
     root.write_policy("staff", STAFF).await;
-    let wanted = json!({"policies": ["staff"], "display_name": "staff", "ttl": "2h"});
-    root.create_token(wanted).await.0
+    let body = json!({"policies": ["staff"], "display_name": "staff", "ttl": "2h"});
+    root.create_token(body).await.0
 }
 
 /// The string at `field` of each element of an array.

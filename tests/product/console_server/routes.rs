@@ -36,7 +36,7 @@ async fn a_search_ranks_the_visible_secrets_of_all_mounts() {
         root.put(name, json!({"a": "b"})).await;
     }
     let administrator = Setec::administrator(&cluster);
-    let found = post(&administrator, "store/search", json!({"query": "db"}))
+    let response = post(&administrator, "store/search", json!({"query": "db"}))
         .await
         .expect(200)
         .json();
@@ -46,9 +46,12 @@ async fn a_search_ranks_the_visible_secrets_of_all_mounts() {
         "secret/other/mongodb",
         "secret/app/dashboard",
     ];
-    assert_eq!(texts(&found["matches"], "path"), best_first);
+    assert_eq!(texts(&response["matches"], "path"), best_first);
     let best = json!({"namespace": "eu", "mount": "old/", "name": "DB", "path": "eu/old/DB", "active": 1, "ranges": [[7, 9]]});
-    assert_eq!((&found["matches"][0], &found["has_more"]), (&best, &json!(false)));
+    assert_eq!(
+        (&response["matches"][0], &response["has_more"]),
+        (&best, &json!(false))
+    );
     let first = post(&administrator, "store/search", json!({"limit": 2}))
         .await
         .expect(200)
@@ -62,21 +65,24 @@ async fn a_search_ranks_the_visible_secrets_of_all_mounts() {
     // Neither the results nor `has_more` reveal a hidden secret.
     let query = json!({"query": "db", "limit": 2});
     let page = Page::log_in(&cluster, staff_token(&cluster).await.token()).await;
-    let found = page
+    let response = page
         .post("/conclave/v1/store/search", query.clone())
         .await
         .expect(200)
         .json();
-    assert_eq!(texts(&found["matches"], "name"), ["app/db-url", "app/dashboard"]);
-    assert_eq!(found["has_more"], false);
-    let found = post(
+    assert_eq!(
+        texts(&response["matches"], "name"),
+        ["app/db-url", "app/dashboard"]
+    );
+    assert_eq!(response["has_more"], false);
+    let response = post(
         &Setec::principal(&cluster, "cn:narrow"),
         "store/search",
         query.clone(),
     )
     .await;
     assert_eq!(
-        texts(&found.expect(200).json()["matches"], "name"),
+        texts(&response.expect(200).json()["matches"], "name"),
         ["other/mongodb"]
     );
     post(&Setec::principal(&cluster, "cn:nobody"), "store/search", query)
@@ -136,13 +142,13 @@ async fn a_histogram_counts_what_a_search_finds() {
             "{selection}: {histogram}"
         );
         assert!(buckets.len() <= 10 && histogram["next"].is_null(), "{histogram}");
-        let found = post(&auditor, "audit/search", json!({ "selection": selection }))
+        let response = post(&auditor, "audit/search", json!({ "selection": selection }))
             .await
             .expect(200)
             .json();
         let number = |value: &Value| value.as_u64().expect("a number");
         let mut counts = vec![0; buckets.len()];
-        for record in found["records"].as_array().expect("records") {
+        for record in response["records"].as_array().expect("records") {
             let offset_ms = number(&record["time_ms"]) - number(&histogram["since_ms"]);
             counts[(offset_ms / number(&histogram["bucket_ms"])) as usize] += 1;
         }
@@ -177,8 +183,8 @@ async fn a_policy_is_validated_by_line_without_an_audit_entry() {
         validate(&policy("read")).await.expect(200).json(),
         json!({"errors": [], "rules": 1})
     );
-    let found = validate(&policy("raed")).await.expect(200).json();
-    assert_eq!(found["errors"][0]["line"], 2, "{found}");
+    let validation = validate(&policy("raed")).await.expect(200).json();
+    assert_eq!(validation["errors"][0]["line"], 2, "{validation}");
     assert!(audit(&cluster).await.iter().all(|entry| entry.action != "info"));
     // A write fails for the same reason.
     let written = Vault::root(&cluster)
@@ -189,7 +195,7 @@ async fn a_policy_is_validated_by_line_without_an_audit_entry() {
         .expect("a reason")
         .to_owned();
     assert!(
-        reason.ends_with(found["errors"][0]["message"].as_str().expect("a message")),
+        reason.ends_with(validation["errors"][0]["message"].as_str().expect("a message")),
         "{reason}"
     );
     Page::open(&cluster, 0)

@@ -66,10 +66,10 @@ async fn assert_changes_nothing(scenario: impl AsyncFnOnce(&Crud)) {
 
 /// Asserts an `INVALID_REQUEST` error that mentions `what`.
 #[track_caller]
-fn assert_invalid_request(answer: &TestResponse, what: &str) {
-    assert_error(answer, 400, "INVALID_REQUEST");
-    let said = answer.text();
-    assert!(said.contains(what) && !said.contains("hidden"), "{what}: {said}");
+fn assert_invalid_request(response: &TestResponse, what: &str) {
+    assert_error(response, 400, "INVALID_REQUEST");
+    let body = response.text();
+    assert!(body.contains(what) && !body.contains("hidden"), "{what}: {body}");
 }
 
 async fn check_bodies(crud: &Crud) {
@@ -90,8 +90,8 @@ async fn check_bodies(crud: &Crud) {
     let large = json!({ "a": "x".repeat(70_000) });
     assert_error(&crud.write(URI, large).await, 413, "SECRET_TOO_LARGE");
     let large = json!({ "a": "x".repeat(200_000) });
-    let answer = crud.write(URI, large).await;
-    assert_eq!(answer.status, 413, "{}", answer.text());
+    let response = crud.write(URI, large).await;
+    assert_eq!(response.status, 413, "{}", response.text());
 }
 
 async fn check_fields(crud: &Crud) {
@@ -159,8 +159,8 @@ async fn check_queries(crud: &Crud) {
     );
     // Path traversal in a prefix is rejected.
     for climbing in ["../", "a/../..", "%2e%2e/", "a%2fb", "openbao://secret/../a"] {
-        let answer = crud.get("/metadata", &[("prefix", climbing)]).await;
-        assert_error(&answer, 400, "ILLEGAL_SEGMENT");
+        let response = crud.get("/metadata", &[("prefix", climbing)]).await;
+        assert_error(&response, 400, "ILLEGAL_SEGMENT");
     }
 }
 
@@ -252,7 +252,7 @@ async fn check_bulk(crud: &Crud) {
 
 async fn check_addresses(crud: &Crud) {
     assert_error(&crud.get("/nowhere", &[]).await, 404, "NOT_FOUND");
-    let answer = send(crud.request(Method::PUT, "/value", &[])).await;
-    assert_error(&answer, 405, "METHOD_NOT_ALLOWED");
-    assert_eq!(answer.header("allow"), "GET");
+    let response = send(crud.request(Method::PUT, "/value", &[])).await;
+    assert_error(&response, 405, "METHOD_NOT_ALLOWED");
+    assert_eq!(response.header("allow"), "GET");
 }

@@ -96,15 +96,15 @@ impl Crud {
 
 /// Asserts an error with this status and code, in the CRUD API's format.
 #[track_caller]
-pub fn assert_error(answer: &TestResponse, status: u16, code: &str) {
-    assert_eq!(answer.status, status, "{}", answer.text());
-    assert_eq!(answer.header("content-type"), "application/json");
-    let error = &answer.json()["error"];
+pub fn assert_error(response: &TestResponse, status: u16, code: &str) {
+    assert_eq!(response.status, status, "{}", response.text());
+    assert_eq!(response.header("content-type"), "application/json");
+    let error = &response.json()["error"];
     assert_eq!(error["code"], code, "{error}");
     assert!(error["message"].as_str().is_some_and(|words| !words.is_empty()));
     assert_eq!(
         matches!(status, 429 | 503),
-        !answer.header("retry-after").is_empty(),
+        !response.header("retry-after").is_empty(),
         "{error}"
     );
 }

@@ -35,9 +35,9 @@ async fn official_sdks_resolve_what_is_written() {
 
     match Python::with_secrets_sdk() {
         Some(sdk) => {
-            let found = resolve(1, sdk);
+            let resolutions = resolve(1, sdk);
             assert_eq!(
-                found,
+                resolutions,
                 [[&now], [&now], [&before], [&missing]].map(|one| json!(one))
             );
         }
@@ -45,14 +45,14 @@ async fn official_sdks_resolve_what_is_written() {
     }
     match Python::with_later_sdk() {
         Some(sdk) => {
-            let found = resolve(2, sdk);
+            let resolutions = resolve(2, sdk);
             let expected = [
                 json!([now, now]),
                 json!([now, "two"]),
                 json!([before, before]),
                 json!([missing, { "error": "KeyError" }]),
             ];
-            assert_eq!(found, expected);
+            assert_eq!(resolutions, expected);
         }
         None => skip("empowernow-secrets-sdk: it could not be installed (scripts/install-empowernow-sdk)"),
     }
@@ -63,11 +63,11 @@ struct Python(String);
 
 impl Python {
     fn with_secrets_sdk() -> Option<Self> {
-        let found = Command::new("python3")
+        let output = Command::new("python3")
             .args(["-c", "import secrets_sdk, sys; print(sys.executable)"])
             .output();
-        let found = found.ok().filter(|output| output.status.success())?;
-        Some(Self(assert_succeeded("python3", &found).trim_end().to_owned()))
+        let output = output.ok().filter(|output| output.status.success())?;
+        Some(Self(assert_succeeded("python3", &output).trim_end().to_owned()))
     }
 
     fn with_later_sdk() -> Option<Self> {
@@ -111,7 +111,7 @@ fn resolve_uris(cluster: &TestCluster, node: usize, sdk: &Python, uris: &[&str])
     input.write_all(lines.as_bytes()).expect("it listens");
     drop(input);
     let output = program.wait_with_output().expect("it finishes");
-    let said = assert_succeeded("the SDK", &output);
+    let stdout = assert_succeeded("the SDK", &output);
     let line = |line: &str| serde_json::from_str(line).expect("JSON");
-    said.lines().map(line).collect()
+    stdout.lines().map(line).collect()
 }

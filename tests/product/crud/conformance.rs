@@ -15,16 +15,16 @@ async fn each_endpoint_does_what_the_reference_says() {
 
     // Create and update a whole map or a single field.
     let written = async |path: &str, uri: &str, value: Value| {
-        let answer = crud.post(path, json!({ "uri": uri, "value": value })).await;
-        let answer = answer.expect(200).json();
-        assert_eq!(answer["uri"], uri);
-        answer["version"].as_u64().expect("a number")
+        let response = crud.post(path, json!({ "uri": uri, "value": value })).await;
+        let response = response.expect(200).json();
+        assert_eq!(response["uri"], uri);
+        response["version"].as_u64().expect("a number")
     };
     assert_eq!(written("", &token, json!("s3cret")).await, 1);
     assert_eq!(written("", &format!("{URI}#user"), json!({ "id": 7 })).await, 2);
     let read = async |uri: &str, version: &str| {
-        let answer = crud.get("/value", &[("uri", uri), ("version", version)]).await;
-        answer.expect(200).json()
+        let response = crud.get("/value", &[("uri", uri), ("version", version)]).await;
+        response.expect(200).json()
     };
     assert_eq!(
         crud.read(URI).await.expect(200).json(),
@@ -58,8 +58,8 @@ async fn each_endpoint_does_what_the_reference_says() {
 async fn check_metadata(cluster: &TestCluster, crud: &Crud) {
     let uri = [("uri", URI)];
     let detail = async || crud.get("/metadata/detail", &uri).await.expect(200).json();
-    let made = detail().await;
-    let custom = &made["custom_metadata"];
+    let metadata = detail().await;
+    let custom = &metadata["custom_metadata"];
     let subject = custom["created_by"].as_str().expect("a text");
     assert!(!subject.is_empty() && custom["owner"] == subject, "{custom}");
     let created_at = custom["created_at"].as_str().expect("a text");
@@ -91,14 +91,14 @@ async fn check_metadata(cluster: &TestCluster, crud: &Crud) {
 async fn check_versions(crud: &Crud) {
     let uri = [("uri", URI)];
     let states = async || {
-        let answer = crud.get("/versions", &uri).await.expect(200).json();
+        let response = crud.get("/versions", &uri).await.expect(200).json();
         let beside = crud.get("/metadata/versions", &uri).await.expect(200).json();
-        assert_eq!(answer, beside);
-        let versions = answer["versions"].as_array().expect("a list").iter();
+        assert_eq!(response, beside);
+        let versions = response["versions"].as_array().expect("a list").iter();
         let state = |version: &Value| version["state"].as_str().expect("a text").to_owned();
         (
             versions.map(state).collect::<Vec<_>>(),
-            answer["current_version"].clone(),
+            response["current_version"].clone(),
         )
     };
     // Deleting hides the current version, until it is undeleted.

@@ -36,12 +36,12 @@ struct MockPdp {
 
 impl MockPdp {
     async fn start() -> Self {
-        let answers = Arc::new(Mutex::new(PdpBehaviour::With(true, json!({}))));
-        let asked: Arc<Mutex<Vec<ProviderRequest>>> = Arc::default();
-        let (next, noted) = (answers.clone(), asked.clone());
+        let behaviour = Arc::new(Mutex::new(PdpBehaviour::With(true, json!({}))));
+        let requests: Arc<Mutex<Vec<ProviderRequest>>> = Arc::default();
+        let (next, noted) = (behaviour.clone(), requests.clone());
         let stand_in = MockProviderServer::start(move |question: ProviderRequest| {
-            let answers = next.lock().expect("a lock").clone();
-            let reply = reply(&answers, &question);
+            let behaviour = next.lock().expect("a lock").clone();
+            let reply = reply(&behaviour, &question);
             noted.lock().expect("a lock").push(question);
             async move {
                 match reply {
@@ -53,13 +53,13 @@ impl MockPdp {
         .await;
         Self {
             stand_in,
-            answers,
-            asked,
+            answers: behaviour,
+            asked: requests,
         }
     }
 
-    fn set_behaviour(&self, answers: PdpBehaviour) {
-        *self.answers.lock().expect("a lock") = answers;
+    fn set_behaviour(&self, behaviour: PdpBehaviour) {
+        *self.answers.lock().expect("a lock") = behaviour;
     }
 
     /// Returns and clears the requests received so far.
@@ -68,18 +68,19 @@ impl MockPdp {
     }
 }
 
-fn reply(answers: &PdpBehaviour, question: &ProviderRequest) -> Option<Reply> {
-    let asked: Value = serde_json::from_str(&question.body).expect("JSON");
+fn reply(behaviour: &PdpBehaviour, question: &ProviderRequest) -> Option<Reply> {
+    let request_body: Value = serde_json::from_str(&question.body).expect("JSON");
     let decided = |decision: bool, context: &Value| json!({ "decision": decision, "context": context });
-    Some(match answers {
+    Some(match behaviour {
         PdpBehaviour::Nothing => return None,
         PdpBehaviour::Text(status, text) => Reply::with(*status, text),
         PdpBehaviour::With(decision, context) => Reply::of(decided(*decision, context)),
         PdpBehaviour::Only(purpose) => {
-            let decide = |asked: &Value| decided(asked["action"]["name"] == *purpose, &json!({"id": 7}));
-            match asked["evaluations"].as_array() {
+            let decide =
+                |evaluation: &Value| decided(evaluation["action"]["name"] == *purpose, &json!({"id": 7}));
+            match request_body["evaluations"].as_array() {
                 Some(each) => Reply::of(json!({"evaluations": each.iter().map(decide).collect::<Vec<_>>()})),
-                None => Reply::of(decide(&asked)),
+                None => Reply::of(decide(&request_body)),
             }
         }
     })
@@ -152,11 +153,11 @@ async fn the_decision_point_gets_the_caller_and_action_but_no_value() {
         "{}",
         question.body
     );
-    let asked: Value = serde_json::from_str(&question.body).expect("JSON");
-    assert_eq!(asked["subject"], json!({"type": "user", "id": "ann"}));
-    assert_eq!(asked["action"], json!({"name": "write"}));
-    assert_eq!(asked["resource"], json!({"type": "secret", "id": URI}));
-    let context = &asked["context"];
+    let request_body: Value = serde_json::from_str(&question.body).expect("JSON");
+    assert_eq!(request_body["subject"], json!({"type": "user", "id": "ann"}));
+    assert_eq!(request_body["action"], json!({"name": "write"}));
+    assert_eq!(request_body["resource"], json!({"type": "secret", "id": URI}));
+    let context = &request_body["context"];
     assert_eq!(
         (
             &context["issuer"],
@@ -174,10 +175,14 @@ async fn the_decision_point_gets_the_caller_and_action_but_no_value() {
     assert!(context["request_id"].is_string(), "{context}");
     // The secret has an owner now.
     ann.read(&format!("{URI}#password")).await.expect(200);
-    let asked: Value = serde_json::from_str(&single_request(point.take_requests()).body).expect("JSON");
-    assert_eq!(asked["action"]["name"], "execute");
-    assert_eq!(asked["resource"]["id"], URI, "fields have no rules of their own");
-    let properties = &asked["resource"]["properties"];
+    let request_body: Value =
+        serde_json::from_str(&single_request(point.take_requests()).body).expect("JSON");
+    assert_eq!(request_body["action"]["name"], "execute");
+    assert_eq!(
+        request_body["resource"]["id"], URI,
+        "fields have no rules of their own"
+    );
+    let properties = &request_body["resource"]["properties"];
     assert_eq!(
         (&properties["owner"], &properties["created_by"]),
         (&json!("ann"), &json!("ann"))
@@ -194,7 +199,7 @@ async fn only_a_plain_permit_allows_a_request() {
     // Discard the request for the first write.
     point.take_requests();
 
-    for (answers, status, code, effect) in [
+    for (behaviour, status, code, effect) in [
         (
             PdpBehaviour::With(false, json!({"id": "d-2"})),
             403,
@@ -249,12 +254,12 @@ async fn only_a_plain_permit_allows_a_request() {
             "indeterminate",
         ),
     ] {
-        point.set_behaviour(answers);
-        let answer = ann.write(URI, json!({"password": "other"})).await;
-        assert_error(&answer, status, code);
-        assert!(!answer.text().contains("hidden"));
-        let asked: Value = serde_json::from_str(&point.take_requests()[0].body).expect("JSON");
-        let record = audit_entry_of(cluster, &asked["context"]["request_id"]);
+        point.set_behaviour(behaviour);
+        let response = ann.write(URI, json!({"password": "other"})).await;
+        assert_error(&response, status, code);
+        assert!(!response.text().contains("hidden"));
+        let request_body: Value = serde_json::from_str(&point.take_requests()[0].body).expect("JSON");
+        let record = audit_entry_of(cluster, &request_body["context"]["request_id"]);
         assert_eq!(
             (&record["effect"], &record["subject"]),
             (&json!(effect), &json!("ann"))
@@ -343,8 +348,8 @@ async fn bulk_operations_are_decided_in_one_batch_and_audited_separately() {
     assert_eq!(statuses, [200, 403, 400, 200], "{done}");
     let question = single_request(point.take_requests());
     assert_eq!(question.path, "/access/v1/evaluations");
-    let asked: Value = serde_json::from_str(&question.body).expect("JSON");
-    assert_eq!(asked["evaluations"].as_array().map(Vec::len), Some(3));
+    let request_body: Value = serde_json::from_str(&question.body).expect("JSON");
+    assert_eq!(request_body["evaluations"].as_array().map(Vec::len), Some(3));
     let permitted = audited_writes(
         &cluster,
         &["--subject", "ann", "--purpose", "write", "--effect", "permit"],
@@ -384,9 +389,9 @@ fn text(status: u16, text: &str) -> PdpBehaviour {
 }
 
 #[track_caller]
-fn single_request(mut asked: Vec<ProviderRequest>) -> ProviderRequest {
-    assert_eq!(asked.len(), 1, "the decision point is called once");
-    asked.remove(0)
+fn single_request(mut requests: Vec<ProviderRequest>) -> ProviderRequest {
+    assert_eq!(requests.len(), 1, "the decision point is called once");
+    requests.remove(0)
 }
 
 /// The only audit entry with this request ID.

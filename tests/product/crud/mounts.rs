@@ -20,8 +20,8 @@ async fn no_node_writes_to_a_disabled_mount() {
     };
     for round in 0..10 {
         let operator = root.at(round % 3);
-        let wanted = json!({"type": "kv", "options": {"version": "2"}});
-        operator.post("sys/mounts/kv", wanted).await.expect(204);
+        let body = json!({"type": "kv", "options": {"version": "2"}});
+        operator.post("sys/mounts/kv", body).await.expect(204);
         for written in write_everywhere().await {
             written.expect(200);
         }

@@ -66,10 +66,10 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         json!({"secrets.write": true}),
         json!(7),
     ] {
-        let answer = with("scope", lacking).write(URI, json!({"a": 2})).await;
-        assert_error(&answer, 403, "INSUFFICIENT_SCOPE");
+        let response = with("scope", lacking).write(URI, json!({"a": 2})).await;
+        assert_error(&response, 403, "INSUFFICIENT_SCOPE");
         assert!(
-            answer
+            response
                 .header("www-authenticate")
                 .contains("scope=\"secrets.write\"")
         );
@@ -125,12 +125,12 @@ async fn a_token_is_limited_by_its_scopes_and_grants() {
         let guesser = nobody.at(0).with(&token);
         async move { guesser.read(URI).await }
     });
-    for answer in join_all(made_up).await {
-        assert_ne!(answer.status, 200, "{}", answer.text());
+    for response in join_all(made_up).await {
+        assert_ne!(response.status, 200, "{}", response.text());
     }
     let guess = Signer::new("made-up").sign(&provider.claims("ann", "secrets.read"));
-    let answer = nobody.at(0).with(&guess).read(URI).await;
-    assert_eq!(answer.status, 429, "{}", answer.text());
+    let response = nobody.at(0).with(&guess).read(URI).await;
+    assert_eq!(response.status, 429, "{}", response.text());
     ann.at(0).read(URI).await.expect(200);
 
     // Cached keys keep working while the provider is down, but a new key cannot be fetched.
@@ -195,10 +195,10 @@ async fn invalid_tokens_are_rejected(provider: &Provider, nobody: &Crud) {
     .into_iter()
     .enumerate()
     {
-        let answer = nobody.with(&token).at(number % 3).read(URI).await;
-        assert_error(&answer, 401, "INVALID_TOKEN");
-        assert!(answer.text().contains(words), "{words}: {}", answer.text());
-        assert!(answer.header("www-authenticate").contains("invalid_token"));
+        let response = nobody.with(&token).at(number % 3).read(URI).await;
+        assert_error(&response, 401, "INVALID_TOKEN");
+        assert!(response.text().contains(words), "{words}: {}", response.text());
+        assert!(response.header("www-authenticate").contains("invalid_token"));
     }
     // Other authentication schemes are not accepted.
     let basic = nobody.request(Method::GET, "/value", &[("uri", URI)]);

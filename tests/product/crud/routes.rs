@@ -29,19 +29,19 @@ async fn a_bulk_request_fails_fast_without_a_quorum() {
     let set = |number: u32| json!({ "op": "set", "uri": format!("{SECRET}late/{number}"), "value": number });
     let operations: Vec<Value> = (0..100).map(set).collect();
     // Waiting 2 s for each of the 100 operations would exceed the client's timeout.
-    let answer = crud.post("/bulk", json!({ "operations": operations })).await;
-    let answer = answer.expect(200).json();
+    let response = crud.post("/bulk", json!({ "operations": operations })).await;
+    let response = response.expect(200).json();
 
-    let results = answer["results"].as_array().expect("a list");
+    let results = response["results"].as_array().expect("a list");
     assert!(
         results.len() == 100 && results.iter().all(|result| result["status"] == 503),
-        "{answer}"
+        "{response}"
     );
 }
 
 async fn value(crud: &Crud, name: &str) -> Value {
-    let answer = crud.read(&format!("{SECRET}{name}")).await;
-    answer.expect(200).json()["value"].clone()
+    let response = crud.read(&format!("{SECRET}{name}")).await;
+    response.expect(200).json()["value"].clone()
 }
 
 #[tokio::test]
@@ -94,9 +94,9 @@ async fn this_api_reads_what_the_others_write() {
     assert_eq!(value(crud, "from/bytes").await, json!({ "value_base64": "/wA=" }));
     vault.put("from/vault", json!({ "a": [1, null], "b": "c" })).await;
     assert_eq!(value(crud, "from/vault#a").await, json!([1, null]));
-    let made = scaleway.create("scaleway", json!({ "path": "/from" })).await;
+    let secret = scaleway.create("scaleway", json!({ "path": "/from" })).await;
     scaleway
-        .add(id(&made), br#"{"username":"u","password":"p"}"#)
+        .add(id(&secret), br#"{"username":"u","password":"p"}"#)
         .await;
     assert_eq!(value(crud, "from/scaleway#password").await, "p");
 
@@ -152,15 +152,15 @@ async fn secrets_are_listed_and_searched_in_pages() {
             .expect(200);
     }
     let names = async |path: &str, query: &[(&str, &str)]| {
-        let answer = crud.get(path, query).await.expect(200).json();
-        let uris = answer["uris"].as_array().expect("a list").iter();
+        let response = crud.get(path, query).await.expect(200).json();
+        let uris = response["uris"].as_array().expect("a list").iter();
         let names = uris.map(|uri| {
             uri.as_str()
                 .and_then(|uri| uri.strip_prefix(SECRET))
                 .expect("a name")
                 .to_owned()
         });
-        (names.collect::<Vec<_>>(), answer["has_more"] == true)
+        (names.collect::<Vec<_>>(), response["has_more"] == true)
     };
     for (path, query, expected) in [
         (
@@ -216,13 +216,13 @@ async fn bulk_operations_run_in_order_and_fail_independently() {
         { "op": "destroy", "uri": uri("bulk/a"), "versions": [1] },
         { "op": "read", "uri": uri("bulk/a") },
     ]});
-    let answer = crud.post("/bulk", operations).await.expect(200).json();
-    let results = answer["results"].as_array().expect("a list");
+    let response = crud.post("/bulk", operations).await.expect(200).json();
+    let results = response["results"].as_array().expect("a list");
     let statuses: Vec<_> = results.iter().map(|result| result["status"].as_u64()).collect();
     assert_eq!(
         statuses,
         [200, 200, 200, 400, 404, 200, 200, 200, 400].map(Some),
-        "{answer}"
+        "{response}"
     );
     assert_eq!(
         results[1],
@@ -318,12 +318,12 @@ async fn events_and_the_audit_log_are_served() {
     crud.write(&format!("{SECRET}events/one"), json!({ "a": "hidden" }))
         .await
         .expect(200);
-    let mut said = String::new();
-    while !said.contains("events/one") {
+    let mut events = String::new();
+    while !events.contains("events/one") {
         let chunk = stream.chunk().await.expect("it continues").expect("it continues");
-        said.push_str(&String::from_utf8_lossy(&chunk));
+        events.push_str(&String::from_utf8_lossy(&chunk));
     }
-    assert!(!said.contains("hidden"), "{said}");
+    assert!(!events.contains("hidden"), "{events}");
     let records = crud.get("/audit", &[("limit", "1000")]).await.expect(200).json();
     let records = records["records"].as_array().expect("a list");
     assert!(records.len() > 20 && records.iter().all(|record| record.is_object()));

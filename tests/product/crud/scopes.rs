@@ -50,10 +50,10 @@ async fn each_route_requires_its_scope_and_audits_its_purpose() {
     let versions = json!({ "uri": URI, "versions": [1] });
     let both = json!({ "source": URI, "destination": "openbao+kv2://secret/app/other" });
     let owner = json!({ "uri": URI, "owner": "team" });
-    let (all, found, nothing) = (json!({ "prefix": "app/" }), json!({ "q": "a" }), json!({}));
+    let (all, search, nothing) = (json!({ "prefix": "app/" }), json!({ "q": "a" }), json!({}));
     let destroyed = json!({ "uri": URI, "destroy": "true" });
     let mut purposes = Vec::new();
-    for (method, path, said, scope, purpose) in [
+    for (method, path, parameters, scope, purpose) in [
         ("POST", "", &value, "write", "write"),
         ("GET", "", &yaml, "read", "read"),
         ("GET", "/value", &one, "read", "read"),
@@ -77,14 +77,14 @@ async fn each_route_requires_its_scope_and_audits_its_purpose() {
         ("POST", "/copy", &both, "write", "write"),
         ("POST", "/move", &both, "read", "read"),
         ("POST", "/move", &both, "write", "write"),
-        ("GET", "/search", &found, "read_metadata", "read_metadata"),
+        ("GET", "/search", &search, "read_metadata", "read_metadata"),
         ("GET", "/events", &nothing, "read_metadata", "read_metadata"),
     ] {
-        let answer = call_route(&without(scope), method, path, said).await;
-        assert_error(&answer, 403, "INSUFFICIENT_SCOPE");
-        let wanted = format!("scope=\"secrets.{scope}\"");
-        let told = answer.header("www-authenticate");
-        assert!(told.contains(&wanted), "{method} {path}: {told}");
+        let response = call_route(&without(scope), method, path, parameters).await;
+        assert_error(&response, 403, "INSUFFICIENT_SCOPE");
+        let expected = format!("scope=\"secrets.{scope}\"");
+        let challenge = response.header("www-authenticate");
+        assert!(challenge.contains(&expected), "{method} {path}: {challenge}");
         purposes.push(purpose.to_owned());
     }
     purposes.sort_unstable();
@@ -104,19 +104,19 @@ async fn an_event_stream_closes_when_its_token_expires(provider: &Provider, nobo
     let mut claims = provider.claims("cleo", "secrets.read_metadata");
     claims["exp"] = json!(claims["iat"].as_u64().expect("a time") + 3);
     let cleo = nobody.with(&provider.signer.sign(&claims));
-    let told = call_route(&cleo, "GET", "/events", &json!({}))
+    let events = call_route(&cleo, "GET", "/events", &json!({}))
         .await
         .expect(200)
         .text();
-    assert!(told.contains(r#""reason":"finished""#), "{told}");
+    assert!(events.contains(r#""reason":"finished""#), "{events}");
 }
 
-async fn call_route(caller: &Crud, method: &str, path: &str, said: &Value) -> TestResponse {
+async fn call_route(caller: &Crud, method: &str, path: &str, parameters: &Value) -> TestResponse {
     if method == "POST" {
-        return caller.post(path, said.clone()).await;
+        return caller.post(path, parameters.clone()).await;
     }
-    let said = said.as_object().expect("parameters").iter();
-    let query: Vec<(&str, &str)> = said
+    let parameters = parameters.as_object().expect("parameters").iter();
+    let query: Vec<(&str, &str)> = parameters
         .map(|(name, value)| (name.as_str(), value.as_str().expect("a text")))
         .collect();
     let method = Method::from_bytes(method.as_bytes()).expect("a method");

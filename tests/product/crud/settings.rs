@@ -41,8 +41,8 @@ async fn only_a_dev_cluster_allows_requests_without_tokens() {
     let delete = token("here", "secrets.delete").delete(&[("uri", YAML)]).await;
     assert_error(&delete, 403, "READ_ONLY");
     for path in ["/audit", "/events"] {
-        let answer = token("here", "secrets.read").get(path, &[]).await;
-        assert_error(&answer, 404, "NOT_FOUND");
+        let response = token("here", "secrets.read").get(path, &[]).await;
+        assert_error(&response, 404, "NOT_FOUND");
     }
     assert_error(
         &token("crud.secrets", "secrets.read").read(YAML).await,
@@ -74,9 +74,9 @@ async fn a_production_node_does_not_start_with_authentication_disabled() {
             .env(variable, "no")
             .output()
             .expect("it runs");
-        let said = String::from_utf8_lossy(&[check.stdout, check.stderr].concat()).into_owned();
-        assert_eq!(check.status.code(), Some(5), "{said}");
-        assert!(said.contains(variable) && said.contains(key), "{said}");
+        let output = String::from_utf8_lossy(&[check.stdout, check.stderr].concat()).into_owned();
+        assert_eq!(check.status.code(), Some(5), "{output}");
+        assert!(output.contains(variable) && output.contains(key), "{output}");
     }
     cluster.set_environment(0, "SECRETS_API_REQUIRE_AUTH", "false");
     cluster.spawn(0);

@@ -36,8 +36,8 @@ mod clients {
         let nobody = Crud::anonymous(&cluster);
         let mut kinds = std::collections::BTreeMap::<String, usize>::new();
         for (uri, read) in uris.iter().zip(official) {
-            let answer = nobody.read(uri).await;
-            let error = answer.json()["error"]["code"]
+            let response = nobody.read(uri).await;
+            let error = response.json()["error"]["code"]
                 .as_str()
                 .unwrap_or_default()
                 .to_owned();
@@ -45,7 +45,7 @@ mod clients {
                 error,
                 expected_error_code(&read),
                 "{uri}: {read}: {}",
-                answer.text()
+                response.text()
             );
             *kinds.entry(error).or_default() += 1;
         }
@@ -155,12 +155,12 @@ fn parse_with_official_sdk(uris: &[String]) -> Vec<Value> {
         .map(|uri| Value::from(uri.as_str()).to_string())
         .collect();
     let writing = std::thread::spawn(move || input.write_all((lines.join("\n") + "\n").as_bytes()));
-    let said = assert_succeeded(
+    let stdout = assert_succeeded(
         "the official parser",
         &python.wait_with_output().expect("it finishes"),
     );
     writing.join().expect("the thread finishes").expect("all is read");
-    let read: Vec<Value> = said
+    let read: Vec<Value> = stdout
         .lines()
         .map(|line| serde_json::from_str(line).expect("JSON"))
         .collect();

@@ -48,9 +48,9 @@ impl Developer {
     /// Types a command with space-separated arguments, and asserts its exit code and parts of its output.
     async fn expect(&self, line: &str, code: i32, parts: &[&str]) {
         let arguments: Vec<&str> = line.split(' ').collect();
-        let (shown, exited) = self.start(&arguments).await.wait_for_exit().await;
-        assert_eq!(exited, code, "{line}: {shown}");
-        assert_contains(&shown, parts);
+        let (screen, exited) = self.start(&arguments).await.wait_for_exit().await;
+        assert_eq!(exited, code, "{line}: {screen}");
+        assert_contains(&screen, parts);
     }
 }
 
@@ -147,8 +147,8 @@ async fn a_developer_logs_in_imports_and_runs_despite_failures() {
     let mut put = ada.start(&["put", "app/dev/DB_PASSWORD", "--activate"]).await;
     put.answer_hidden("Value: ", "second value").await;
     put.answer_hidden("Value again: ", "second value").await;
-    let (shown, code) = put.wait_for_exit().await;
-    assert!(code == 0 && !shown.contains("second value"), "{shown}");
+    let (screen, code) = put.wait_for_exit().await;
+    assert!(code == 0 && !screen.contains("second value"), "{screen}");
     ada.expect(run, 0, &["second value"]).await;
     let down = format!("fail  connection  {}", addresses[leader]);
     ada.expect("doctor", 6, &[down.as_str(), "Start the node"]).await;
@@ -168,14 +168,14 @@ async fn a_developer_logs_in_imports_and_runs_despite_failures() {
     // An expired token names the command that replaces it.
     ada.expect("login --role brief --callback-port 0", 0, &["Logged in"])
         .await;
-    let shown = eventually("the token expires", TIMEOUT, async || {
+    let screen = eventually("the token expires", TIMEOUT, async || {
         match ada.start(&["get", "app/dev/PORT"]).await.wait_for_exit().await {
-            (shown, 4) => Ok(shown),
-            (shown, _) => Err(shown),
+            (screen, 4) => Ok(screen),
+            (screen, _) => Err(screen),
         }
     })
     .await;
-    assert_contains(&shown, &["expired", "conclave login"]);
+    assert_contains(&screen, &["expired", "conclave login"]);
     ada.expect("doctor", 4, &["fail  credential", "conclave login"])
         .await;
 
@@ -187,10 +187,10 @@ async fn a_developer_logs_in_imports_and_runs_despite_failures() {
             .start(&["login", "--method", "userpass", "--username", "ada"])
             .await;
         login.answer_hidden("Password: ", password).await;
-        let (shown, code) = login.wait_for_exit().await;
+        let (screen, code) = login.wait_for_exit().await;
         assert!(
-            code == expected && shown.contains(part) && !shown.contains(password),
-            "{shown}"
+            code == expected && screen.contains(part) && !screen.contains(password),
+            "{screen}"
         );
     }
     ada.expect(run, 0, &["second value"]).await;

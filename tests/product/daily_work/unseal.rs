@@ -99,7 +99,7 @@ async fn key_holders_initialize_unseal_and_seal_a_cluster() {
     unseal.answer_hidden("", "mistyped").await;
     unseal.wait_for("try again").await;
     unseal.answer_hidden("Unseal key 2 of 2", keys[1]).await;
-    let (shown, code) = unseal.wait_for_exit().await;
-    assert_eq!(code, 0, "{shown}");
-    assert!(!keys.iter().any(|key| shown.contains(key)), "{shown}");
+    let (screen, code) = unseal.wait_for_exit().await;
+    assert_eq!(code, 0, "{screen}");
+    assert!(!keys.iter().any(|key| screen.contains(key)), "{screen}");
 }

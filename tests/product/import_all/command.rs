@@ -96,8 +96,8 @@ impl Report {
     #[track_caller]
     pub fn entry(&self, list: &str, path: &str) -> &Value {
         let mut entries = self.json[list].as_array().expect("a list").iter();
-        let found = entries.find(|entry| entry["path"] == path);
-        found.unwrap_or_else(|| panic!("no {path} in {list}: {}", self.json[list]))
+        let entry = entries.find(|entry| entry["path"] == path);
+        entry.unwrap_or_else(|| panic!("no {path} in {list}: {}", self.json[list]))
     }
 
     #[track_caller]

@@ -132,17 +132,17 @@ async fn a_terminal_gets_progress_and_a_table_and_a_ticket_gets_markdown() {
         .get_args()
         .map(|word| word.to_str().expect("UTF-8"))
         .collect();
-    let (shown, exit_code) = Terminal::start(&command, &arguments).await.wait_for_exit().await;
-    assert_eq!(exit_code, 0, "{shown}");
+    let (screen, exit_code) = Terminal::start(&command, &arguments).await.wait_for_exit().await;
+    assert_eq!(exit_code, 0, "{screen}");
     for text in [
         "ETA",
         "Inventory:",
         "Secrets: 2 equal",
         "The import is complete. 1 manual step remains.",
     ] {
-        assert!(shown.contains(text), "{text}: {shown}");
+        assert!(screen.contains(text), "{text}: {screen}");
     }
-    assert!(!shown.contains("HIDDEN"), "{shown}");
+    assert!(!screen.contains("HIDDEN"), "{screen}");
 
     let markdown = import.text(&["--format", "markdown"], 0).await;
     for text in [

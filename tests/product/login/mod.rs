@@ -119,8 +119,8 @@ async fn start() -> (TestCluster, Vault) {
 
 /// Adds the user `ada`, who may read `app/db`. Returns a client with a root token.
 async fn add_ada(cluster: &TestCluster) -> Vault {
-    let made = cluster.client().make_root_token().await.expect("a root token");
-    let root = Vault::with_token(cluster, &made.token);
+    let root_token = cluster.client().make_root_token().await.expect("a root token");
+    let root = Vault::with_token(cluster, &root_token.token);
     for name in ["app/db", "other"] {
         cluster.client().put(name, b"value").await.expect("a put");
     }

@@ -9,12 +9,12 @@ async fn delete_says_whether_it_deleted_anything() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     cluster.client().put("app/leaked", b"one").await.expect("a put");
     for name in ["app/laeked", "app/*"] {
-        let shown = cluster.succeed(&["delete", name, "--yes"]);
-        assert!(shown.starts_with("nothing was deleted"), "{shown}");
+        let stdout = cluster.succeed(&["delete", name, "--yes"]);
+        assert!(stdout.starts_with("nothing was deleted"), "{stdout}");
     }
     assert_eq!(cluster.succeed(&["delete", "app/leaked", "--yes"]), "deleted\n");
-    let shown = cluster.succeed(&["--json", "delete", "app/leaked", "--yes"]);
-    assert!(shown.contains(r#""deleted":false"#), "{shown}");
+    let stdout = cluster.succeed(&["--json", "delete", "app/leaked", "--yes"]);
+    assert!(stdout.contains(r#""deleted":false"#), "{stdout}");
 }
 
 #[tokio::test]
@@ -71,8 +71,8 @@ async fn cluster_list_shows_the_address_in_use() {
     let config = fs::read_to_string(&cluster.node(0).config).expect("the configuration");
     fs::write(&cluster.node(0).config, config.replace(&old, &new)).expect("it is written");
     cluster.restart(0).await;
-    let shown = cluster.succeed(&["cluster", "list"]);
-    assert!(shown.contains(&new), "{shown}");
+    let stdout = cluster.succeed(&["cluster", "list"]);
+    assert!(stdout.contains(&new), "{stdout}");
 }
 
 #[tokio::test]
@@ -93,14 +93,14 @@ async fn the_state_machine_version_of_each_member_is_shown() {
             .await
             .map_err(|error| error.to_string())?;
         let members = versions.members.into_iter();
-        let mut shown: Vec<_> = members
+        let mut versions: Vec<_> = members
             .map(|member| (member.name, member.supported_rules_version))
             .collect();
-        shown.sort();
-        if shown == expected {
+        versions.sort();
+        if versions == expected {
             Ok(())
         } else {
-            Err(format!("{shown:?}"))
+            Err(format!("{versions:?}"))
         }
     })
     .await;

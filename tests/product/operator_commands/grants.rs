@@ -111,8 +111,8 @@ async fn status_names_grants_that_match_nothing() {
     let expected = "grants that match nothing: rule 2 of uri:app (no store \"team\"); \
                     rule 3 of uri:app (no mount \"secret/\" in namespace \"absent\"); \
                     rule 4 of uri:app (no `secret` pattern)\n";
-    let shown = cluster.succeed(&["status"]);
-    assert!(shown.contains(expected), "{shown}");
+    let stdout = cluster.succeed(&["status"]);
+    assert!(stdout.contains(expected), "{stdout}");
 }
 
 #[tokio::test]
@@ -137,11 +137,11 @@ async fn config_check_fails_on_an_unusable_grants_file() {
             None => fs::remove_file(cluster.layout().grants()).expect("the file is removed"),
         }
         let output = cluster.run(&check);
-        let shown = String::from_utf8_lossy(&output.stdout);
-        assert_eq!(output.status.code(), Some(1), "{shown}");
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(output.status.code(), Some(1), "{stdout}");
         assert!(
-            shown.contains(reason) && !shown.contains("can be used"),
-            "{shown}"
+            stdout.contains(reason) && !stdout.contains("can be used"),
+            "{stdout}"
         );
     }
 }

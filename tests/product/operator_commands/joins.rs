@@ -17,11 +17,11 @@ async fn join_while_behind(
 ) -> TestResponse {
     let behind = tailnet.at(node);
     let joining = eventually("the node responds", TIMEOUT, async || {
-        let answer = behind.join(key, machine).await;
-        if answer.status == 503 {
-            Err(answer.text())
+        let response = behind.join(key, machine).await;
+        if response.status == 503 {
+            Err(response.text())
         } else {
-            Ok(answer)
+            Ok(response)
         }
     });
     let healing = async {
@@ -69,12 +69,15 @@ async fn concurrent_copies_of_a_join_get_one_certificate() {
     let key = tailnet.auth_key(json!({"reusable": true})).await;
     for round in 0..8 {
         let machine = TestDevice::new(&format!("machine-{round}"));
-        let answers = join_all((0..6).map(|_| tailnet.join(secret(&key), &machine))).await;
-        let answers: Vec<_> = answers
+        let responses = join_all((0..6).map(|_| tailnet.join(secret(&key), &machine))).await;
+        let responses: Vec<_> = responses
             .into_iter()
-            .map(|answer| answer.expect(200).json())
+            .map(|response| response.expect(200).json())
             .collect();
-        assert!(answers.iter().all(|answer| *answer == answers[0]), "{answers:?}");
+        assert!(
+            responses.iter().all(|response| *response == responses[0]),
+            "{responses:?}"
+        );
     }
 }
 

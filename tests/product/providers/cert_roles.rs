@@ -16,9 +16,9 @@ async fn a_role_enforces_organizations_and_rejects_unusable_cas() {
     let ours = ca("workloads");
     let role = json!({"certificate": ours.pem(), "allowed_organizations": "pay*", "ocsp_max_retries": 4});
     root.post("auth/cert/certs/web", role).await.expect(204);
-    let shown = root.get("auth/cert/certs/web").await.expect(200).json();
-    assert_eq!(shown["data"]["allowed_organizations"], json!(["pay*"]));
-    assert_eq!(shown["data"]["certificate"], ours.pem());
+    let role = root.get("auth/cert/certs/web").await.expect(200).json();
+    assert_eq!(role["data"]["allowed_organizations"], json!(["pay*"]));
+    assert_eq!(role["data"]["certificate"], ours.pem());
 
     for (organization, usage, status) in [
         (Some("payments"), ExtendedKeyUsagePurpose::ClientAuth, 200),
@@ -114,6 +114,6 @@ async fn each_kind_of_name_restricts_logins() {
 
     let login = cert_login(&cluster, &identity).await.expect(200).json();
     let token = root.with(login["auth"]["client_token"].as_str().expect("a token"));
-    let shown = token.get("auth/token/lookup-self").await.expect(200).json();
-    assert_eq!(shown["data"]["display_name"], "cert-shop");
+    let lookup = token.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(lookup["data"]["display_name"], "cert-shop");
 }

@@ -57,7 +57,7 @@ async fn a_configured_server_certificate_is_trusted_while_it_is_valid_for_the_ho
             .get("/keys")
             .await;
         let fetched = fetched
-            .map(|answer| answer.status.as_u16())
+            .map(|response| response.status.as_u16())
             .map_err(|error| error.to_string());
         if let Some(problem) = problem {
             assert_error(&written, 400, problem);

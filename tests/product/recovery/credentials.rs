@@ -30,8 +30,8 @@ impl Credentials {
         let root = Vault::with_token(cluster, &root_token);
         let mut tokens = vec![("root token", root_token)];
         for (name, uses) in [("expiring token", 0), ("counted token", 100)] {
-            let wanted = json!({"policies": ["default"], "ttl": "700h", "num_uses": uses});
-            tokens.push((name, root.create_token(wanted).await.0.token().to_owned()));
+            let body = json!({"policies": ["default"], "ttl": "700h", "num_uses": uses});
+            tokens.push((name, root.create_token(body).await.0.token().to_owned()));
         }
         root.post("cubbyhole/note", json!({"a": "b"})).await.expect(204);
         let wrapping = root.request("POST", "sys/wrapping/wrap");
@@ -46,19 +46,19 @@ impl Credentials {
         root.post(&role, json!({"token_ttl": "1h"})).await.expect(204);
         let role_id = root.get(&format!("{role}/role-id")).await.expect(200).json();
         let mut secret_ids = Vec::new();
-        for (name, wanted) in [
+        for (name, body) in [
             ("permanent secret-id", json!({})),
             ("expiring secret-id", json!({"ttl": "720h"})),
             ("counted secret-id", json!({"num_uses": 100})),
         ] {
-            let made = root.post(&format!("{role}/secret-id"), wanted).await.expect(200);
-            secret_ids.push((name, made.json()["data"]["secret_id"].clone()));
+            let response = root.post(&format!("{role}/secret-id"), body).await.expect(200);
+            secret_ids.push((name, response.json()["data"]["secret_id"].clone()));
         }
 
         let scaleway_key = |more: &[&str]| {
             let create = [&["keys", "create-scaleway", "--permission", "read"], more].concat();
-            let made = json_of(cluster, &create);
-            made["secret_key"].as_str().expect("a key").to_owned()
+            let key = json_of(cluster, &create);
+            key["secret_key"].as_str().expect("a key").to_owned()
         };
         cluster.succeed(&["keys", "create-api", "--scope", "all"]);
         cluster.succeed(&["keys", "create", "--reusable"]);
@@ -78,11 +78,15 @@ impl Credentials {
     async fn accepted(&self, cluster: &TestCluster) -> Vec<&'static str> {
         let mut accepted = Vec::new();
         for (name, token) in &self.tokens {
-            let answer = Vault::with_token(cluster, token)
+            let response = Vault::with_token(cluster, token)
                 .get("auth/token/lookup-self")
                 .await;
-            assert!([200, 403].contains(&answer.status), "{name}: {}", answer.text());
-            accepted.extend((answer.status == 200).then_some(*name));
+            assert!(
+                [200, 403].contains(&response.status),
+                "{name}: {}",
+                response.text()
+            );
+            accepted.extend((response.status == 200).then_some(*name));
         }
         for (name, secret_id) in &self.secret_ids {
             let status = self.log_in(cluster, secret_id).await;
@@ -94,9 +98,13 @@ impl Credentials {
                 "{}/secret-manager/v1beta1/regions/fr-par/secrets?project_id=00000000-0000-4000-8000-000000000000",
                 cluster.api(0)
             );
-            let answer = send(cluster.http(None).get(secrets).header("X-Auth-Token", key)).await;
-            assert!([200, 401].contains(&answer.status), "{name}: {}", answer.text());
-            accepted.extend((answer.status == 200).then_some(*name));
+            let response = send(cluster.http(None).get(secrets).header("X-Auth-Token", key)).await;
+            assert!(
+                [200, 401].contains(&response.status),
+                "{name}: {}",
+                response.text()
+            );
+            accepted.extend((response.status == 200).then_some(*name));
         }
         accepted
     }
@@ -138,15 +146,15 @@ async fn begin_oidc_login(root: &Vault) {
     let redirect_uri = "http://localhost:8250/oidc/callback";
     let role = json!({"user_claim": "sub", "allowed_redirect_uris": redirect_uri});
     root.post("auth/oidc/role/dev", role).await.expect(204);
-    let wanted = json!({"role": "dev", "redirect_uri": redirect_uri});
+    let body = json!({"role": "dev", "redirect_uri": redirect_uri});
     let begin = root.without_token("POST", "auth/oidc/oidc/auth_url");
-    let begun = send(begin.body(wanted.to_string())).await.expect(200).json();
+    let begun = send(begin.body(body.to_string())).await.expect(200).json();
     assert_ne!(begun["data"]["auth_url"], "");
 }
 
 /// The report for [`Credentials`], given how many of each kind are kept.
 fn counts([tokens, secret_ids, scaleway_keys, api_keys, auth_keys]: [u64; 5]) -> Value {
-    let of = |kept: u64, all: u64| json!({"kept": kept, "revoked": all - kept});
+    let of = |kept_count: u64, all: u64| json!({"kept": kept_count, "revoked": all - kept_count});
     json!({
         "vault_token": of(tokens, 3), "secret_id": of(secret_ids, 3), "scaleway_key": of(scaleway_keys, 2),
         "tailscale_api_key": of(api_keys, 1), "tailscale_auth_key": of(auth_keys, 2),
@@ -174,13 +182,13 @@ async fn each_mode_keeps_and_revokes_what_it_reports() {
     // The counts come before the question, and without a confirmation nothing changes.
     cluster.kill(0).await;
     let recover = ["cluster", "recover", "--config", &config];
-    let shown = stderr_of(&cluster, &recover, 2);
-    let total = shown
+    let stderr = stderr_of(&cluster, &recover, 2);
+    let total = stderr
         .find("8 kept, 5 revoked")
-        .unwrap_or_else(|| panic!("{shown}"));
+        .unwrap_or_else(|| panic!("{stderr}"));
     assert!(
-        shown.contains("AppRole secret-ids") && shown[total..].contains("add --yes"),
-        "{shown}"
+        stderr.contains("AppRole secret-ids") && stderr[total..].contains("add --yes"),
+        "{stderr}"
     );
     let recovered = json_of(&cluster, &[&recover[..], &["--yes"]].concat());
     assert_eq!(recovered["credentials"], counts([2, 2, 2, 1, 1]));
@@ -198,20 +206,20 @@ async fn each_mode_keeps_and_revokes_what_it_reports() {
         (&["--keep-credentials"], [2, 2, 2, 1, 1], &UNCOUNTED),
         (&["--revoke-credentials"], [0; 5], &[]),
     ];
-    for (flags, kept, accepted) in modes {
+    for (flags, kept_counts, accepted) in modes {
         lose_node(&mut cluster).await;
         let restored = json_of(&cluster, &[&restore[..], flags].concat());
-        assert_eq!(restored["credentials"], counts(kept), "{flags:?}");
+        assert_eq!(restored["credentials"], counts(kept_counts), "{flags:?}");
         cluster.restart(0).await;
         assert_eq!(credentials.accepted(&cluster).await, accepted, "{flags:?}");
     }
 
     // The internal leases of the namespace, the mount and the role were spared, so they still issue credentials.
     let root = Vault::with_token(&cluster, cluster.succeed(&["vault", "root-token"]).trim());
-    let made = root
+    let response = root
         .post(&format!("{APPROLE}/role/web/secret-id"), json!({}))
         .await;
-    let secret_id = made.expect(200).json()["data"]["secret_id"].clone();
+    let secret_id = response.expect(200).json()["data"]["secret_id"].clone();
     assert_eq!(credentials.log_in(&cluster, &secret_id).await, 200);
     cluster.succeed(&["cluster", "verify"]);
 }

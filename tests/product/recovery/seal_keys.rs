@@ -73,8 +73,8 @@ async fn a_shamir_seal_is_compared_and_its_unseal_keys_are_verified() {
         .create_token(json!({"policies": ["default"], "ttl": "700h"}))
         .await;
     let (backup, config) = (file(&cluster, "backup"), text(&cluster.node(0).config));
-    let taken = json_of(&cluster, &["backup", &backup]);
-    let id = taken["seal_key_id"].as_str().expect("an ID");
+    let backup_summary = json_of(&cluster, &["backup", &backup]);
+    let id = backup_summary["seal_key_id"].as_str().expect("an ID");
     assert!(id.starts_with("shared-3-of-5-"), "{id}");
     lose_node(&mut cluster).await;
 

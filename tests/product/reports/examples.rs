@@ -81,15 +81,15 @@ async fn exposure_lists_unwrapped_values_backups_and_exports() {
     let mut backup = thief.backup().await.expect("a backup");
     while backup.next().await.expect("a chunk").is_some() {}
     thief.audit_list(&Default::default()).await.expect("a page");
-    let taken = rows::<ExposureRow>(&cluster, &about_identity("cn:thief")).await;
-    let kinds: Vec<_> = taken.iter().map(|row| row.kind).collect();
+    let exposures = rows::<ExposureRow>(&cluster, &about_identity("cn:thief")).await;
+    let kinds: Vec<_> = exposures.iter().map(|row| row.kind).collect();
     assert_eq!(kinds, [ExposureKind::Backup, ExposureKind::AuditRead]);
     let bundle = cluster.path().join("all.bundle");
     cluster.succeed(&["audit", "export", "-o", bundle.to_str().expect("a UTF-8 path")]);
-    let taken = rows::<ExposureRow>(&cluster, &about_identity("uri:conclave-dev://client")).await;
+    let exposures = rows::<ExposureRow>(&cluster, &about_identity("uri:conclave-dev://client")).await;
     assert!(
-        taken.iter().any(|row| row.kind == ExposureKind::Export),
-        "{taken:?}"
+        exposures.iter().any(|row| row.kind == ExposureKind::Export),
+        "{exposures:?}"
     );
 
     let root = Vault::root(&cluster);
@@ -146,10 +146,14 @@ async fn reports_follow_a_renamed_secret_and_outlive_a_deleted_one() {
         ("gone", "secret/gone", None),
     ] {
         let consumers = rows::<ConsumerRow>(&cluster, &about_secret(name)).await;
-        let found = consumers
+        let summaries = consumers
             .iter()
             .map(|row| (&*row.path, &*row.consumer, row.active_version));
-        assert_eq!(found.collect::<Vec<_>>(), [(path, "cn:app", active)], "{name}");
+        assert_eq!(
+            summaries.collect::<Vec<_>>(),
+            [(path, "cn:app", active)],
+            "{name}"
+        );
     }
 }
 
@@ -236,8 +240,8 @@ async fn after_pruning_exposure_warns_and_consumers_are_still_known() {
         "{output:?}"
     );
     let consumers = rows::<ConsumerRow>(&cluster, &about_secret("old")).await;
-    let found = consumers
+    let summaries = consumers
         .iter()
         .map(|row| (&*row.consumer, row.version, row.reads));
-    assert_eq!(found.collect::<Vec<_>>(), [("cn:app", 1, 0)]);
+    assert_eq!(summaries.collect::<Vec<_>>(), [("cn:app", 1, 0)]);
 }

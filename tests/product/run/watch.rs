@@ -282,6 +282,6 @@ async fn ctrl_c_reaches_the_program_once() {
     terminal.wait_for("interrupted").await;
     // The restart takes at least one poll, so a forwarded copy of the signal would have arrived by then.
     rotate(&cluster, "app/A", "two").await;
-    let (shown, code) = terminal.wait_for_exit().await;
-    assert_eq!((shown.matches("interrupted").count(), code), (1, 7), "{shown}");
+    let (screen, code) = terminal.wait_for_exit().await;
+    assert_eq!((screen.matches("interrupted").count(), code), (1, 7), "{screen}");
 }

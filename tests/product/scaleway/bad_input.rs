@@ -92,9 +92,9 @@ async fn check_types(scaleway: &Scaleway, secret: &Value) {
             "constraint",
         ),
     ] {
-        let mut said = json!({ "name": "new", "project_id": project });
-        said[field] = wrong.clone();
-        assert_argument_error(&scaleway.post("secrets", said).await, field, reason, "");
+        let mut body = json!({ "name": "new", "project_id": project });
+        body[field] = wrong.clone();
+        assert_argument_error(&scaleway.post("secrets", body).await, field, reason, "");
         assert_argument_error(
             &scaleway.patch(&change, json!({ field: wrong })).await,
             field,
@@ -110,22 +110,22 @@ async fn check_types(scaleway: &Scaleway, secret: &Value) {
         ("project_id", Value::Null, "required", project),
         ("project_id", json!("default"), "format", project),
     ] {
-        let mut said = json!({ "name": "new", "project_id": project });
-        said[field] = wrong;
-        assert_argument_error(&scaleway.post("secrets", said).await, field, reason, words);
+        let mut body = json!({ "name": "new", "project_id": project });
+        body[field] = wrong;
+        assert_argument_error(&scaleway.post("secrets", body).await, field, reason, words);
     }
     let many: Vec<String> = (0..1_000).map(|number| format!("{number:0100}")).collect();
-    let said = json!({ "name": "new", "project_id": project, "tags": many });
-    for answer in [
-        scaleway.post("secrets", said).await,
+    let body = json!({ "name": "new", "project_id": project, "tags": many });
+    for response in [
+        scaleway.post("secrets", body).await,
         scaleway.patch(&change, json!({ "tags": many })).await,
     ] {
-        assert_argument_error(&answer, "description", "constraint", "tags included");
+        assert_argument_error(&response, "description", "constraint", "tags included");
     }
     let other = json!({ "name": "new", "project_id": "11111111-1111-4111-8111-111111111111" });
-    let answer = scaleway.post("secrets", other).await.expect(403).json();
+    let response = scaleway.post("secrets", other).await.expect(403).json();
     assert_eq!(
-        (&answer["type"], &answer["details"][0]["resource"]),
+        (&response["type"], &response["details"][0]["resource"]),
         (&json!("permissions_denied"), &json!("project"))
     );
 }
@@ -147,9 +147,9 @@ async fn check_names(scaleway: &Scaleway, secret: &Value) {
         ("path", "/a\tb"),
         ("path", "/a\u{202e}b"),
     ] {
-        let mut said = json!({ "name": "new", "project_id": scaleway.project_id });
-        said[field] = wrong.into();
-        assert_argument_error(&scaleway.post("secrets", said).await, field, "format", "");
+        let mut body = json!({ "name": "new", "project_id": scaleway.project_id });
+        body[field] = wrong.into();
+        assert_argument_error(&scaleway.post("secrets", body).await, field, "format", "");
         assert_argument_error(
             &scaleway.patch(&change, json!({ field: wrong })).await,
             field,
@@ -177,9 +177,9 @@ async fn check_bodies(scaleway: &Scaleway, secret: &Value) {
         (large.as_bytes(), "constraint", "131072 bytes"),
     ] {
         for (method, path) in [("POST", "secrets"), ("PATCH", change.as_str())] {
-            let answer = send(scaleway.request(method, path).body(body.to_vec())).await;
-            assert_argument_error(&answer, "body", reason, words);
-            assert!(!answer.text().contains("hidden"), "{}", answer.text());
+            let response = send(scaleway.request(method, path).body(body.to_vec())).await;
+            assert_argument_error(&response, "body", reason, words);
+            assert!(!response.text().contains("hidden"), "{}", response.text());
         }
     }
 }
@@ -196,9 +196,9 @@ async fn check_incomplete_body(cluster: &TestCluster, scaleway: &Scaleway) {
          {{\"name\":\"new\"",
         request.url().path()
     );
-    let answer = raw::send(cluster, 0, &begun).await;
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
-    assert!(answer.contains(r#""argument_name":"body""#), "{answer}");
+    let response = raw::send(cluster, 0, &begun).await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
+    assert!(response.contains(r#""argument_name":"body""#), "{response}");
 }
 
 async fn check_addresses(scaleway: &Scaleway, secret: &Value) {
@@ -216,15 +216,15 @@ async fn check_addresses(scaleway: &Scaleway, secret: &Value) {
     // A secret in one region does not exist in another.
     scaleway.in_region("nl-ams").get(&path).await.expect(404);
 
-    let is_typed = |answer: &TestResponse, status: u16, name: &str| {
+    let is_typed = |response: &TestResponse, status: u16, name: &str| {
         assert_eq!(
-            (answer.status, answer.header("content-type")),
+            (response.status, response.header("content-type")),
             (status, "application/json"),
             "{}",
-            answer.text()
+            response.text()
         );
-        assert_eq!(answer.json()["type"], name);
-        assert!(answer.json()["message"].is_string());
+        assert_eq!(response.json()["type"], name);
+        assert!(response.json()["message"].is_string());
     };
     for nowhere in ["", "secret", "secrets/", "secrets/a/b/c/d/e/f"] {
         is_typed(&scaleway.get(nowhere).await, 404, "not_found");
@@ -241,12 +241,12 @@ async fn check_addresses(scaleway: &Scaleway, secret: &Value) {
         );
     }
     for method in ["PUT", "DELETE", "OPTIONS"] {
-        let answer = send(scaleway.request(method, "secrets")).await;
-        is_typed(&answer, 405, "method_not_allowed");
+        let response = send(scaleway.request(method, "secrets")).await;
+        is_typed(&response, 405, "method_not_allowed");
         assert!(
-            answer.header("allow").contains("POST"),
+            response.header("allow").contains("POST"),
             "{}",
-            answer.header("allow")
+            response.header("allow")
         );
     }
     // HEAD is rejected, because it would be audited as a read although no value is sent.
@@ -279,10 +279,10 @@ async fn check_callers(scaleway: &Scaleway, secret: &Value) {
         if let Some(key) = key {
             request = request.header("X-Auth-Token", key);
         }
-        let answer = send(request).await.expect(401).json();
-        assert_eq!(answer["type"], "denied_authentication");
+        let response = send(request).await.expect(401).json();
+        assert_eq!(response["type"], "denied_authentication");
         assert_eq!(
-            (&answer["method"], &answer["reason"]),
+            (&response["method"], &response["reason"]),
             (&json!(method), &json!(reason)),
             "{key:?}"
         );
@@ -313,10 +313,10 @@ async fn check_read_only_key(cluster: &TestCluster, secret: &Value) {
             .post(&format!("{path}/versions"), json!({ "data": "aGk=" }))
             .await,
     ];
-    for answer in refused {
-        let answer = answer.expect(403).json();
+    for response in refused {
+        let response = response.expect(403).json();
         assert_eq!(
-            (&answer["type"], &answer["details"][0]["resource"]),
+            (&response["type"], &response["details"][0]["resource"]),
             (&json!("permissions_denied"), &json!("secret"))
         );
     }
@@ -340,9 +340,9 @@ async fn a_sealed_node_responds_503_to_every_key() {
             let response = request.send().await.map_err(|error| error.to_string())?;
             assert_eq!(response.status().as_u16(), 503);
             assert!(response.headers().contains_key("retry-after"));
-            let refusal: Value = response.json().await.map_err(|error| error.to_string())?;
-            assert_eq!(refusal["type"], "transient_state");
-            match refusal["current_state"].as_str() {
+            let error: Value = response.json().await.map_err(|error| error.to_string())?;
+            assert_eq!(error["type"], "transient_state");
+            match error["current_state"].as_str() {
                 Some(state) if state.contains("sealed") => Ok(()),
                 state => Err(format!("{state:?}")),
             }

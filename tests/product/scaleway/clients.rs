@@ -80,10 +80,10 @@ impl Sdk {
             });
         }
         // Find the real interpreter, because a shim on PATH may depend on the home directory.
-        let found = Command::new("python3")
+        let output = Command::new("python3")
             .args(["-c", "import scaleway, sys; print(sys.executable)"])
             .output();
-        match found {
+        match output {
             Ok(output) if output.status.success() => sdks.push(Self {
                 name: "python",
                 program: assert_succeeded("python3", &output).trim_end().into(),

@@ -33,31 +33,31 @@ async fn start(nodes: usize) -> (TestCluster, Scaleway, Vec<Value>) {
 
 async fn create_secrets(scaleway: &Scaleway) -> Vec<Value> {
     let policy = json!({ "time_to_live": null, "expires_once_accessed": true, "action": "delete" });
-    let said = [
+    let bodies = [
         json!({ "tags": ["prod", "db"], "type": "basic_credentials" }),
         json!({ "tags": ["prod"], "ephemeral_policy": policy }),
         json!({ "tags": ["db"], "description": "what it is for" }),
         json!({ "tags": ["prod", "db", "a b"] }),
         json!({}),
     ];
-    let mut made = Vec::new();
-    for ((path, name), mut said) in TEST_SECRETS.into_iter().zip(said) {
-        said["path"] = path.into();
-        made.push(scaleway.create(name, said).await);
+    let mut secrets = Vec::new();
+    for ((path, name), mut body) in TEST_SECRETS.into_iter().zip(bodies) {
+        body["path"] = path.into();
+        secrets.push(scaleway.create(name, body).await);
     }
-    made
+    secrets
 }
 
 /// The paths in a list response, and its total count.
 async fn list_paths(scaleway: &Scaleway, query: &str) -> (Vec<String>, u64) {
     let path = format!("secrets?project_id={}&{query}", scaleway.project_id);
-    let answer = scaleway.get(&path).await.expect(200).json();
-    let secrets = answer["secrets"].as_array().expect("a list").iter();
+    let response = scaleway.get(&path).await.expect(200).json();
+    let secrets = response["secrets"].as_array().expect("a list").iter();
     let path_of = |secret: &Value| {
         let text = |field: &str| secret[field].as_str().expect("a text").to_owned();
         format!("{}/{}", text("path").trim_end_matches('/'), text("name"))
     };
-    let total = answer["total_count"].as_u64().expect("a number");
+    let total = response["total_count"].as_u64().expect("a number");
     (secrets.map(path_of).collect(), total)
 }
 
@@ -143,19 +143,19 @@ async fn secrets_are_filtered_by_name_path_tag_and_type() {
         ("ephemeral=true", &["/web/public/api"]),
         ("ephemeral=False&name=api", &["/app/api"]),
     ] {
-        let (found, total) = list_paths(scaleway, query).await;
-        assert_eq!(found, expected, "{query}");
+        let (paths, total) = list_paths(scaleway, query).await;
+        assert_eq!(paths, expected, "{query}");
         assert_eq!(total, expected.len() as u64, "{query}");
     }
     // A list item has the same fields as a read of the secret.
     let project = &scaleway.project_id;
-    let shown = scaleway.get(&format!("secrets/{}", id(&secrets[1]))).await;
-    let found = scaleway
+    let secret_response = scaleway.get(&format!("secrets/{}", id(&secrets[1]))).await;
+    let response = scaleway
         .get(&format!("secrets?organization_id={project}&ephemeral=true"))
         .await;
     assert_eq!(
-        found.expect(200).json(),
-        json!({ "secrets": [shown.expect(200).json()], "total_count": 1 })
+        response.expect(200).json(),
+        json!({ "secrets": [secret_response.expect(200).json()], "total_count": 1 })
     );
 
     // A deleted secret is in a separate list until it is restored.
@@ -241,11 +241,11 @@ async fn a_key_for_one_folder_lists_only_that_folder() {
         path: Some("/app".to_owned()),
         ttl_ms: None,
     };
-    let made = cluster.client().create_scaleway_key(&request).await;
-    let reader = scaleway.with(&made.expect("a key").secret_key);
-    let (found, total) = list_paths(&reader, "").await;
+    let key = cluster.client().create_scaleway_key(&request).await;
+    let reader = scaleway.with(&key.expect("a key").secret_key);
+    let (paths, total) = list_paths(&reader, "").await;
     assert_eq!(
-        (found, total),
+        (paths, total),
         (vec!["/app/api".to_owned(), "/app/db".to_owned()], 2)
     );
     assert_eq!(list_paths(&reader, "name=top").await.1, 0);
@@ -272,10 +272,10 @@ async fn invalid_queries_are_rejected() {
         ("path=app", "path", "format"),
         ("path=/../app", "path", "format"),
     ] {
-        let answer = scaleway
+        let response = scaleway
             .get(&format!("secrets?project_id={project}&{query}"))
             .await;
-        assert_argument_error(&answer, argument, reason, "");
+        assert_argument_error(&response, argument, reason, "");
     }
     for path in ["secrets", "tags", "secret-types"] {
         assert_argument_error(

@@ -22,15 +22,15 @@ async fn the_quickstart_works_or_says_what_to_change() {
     };
 
     // A shell does not expand variables inside single quotes.
-    let answer = post(
+    let response = post(
         "secrets",
         JSON,
         r#"{ "name": "my-secret", "project_id": "$PROJECT_ID" }"#,
     )
     .await;
-    assert_argument_error(&answer, "project_id", "format", "single quotes");
+    assert_argument_error(&response, "project_id", "format", "single quotes");
     let project = &scaleway.project_id;
-    assert!(answer.text().contains(project), "{}", answer.text());
+    assert!(response.text().contains(project), "{}", response.text());
     let mended = format!(r#"{{ "name": "my-secret", "project_id": "{project}" }}"#);
     let secret = post("secrets", JSON, &mended).await.expect(200).json();
     assert_eq!(
@@ -39,9 +39,9 @@ async fn the_quickstart_works_or_says_what_to_change() {
     );
 
     let versions = format!("secrets/{}/versions", id(&secret));
-    let answer = post(&versions, FORM, r#"{"your-data":"eTB1ci1wQHNTdzBSZF8="}"#).await;
-    assert_argument_error(&answer, "data", "required", "your-data");
-    assert!(!answer.text().contains("eTB1"), "{}", answer.text());
+    let response = post(&versions, FORM, r#"{"your-data":"eTB1ci1wQHNTdzBSZF8="}"#).await;
+    assert_argument_error(&response, "data", "required", "your-data");
+    assert!(!response.text().contains("eTB1"), "{}", response.text());
     post(&versions, FORM, r#"{"data":"eTB1ci1wQHNTdzBSZF8="}"#)
         .await
         .expect(200);
@@ -50,16 +50,16 @@ async fn the_quickstart_works_or_says_what_to_change() {
     let named = |name: &str| {
         format!(r#"{{ "name": "{name}", "type": "basic_credentials", "project_id": "{project}" }}"#)
     };
-    let answer = post("secrets", JSON, &named("my-secret"))
+    let response = post("secrets", JSON, &named("my-secret"))
         .await
         .expect(409)
         .json();
-    assert_eq!(answer["type"], "already_exists");
+    assert_eq!(response["type"], "already_exists");
     assert_eq!(
-        (&answer["resource"], &answer["resource_id"]),
+        (&response["resource"], &response["resource_id"]),
         (&json!("secret"), &secret["id"])
     );
-    let help = answer["help_message"].as_str().expect("a text");
+    let help = response["help_message"].as_str().expect("a text");
     assert!(help.contains("choose another name"), "{help}");
     let credentials = post("secrets", JSON, &named("my-credentials"))
         .await
@@ -74,9 +74,9 @@ async fn the_quickstart_works_or_says_what_to_change() {
     let request = scaleway.request("GET", &access).header(CONTENT_TYPE, JSON);
     let accessed = send(request).await.expect(200);
     assert_eq!(accessed.header("content-type"), JSON);
-    let shown: Value = accessed.json();
+    let version: Value = accessed.json();
     assert_eq!(
-        (&shown["revision"], &shown["type"]),
+        (&version["revision"], &version["type"]),
         (&json!(1), &json!("basic_credentials"))
     );
     let data = scaleway.data(id(&credentials), "latest").await;
@@ -85,19 +85,19 @@ async fn the_quickstart_works_or_says_what_to_change() {
 
 /// Asserts an error about one argument, whose help message contains `words`.
 #[track_caller]
-pub fn assert_argument_error(answer: &TestResponse, argument: &str, reason: &str, words: &str) {
-    assert_eq!(answer.status, 400, "{}", answer.text());
-    assert_eq!(answer.header("content-type"), JSON);
-    let refusal = answer.json();
+pub fn assert_argument_error(response: &TestResponse, argument: &str, reason: &str, words: &str) {
+    assert_eq!(response.status, 400, "{}", response.text());
+    assert_eq!(response.header("content-type"), JSON);
+    let error = response.json();
     assert_eq!(
-        (&refusal["type"], &refusal["message"]),
+        (&error["type"], &error["message"]),
         (&json!("invalid_arguments"), &json!("invalid argument(s)"))
     );
-    let detail = &refusal["details"][0];
+    let detail = &error["details"][0];
     assert_eq!(
         (&detail["argument_name"], &detail["reason"]),
         (&json!(argument), &json!(reason)),
-        "{refusal}"
+        "{error}"
     );
     let help = detail["help_message"].as_str().expect("a text");
     assert!(help.contains(words), "{help}");

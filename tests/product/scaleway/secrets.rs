@@ -17,39 +17,39 @@ async fn an_update_changes_only_the_fields_that_it_names() {
 
     let policy =
         json!({ "time_to_live": "1800.000000000s", "expires_once_accessed": false, "action": "disable" });
-    let made = scaleway
+    let secret = scaleway
         .create(
             "app",
             json!({ "tags": ["b", "a", "b"], "description": "what it is for", "path": "/changed/", "type": "unknown_type",
                     "ephemeral_policy": policy, "unknown": { "x": [1] } }),
         )
         .await;
-    assert_eq!(made.as_object().expect("an object").len(), 18);
+    assert_eq!(secret.as_object().expect("an object").len(), 18);
     assert_eq!(
-        (&made["path"], &made["type"]),
+        (&secret["path"], &secret["type"]),
         (&json!("/changed"), &json!("opaque"))
     );
     assert_eq!(
-        (&made["tags"], &made["version_count"]),
+        (&secret["tags"], &secret["version_count"]),
         (&json!(["b", "a"]), &json!(0))
     );
-    assert_eq!(made["ephemeral_policy"]["time_to_live"], "1800s");
-    assert_eq!(made["created_at"], made["updated_at"]);
-    let path = format!("secrets/{}", id(&made));
-    assert_eq!(scaleway.get(&path).await.expect(200).json(), made);
+    assert_eq!(secret["ephemeral_policy"]["time_to_live"], "1800s");
+    assert_eq!(secret["created_at"], secret["updated_at"]);
+    let path = format!("secrets/{}", id(&secret));
+    assert_eq!(scaleway.get(&path).await.expect(200).json(), secret);
 
     // An omitted or `null` field is unchanged, and an empty list clears the field.
-    let change = async |said: Value| scaleway.patch(&path, said).await.expect(200).json();
+    let change = async |body: Value| scaleway.patch(&path, body).await.expect(200).json();
     let described = change(json!({ "description": "" , "tags": null })).await;
     assert_eq!(
         (&described["description"], &described["tags"]),
         (&json!(""), &json!(["b", "a"]))
     );
-    assert!(described["updated_at"].as_str() > made["updated_at"].as_str());
+    assert!(described["updated_at"].as_str() > secret["updated_at"].as_str());
     let cleared = change(json!({ "tags": [] })).await;
     assert_eq!(
         (&cleared["tags"], &cleared["ephemeral_policy"]),
-        (&json!([]), &made["ephemeral_policy"])
+        (&json!([]), &secret["ephemeral_policy"])
     );
     let nothing = json!({ "time_to_live": null, "expires_once_accessed": null, "action": "unknown_action" });
     let endless = change(json!({ "ephemeral_policy": nothing })).await;
@@ -63,12 +63,12 @@ async fn what_the_sdks_add_to_requests_is_accepted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let scaleway = &Scaleway::full(&cluster).await;
 
-    for said in ["", "unknown_type", "opaque"] {
-        let made = scaleway
-            .create("added", json!({ "type": said, "key_id": null }))
+    for secret_type in ["", "unknown_type", "opaque"] {
+        let secret = scaleway
+            .create("added", json!({ "type": secret_type, "key_id": null }))
             .await;
-        assert_eq!(made["type"], "opaque", "{said:?}");
-        let path = format!("secrets/{}", id(&made));
+        assert_eq!(secret["type"], "opaque", "{secret_type:?}");
+        let path = format!("secrets/{}", id(&secret));
         let project = &scaleway.project_id;
         let listed = format!("secrets?project_id={project}&name=added&scheduled_for_deletion=False");
         for (method, path, body, status) in [
@@ -90,16 +90,16 @@ async fn a_secret_is_renamed_unless_the_name_is_taken() {
     let scaleway = &Scaleway::full(&cluster).await;
     let setec = Setec::administrator(&cluster);
 
-    let made = scaleway.create("old", json!({ "path": "/a" })).await;
-    let path = format!("secrets/{}", id(&made));
-    scaleway.add(id(&made), b"kept").await;
+    let secret = scaleway.create("old", json!({ "path": "/a" })).await;
+    let path = format!("secrets/{}", id(&secret));
+    scaleway.add(id(&secret), b"kept").await;
     let renamed = scaleway
         .patch(&path, json!({ "name": "new", "path": "/a/b/" }))
         .await;
     let renamed = renamed.expect(200).json();
     assert_eq!(
         (&renamed["id"], &renamed["name"], &renamed["path"]),
-        (&made["id"], &json!("new"), &json!("/a/b"))
+        (&secret["id"], &json!("new"), &json!("/a/b"))
     );
     let value = async |name: &str| setec.json("get", json!({ "Name": name })).await;
     assert_eq!(value("a/b/new").await.expect(200).value().0, b"kept");
@@ -108,15 +108,15 @@ async fn a_secret_is_renamed_unless_the_name_is_taken() {
     scaleway.patch(&path, json!({ "name": "new" })).await.expect(200);
 
     // A name that another secret has.
-    let taken = scaleway.create("taken", json!({})).await;
-    let answer = scaleway
+    let existing_secret = scaleway.create("taken", json!({})).await;
+    let response = scaleway
         .patch(&path, json!({ "name": "taken", "path": "/" }))
         .await
         .expect(409)
         .json();
     assert_eq!(
-        (&answer["type"], &answer["resource_id"]),
-        (&json!("already_exists"), &taken["id"])
+        (&response["type"], &response["resource_id"]),
+        (&json!("already_exists"), &existing_secret["id"])
     );
     // A name whose deleted secret had the same version number. Pollers of that name would keep the old value.
     setec.put("former", b"revoked").await;
@@ -124,13 +124,13 @@ async fn a_secret_is_renamed_unless_the_name_is_taken() {
         .json("delete", json!({ "Name": "former" }))
         .await
         .expect(200);
-    let answer = scaleway
+    let response = scaleway
         .patch(&path, json!({ "name": "former", "path": "/" }))
         .await
         .expect(412)
         .json();
-    assert_eq!(answer["type"], "precondition_failed");
-    let help = answer["help_message"].as_str().expect("a text");
+    assert_eq!(response["type"], "precondition_failed");
+    let help = response["help_message"].as_str().expect("a text");
     assert!(help.contains("create a secret there"), "{help}");
     assert_eq!(scaleway.get(&path).await.expect(200).json()["path"], "/a/b");
     assert_eq!(value("a/b/new").await.expect(200).value().0, b"kept");
@@ -142,20 +142,20 @@ async fn one_of_several_concurrent_requests_gets_a_name() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let scaleway = &Scaleway::full(&cluster).await;
 
-    let made = scaleway.create("runner", json!({})).await;
-    scaleway.add(id(&made), b"kept").await;
-    let path = format!("secrets/{}", id(&made));
+    let secret = scaleway.create("runner", json!({})).await;
+    scaleway.add(id(&secret), b"kept").await;
+    let path = format!("secrets/{}", id(&secret));
     for round in 0..5 {
         let (before, goal) = (
             scaleway.get(&path).await.expect(200).json(),
             format!("goal-{round}"),
         );
-        let wanted = json!({ "name": goal, "project_id": scaleway.project_id });
-        let creating = (0..4).map(|_| scaleway.post("secrets", wanted.clone()));
+        let body = json!({ "name": goal, "project_id": scaleway.project_id });
+        let creating = (0..4).map(|_| scaleway.post("secrets", body.clone()));
         let renaming = scaleway.patch(&path, json!({ "name": goal }));
         let (renamed, created) = futures::join!(renaming, join_all(creating));
-        let answers = iter::once(&renamed).chain(&created);
-        let mut statuses: Vec<u16> = answers.map(|answer| answer.status).collect();
+        let responses = iter::once(&renamed).chain(&created);
+        let mut statuses: Vec<u16> = responses.map(|response| response.status).collect();
         statuses.sort_unstable();
         assert_eq!(statuses, [200, 409, 409, 409, 409]);
         let after = scaleway.get(&path).await.expect(200).json();
@@ -164,7 +164,7 @@ async fn one_of_several_concurrent_requests_gets_a_name() {
         } else {
             assert_eq!(after, before);
         }
-        assert_eq!(scaleway.data(id(&made), "latest").await, b"kept");
+        assert_eq!(scaleway.data(id(&secret), "latest").await, b"kept");
     }
 }
 
@@ -175,12 +175,12 @@ async fn a_protected_secret_cannot_be_deleted() {
     let scaleway = &Scaleway::full(&cluster).await;
     let setec = Setec::administrator(&cluster);
 
-    let made = scaleway.create("guarded", json!({ "protected": true })).await;
-    scaleway.add(id(&made), b"kept").await;
-    let path = format!("secrets/{}", id(&made));
-    let answer = scaleway.delete(&path).await.expect(412).json();
+    let secret = scaleway.create("guarded", json!({ "protected": true })).await;
+    scaleway.add(id(&secret), b"kept").await;
+    let path = format!("secrets/{}", id(&secret));
+    let response = scaleway.delete(&path).await.expect(412).json();
     assert_eq!(
-        answer,
+        response,
         json!({ "type": "precondition_failed", "message": "precondition is not respected",
                 "precondition": "protected_resource", "help_message": "cannot delete a protected secret" })
     );
@@ -188,17 +188,17 @@ async fn a_protected_secret_cannot_be_deleted() {
         .json("delete", json!({ "Name": "guarded" }))
         .await
         .expect(403);
-    assert_eq!(scaleway.data(id(&made), "1").await, b"kept");
+    assert_eq!(scaleway.data(id(&secret), "1").await, b"kept");
 
     for (verb, protected) in [("unprotect", false), ("protect", true), ("unprotect", false)] {
-        let answer = scaleway
+        let response = scaleway
             .post(&format!("{path}/{verb}"), json!({}))
             .await
             .expect(200)
             .json();
         assert_eq!(
-            (&answer["protected"], &answer["updated_at"]),
-            (&json!(protected), &made["updated_at"])
+            (&response["protected"], &response["updated_at"]),
+            (&json!(protected), &secret["updated_at"])
         );
     }
     scaleway.delete(&path).await.expect(204);
@@ -213,21 +213,21 @@ async fn a_deleted_secret_can_be_restored() {
     // A secret without versions is scheduled for deletion like any other.
     let empty = scaleway.create("empty", json!({})).await;
     let path = format!("secrets/{}", id(&empty));
-    let answer = scaleway.delete(&path).await.expect(204);
-    assert!(answer.body.is_empty());
+    let response = scaleway.delete(&path).await.expect(204);
+    assert!(response.body.is_empty());
     let deleted = scaleway.get(&path).await.expect(200).json();
     assert!(deleted["deletion_requested_at"].is_string(), "{deleted}");
     scaleway.delete(&path).await.expect(204);
 
-    let made = scaleway.create("short", json!({ "path": "/lived" })).await;
-    let path = format!("secrets/{}", id(&made));
-    scaleway.add(id(&made), b"kept").await;
+    let secret = scaleway.create("short", json!({ "path": "/lived" })).await;
+    let path = format!("secrets/{}", id(&secret));
+    scaleway.add(id(&secret), b"kept").await;
     scaleway.delete(&path).await.expect(204);
     // Deletion is idempotent.
     scaleway.delete(&path).await.expect(204);
     let deleted = scaleway.get(&path).await.expect(200).json();
     assert!(deleted["deletion_requested_at"].is_string(), "{deleted}");
-    for (answer, what) in [
+    for (response, what) in [
         (scaleway.get(&format!("{path}/versions/1/access")).await, "access"),
         (
             scaleway
@@ -240,8 +240,8 @@ async fn a_deleted_secret_can_be_restored() {
             "a change",
         ),
     ] {
-        let answer = answer.expect(412).json();
-        let help = answer["help_message"].as_str().expect("a text");
+        let response = response.expect(412).json();
+        let help = response["help_message"].as_str().expect("a text");
         assert!(help.contains("restore"), "{what}: {help}");
     }
     setec
@@ -252,9 +252,9 @@ async fn a_deleted_secret_can_be_restored() {
     // The name is free immediately, as Terraform requires. A restore then conflicts with the new secret.
     let second = scaleway.create("short", json!({ "path": "/lived" })).await;
     let restore = format!("{path}/restore");
-    let answer = scaleway.post(&restore, json!({})).await.expect(409).json();
-    assert_eq!(answer["resource_id"], second["id"]);
-    let help = answer["help_message"].as_str().expect("a text");
+    let response = scaleway.post(&restore, json!({})).await.expect(409).json();
+    assert_eq!(response["resource_id"], second["id"]);
+    let help = response["help_message"].as_str().expect("a text");
     assert!(help.contains("delete that one first"), "{help}");
     scaleway
         .delete(&format!("secrets/{}", id(&second)))
@@ -265,7 +265,7 @@ async fn a_deleted_secret_can_be_restored() {
         (&restored["deletion_requested_at"], &restored["version_count"]),
         (&Value::Null, &json!(1))
     );
-    assert_eq!(scaleway.data(id(&made), "latest_enabled").await, b"kept");
+    assert_eq!(scaleway.data(id(&secret), "latest_enabled").await, b"kept");
     let value = setec
         .json("get", json!({ "Name": "lived/short" }))
         .await
@@ -279,9 +279,9 @@ async fn owners_are_added_once() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let scaleway = &Scaleway::full(&cluster).await;
 
-    let made = scaleway.create("owned", json!({})).await;
-    let path = format!("secrets/{}", id(&made));
-    for said in [
+    let secret = scaleway.create("owned", json!({})).await;
+    let path = format!("secrets/{}", id(&secret));
+    for body in [
         json!({}),
         json!({ "product": "edge_services" }),
         json!({ "product": "s2s_vpn" }),
@@ -289,7 +289,7 @@ async fn owners_are_added_once() {
         json!({ "product": "unknown_product" }),
     ] {
         scaleway
-            .post(&format!("{path}/add-owner"), said)
+            .post(&format!("{path}/add-owner"), body)
             .await
             .expect(204);
     }
@@ -321,12 +321,12 @@ async fn an_unknown_secret_is_404() {
         scaleway.post(&format!("{path}/restore"), json!({})).await,
         scaleway.post(&format!("{path}/add-owner"), json!({})).await,
     ];
-    for answer in refused {
-        let answer = answer.expect(404).json();
+    for response in refused {
+        let response = response.expect(404).json();
         assert_eq!(
-            (&answer["type"], &answer["resource"]),
+            (&response["type"], &response["resource"]),
             (&json!("not_found"), &json!("secret"))
         );
-        assert_eq!(answer["resource_id"], "00000000-0000-4000-8000-000000000000");
+        assert_eq!(response["resource_id"], "00000000-0000-4000-8000-000000000000");
     }
 }

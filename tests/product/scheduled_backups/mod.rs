@@ -184,6 +184,6 @@ async fn lose_node(cluster: &mut TestCluster) {
 }
 
 async fn value_of(cluster: &TestCluster, name: &str, version: Option<u32>) -> String {
-    let found = cluster.client().get(name, version).await.expect("a get");
-    String::from_utf8_lossy(&found.value).into_owned()
+    let secret = cluster.client().get(name, version).await.expect("a get");
+    String::from_utf8_lossy(&secret.value).into_owned()
 }

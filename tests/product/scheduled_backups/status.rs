@@ -31,13 +31,13 @@ async fn cluster_recover_shows_the_time_of_the_data_before_it_asks() {
     let mut cluster = TestCluster::builder().nodes(1).start().await;
     cluster.kill(0).await;
     let recover = ["cluster", "recover", "--config", text(&cluster.node(0).config)];
-    let shown = expect_exit(&cluster, &recover, 2);
+    let output = expect_exit(&cluster, &recover, 2);
     let recovered = &json_of(&cluster, &[&recover[..], &["--yes"]].concat())[0];
     let time_ms = recovered["time_ms"]
         .as_i64()
         .unwrap_or_else(|| panic!("{recovered}"));
     let time = jiff::Timestamp::from_millisecond(time_ms).expect("a time");
-    let (before, _) = shown.split_once("add --yes").expect("a question");
+    let (before, _) = output.split_once("add --yes").expect("a question");
     assert_contains(
         before,
         &format!("newest data is of {}", time.strftime("%Y-%m-%dT%H:%M:%S")),

@@ -112,13 +112,14 @@ async fn vaults_api_creates_uses_and_replaces_recovery_keys() {
     let holders = ["ann", "ben"].map(PgpHolder::new);
     let pgp_keys = holders.each_ref().map(|holder| &holder.exported);
     let body = json!({"recovery_shares": 2, "recovery_threshold": 2, "recovery_pgp_keys": pgp_keys});
-    let made = put("sys/init", body.clone()).await.expect(200).json();
-    assert_eq!(made["keys"], json!([]));
+    let init_response = put("sys/init", body.clone()).await.expect(200).json();
+    assert_eq!(init_response["keys"], json!([]));
     put("sys/init", body).await.expect(400);
-    let decrypt = |at: usize| holders[at].decrypt(made["recovery_keys_base64"][at].as_str().expect("a key"));
+    let decrypt =
+        |at: usize| holders[at].decrypt(init_response["recovery_keys_base64"][at].as_str().expect("a key"));
     let keys = json!([decrypt(0), decrypt(1)]);
     cluster.wait_until_serving().await;
-    let root = stranger.with(made["root_token"].as_str().expect("a token"));
+    let root = stranger.with(init_response["root_token"].as_str().expect("a token"));
 
     let begun = root
         .post("sys/generate-root/attempt", json!({}))

@@ -144,7 +144,7 @@ impl Apis {
     pub async fn write(&self, writer: Writer, name: &str, number: u32) -> bool {
         let value = json!({ "n": number });
         let data_path = format!("secret/data/{name}");
-        let answer = match writer {
+        let response = match writer {
             Writer::SetecPut => {
                 self.setec
                     .json("put", json!({ "Name": name, "Value": encoded(number) }))
@@ -182,13 +182,13 @@ impl Apis {
                 return imported["made"] == json!([number]);
             }
         };
-        succeeded(&answer)
+        succeeded(&response)
     }
 
     /// Deletes version 1 or the whole secret. Returns false if that is rejected.
     pub async fn delete(&self, deleter: Deleter, name: &str) -> bool {
         let (uri, first) = (uri(name), json!({ "versions": [1] }));
-        let answer = match deleter {
+        let response = match deleter {
             Deleter::Setec => self.setec.json("delete", json!({ "Name": name })).await,
             Deleter::SetecVersion => {
                 self.setec
@@ -219,7 +219,7 @@ impl Apis {
                 self.crud.post("/move", body).await
             }
         };
-        succeeded(&answer)
+        succeeded(&response)
     }
 
     /// Calls the native API as the administrator.
@@ -244,14 +244,14 @@ impl Apis {
 
     /// A secret's metadata in Vault's API.
     pub async fn metadata(&self, name: &str) -> Value {
-        let answer = self.vault.get(&format!("secret/metadata/{name}")).await;
-        answer.expect(200).json()["data"].clone()
+        let response = self.vault.get(&format!("secret/metadata/{name}")).await;
+        response.expect(200).json()["data"].clone()
     }
 
     /// Sets a secret's rules through Vault's API.
     pub async fn set_rules(&self, name: &str, rules: Value) {
-        let answer = self.vault.post(&format!("secret/metadata/{name}"), rules).await;
-        answer.expect(204);
+        let response = self.vault.post(&format!("secret/metadata/{name}"), rules).await;
+        response.expect(204);
     }
 
     pub async fn is_readable(&self, name: &str, version: u32) -> bool {
@@ -286,7 +286,7 @@ fn encoded(number: u32) -> String {
 }
 
 #[track_caller]
-fn succeeded(answer: &TestResponse) -> bool {
-    assert!(answer.status < 500, "{}", answer.text());
-    answer.status < 300
+fn succeeded(response: &TestResponse) -> bool {
+    assert!(response.status < 500, "{}", response.text());
+    response.status < 300
 }

@@ -24,11 +24,11 @@ async fn a_crud_listing_shows_only_the_directory_that_was_authorized() {
     let expected = json!({ "uris": [uri("team/handbook"), uri("team/wiki")], "has_more": false });
     assert_eq!(listed.expect(200).json(), expected);
     for prefix in ["", "team"] {
-        let found = apis
+        let response = apis
             .crud
             .get("/search", &[("prefix", prefix), ("q", "salaries")])
             .await;
-        assert_eq!(found.expect(200).json()["uris"], json!([]), "{prefix:?}");
+        assert_eq!(response.expect(200).json()["uris"], json!([]), "{prefix:?}");
     }
 }
 

@@ -82,13 +82,13 @@ async fn every_writer_obeys_the_rules_of_a_mount_and_setec_after_the_opt_in() {
             if has_opted_in {
                 fields["apply_to_setec"] = json!(true);
             }
-            let answer = apis.vault.post("secret/config", fields).await;
+            let response = apis.vault.post("secret/config", fields).await;
             assert_eq!(
-                answer.text().contains("apply_to_setec=true"),
+                response.text().contains("apply_to_setec=true"),
                 !has_opted_in,
                 "{rule:?}"
             );
-            answer.expect(if has_opted_in { 204 } else { 200 });
+            response.expect(if has_opted_in { 204 } else { 200 });
             for writer in Writer::ALL {
                 let name = format!("{has_opted_in}-{rule:?}-{writer:?}");
                 apis.create(&name).await;

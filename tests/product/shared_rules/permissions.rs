@@ -78,9 +78,9 @@ async fn an_expiry_is_not_lifted_through_another_api() {
             .post("/undelete", json!({ "uri": uri(action), "versions": [1] }))
             .await
             .expect(200);
-        let shown = apis.scaleway.get(&version).await.expect(200).json();
-        assert_eq!(shown["status"], "enabled");
-        assert_eq!(shown["ephemeral_properties"], set["ephemeral_properties"]);
+        let version_view = apis.scaleway.get(&version).await.expect(200).json();
+        assert_eq!(version_view["status"], "enabled");
+        assert_eq!(version_view["ephemeral_properties"], set["ephemeral_properties"]);
     }
 
     // A version's own expiry can be earlier than the mount's, but not later.

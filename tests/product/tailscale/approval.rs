@@ -12,13 +12,13 @@ pub async fn approval_is_granted_and_withdrawn(cluster: &TestCluster, tailnet: &
     let machine = TestDevice::new("waits");
     let waiting = tailnet.join(secret(&key), &machine).await.expect(202).json();
     let device = format!("device/{}", waiting["device"].as_str().expect("an id"));
-    let shown = tailnet.get(&device).await.expect(200).json();
+    let device_view = tailnet.get(&device).await.expect(200).json();
     // The Go client reads an empty string as no time.
     assert_eq!(
-        (&shown["authorized"], &shown["expires"]),
+        (&device_view["authorized"], &device_view["expires"]),
         (&json!(false), &json!(""))
     );
-    assert_eq!(devices_awaiting_approval(tailnet).await, [shown]);
+    assert_eq!(devices_awaiting_approval(tailnet).await, [device_view]);
     // A pending device has already used up the key.
     tailnet
         .join(secret(&key), &TestDevice::new("second"))

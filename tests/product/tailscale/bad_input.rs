@@ -137,9 +137,9 @@ async fn check_fields(tailnet: &Tailnet) {
             }
             _ => body[field] = value.clone(),
         }
-        let answer = tailnet.post("tailnet/-/keys", body).await;
-        assert_eq!(answer.status, 400, "{field} {value}: {}", answer.text());
-        assert_error(&answer, 400, field);
+        let response = tailnet.post("tailnet/-/keys", body).await;
+        assert_eq!(response.status, 400, "{field} {value}: {}", response.text());
+        assert_error(&response, 400, field);
     }
 }
 
@@ -184,9 +184,9 @@ async fn check_paths(tailnet: &Tailnet) {
     ] {
         for method in ["GET", "DELETE"] {
             for path in [format!("tailnet/-/keys/{wrong}"), format!("device/{wrong}")] {
-                let answer = tailnet.send_body(method, &path, "").await;
-                let status = if answer.status == 400 { 400 } else { 404 };
-                assert_error(&answer, status, "");
+                let response = tailnet.send_body(method, &path, "").await;
+                let status = if response.status == 400 { 400 } else { 404 };
+                assert_error(&response, status, "");
             }
         }
     }
@@ -210,9 +210,9 @@ async fn check_paths(tailnet: &Tailnet) {
         ("GET", "oauth/token"),
         ("POST", "device/a"),
     ] {
-        let answer = tailnet.send_body(method, path, "").await;
-        assert_error(&answer, 405, "");
-        assert!(!answer.header("allow").is_empty(), "{method} {path}");
+        let response = tailnet.send_body(method, path, "").await;
+        assert_error(&response, 405, "");
+        assert!(!response.header("allow").is_empty(), "{method} {path}");
     }
 }
 
@@ -230,9 +230,9 @@ async fn check_devices(tailnet: &Tailnet) {
     ] {
         assert_error(&tailnet.post(&format!("{device}/{path}"), body).await, 400, field);
     }
-    let shown = tailnet.get(&device).await.expect(200).json();
+    let device_view = tailnet.get(&device).await.expect(200).json();
     assert_eq!(
-        (&shown["authorized"], &shown["tags"]),
+        (&device_view["authorized"], &device_view["tags"]),
         (&json!(true), &json!(["tag:ci"]))
     );
     tailnet.delete(&device).await.expect(200);
@@ -252,7 +252,7 @@ async fn check_callers(tailnet: &Tailnet) {
     let (longer, upper) = (format!("{own}a"), own.to_uppercase());
     let (head, end) = own.split_at(own.len() - 1);
     let other = format!("{head}{}", if end == "a" { "b" } else { "a" });
-    let mut heard = Vec::new();
+    let mut error_bodies = Vec::new();
     for wrong in [
         secret(&auth),
         secret(&client),
@@ -272,15 +272,15 @@ async fn check_callers(tailnet: &Tailnet) {
             "tailnet/-/keys/k1",
             "device/a",
         ] {
-            let answer = stranger.get(path).await;
-            assert_error(&answer, 401, "");
-            heard.push(answer.text());
+            let response = stranger.get(path).await;
+            assert_error(&response, 401, "");
+            error_bodies.push(response.text());
         }
         let request = tailnet.bare_request("GET", "tailnet/-/keys").bearer_auth(wrong);
         assert_error(&send(request).await, 401, "");
     }
-    heard.dedup();
-    assert_eq!(heard.len(), 1, "{heard:?}");
+    error_bodies.dedup();
+    assert_eq!(error_bodies.len(), 1, "{error_bodies:?}");
     for header in ["Basic", "Basic !", "Basic Og==", "Bearer ", "Digest a", "tskey-a"] {
         let request = tailnet
             .bare_request("GET", "tailnet/-/keys")
@@ -316,20 +316,20 @@ async fn check_oauth(tailnet: &Tailnet, client: &Value) {
     ] {
         let request = tailnet.bare_request("POST", "oauth/token");
         let request = request.header("Content-Type", "application/x-www-form-urlencoded");
-        let answer = send(request.body(body.clone())).await;
-        assert_eq!(answer.status, status, "{}", answer.text());
-        assert_eq!(answer.json()["error"], error, "{}", answer.text());
-        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+        let response = send(request.body(body.clone())).await;
+        assert_eq!(response.status, status, "{}", response.text());
+        assert_eq!(response.json()["error"], error, "{}", response.text());
+        assert!(!response.text().contains("tskey-"), "{}", response.text());
     }
     let request = tailnet
         .bare_request("POST", "oauth/token")
         .header("Authorization", basic(id, secret));
-    let answer = send(request.body("grant_type=client_credentials"))
+    let response = send(request.body("grant_type=client_credentials"))
         .await
         .expect(200);
-    let token = answer.json();
+    let token = response.json();
     assert_eq!(
-        (&token["expires_in"], answer.header("cache-control")),
+        (&token["expires_in"], response.header("cache-control")),
         (&json!(3600), "no-store")
     );
     tailnet
@@ -344,9 +344,9 @@ async fn check_joins(tailnet: &Tailnet) {
     let (upper, longer) = (secret(&key).to_uppercase(), format!("{}a", secret(&key)));
     let cut = &secret(&key)[..secret(&key).len() - 1];
     for wrong in [tailnet.key(), cut, &upper, &longer, "", "x"] {
-        let answer = tailnet.join(wrong, &machine).await;
-        assert_eq!(answer.status, 401, "{}", answer.text());
-        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+        let response = tailnet.join(wrong, &machine).await;
+        assert_eq!(response.status, 401, "{}", response.text());
+        assert!(!response.text().contains("tskey-"), "{}", response.text());
     }
     for (field, wrong) in [
         ("csr", json!("")),
@@ -364,9 +364,9 @@ async fn check_joins(tailnet: &Tailnet) {
             "key": secret(&key), "csr": machine.request(), "name": "never", "kind": "linux",
         });
         body[field] = wrong;
-        let answer = tailnet.send_join(body).await;
-        assert_eq!(answer.status, 400, "{field}: {}", answer.text());
-        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+        let response = tailnet.send_join(body).await;
+        assert_eq!(response.status, 400, "{field}: {}", response.text());
+        assert!(!response.text().contains("tskey-"), "{}", response.text());
     }
     // None of these requests used up the key.
     tailnet

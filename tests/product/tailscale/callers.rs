@@ -90,8 +90,8 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
     let principal = format!("key:{}", reader.key_id());
     for way in API_REQUESTS.iter().filter(|way| way.api != "conclave") {
         let ask = async |name| send((way.ask)(&reader.http, reader.key(), name)).await;
-        let answer = ask("app/a").await.expect(200);
-        assert!(has_value(&answer), "{}: {}", way.api, answer.text());
+        let response = ask("app/a").await.expect(200);
+        assert!(has_value(&response), "{}: {}", way.api, response.text());
         let refused = ask("other/a").await;
         assert_eq!(refused.status, 403, "{}: {}", way.api, refused.text());
     }
@@ -100,9 +100,9 @@ async fn a_key_calls_every_api(cluster: &TestCluster, tailnet: &Tailnet) {
 
     // The scope `all` covers only the Tailscale API.
     for way in &API_REQUESTS {
-        let answer = send((way.ask)(&tailnet.http, tailnet.key(), "app/a")).await;
-        assert_eq!(answer.status, 403, "{}: {}", way.api, answer.text());
-        assert!(!answer.text().contains("tskey-"), "{}", answer.text());
+        let response = send((way.ask)(&tailnet.http, tailnet.key(), "app/a")).await;
+        assert_eq!(response.status, 403, "{}: {}", way.api, response.text());
+        assert!(!response.text().contains("tskey-"), "{}", response.text());
     }
     check_deleted_key(cluster, tailnet, &reader).await;
 }
@@ -130,8 +130,8 @@ async fn assert_other_routes_denied(reader: &Tailnet) {
         ("GET", "sys/internal/ui/mounts"),
         ("GET", "secret/data/app/a?help=1"),
     ] {
-        let answer = vault(method, path, json!({ "type": "kv", "policy": "" })).await;
-        assert_eq!(answer.status, 403, "{method} {path}: {}", answer.text());
+        let response = vault(method, path, json!({ "type": "kv", "policy": "" })).await;
+        assert_eq!(response.status, 403, "{method} {path}: {}", response.text());
     }
     // `vault kv` uses this route to find the mount's version.
     vault("GET", "sys/internal/ui/mounts/secret/app/a", Value::Null)
@@ -148,8 +148,8 @@ async fn assert_other_routes_denied(reader: &Tailnet) {
     let wrapped = request
         .header("X-Vault-Token", reader.key())
         .header("X-Vault-Wrap-TTL", "60s");
-    let answer = send(wrapped).await.expect(403);
-    assert!(answer.text().contains("outlive"), "{}", answer.text());
+    let response = send(wrapped).await.expect(403);
+    assert!(response.text().contains("outlive"), "{}", response.text());
     let status = reader
         .http
         .bare_request(Method::GET, "/conclave/v1/status")
@@ -190,15 +190,15 @@ async fn check_deleted_key(cluster: &TestCluster, tailnet: &Tailnet, reader: &Ta
     let deleted = Instant::now();
     for node in 0..cluster.len() {
         for way in &API_REQUESTS {
-            let answer = send((way.ask)(&reader.http.at(node), reader.key(), "app/a")).await;
+            let response = send((way.ask)(&reader.http.at(node), reader.key(), "app/a")).await;
             let expected = [way.unknown, 403];
             assert!(
-                expected.contains(&answer.status),
+                expected.contains(&response.status),
                 "{} {node}: {}",
                 way.api,
-                answer.text()
+                response.text()
             );
-            assert!(!has_value(&answer), "{}", answer.text());
+            assert!(!has_value(&response), "{}", response.text());
         }
     }
     for node in 0..cluster.len() {
@@ -220,7 +220,7 @@ async fn check_deleted_key(cluster: &TestCluster, tailnet: &Tailnet, reader: &Ta
 /// `cluster.staleness_bound_ms`'s default, with a margin.
 const STALENESS_BOUND: Duration = Duration::from_secs(4);
 
-fn has_value(answer: &TestResponse) -> bool {
-    let text = answer.text();
+fn has_value(response: &TestResponse) -> bool {
+    let text = response.text();
     text.contains(VALUE) || text.contains(&STANDARD.encode(VALUE)) || text.contains(r#""a":"b""#)
 }

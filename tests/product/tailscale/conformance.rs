@@ -21,26 +21,26 @@ async fn the_documented_examples_work() {
 
 async fn check_documented_examples(tailnet: &Tailnet) {
     let keys = format!("tailnet/{TAILNET}/keys");
-    let made = create_documented_key(tailnet, &keys).await;
-    let one = format!("{keys}/{}", id(&made));
+    let key = create_documented_key(tailnet, &keys).await;
+    let one = format!("{keys}/{}", id(&key));
 
     let got = tailnet.get(&one).await.expect(200).json();
     for field in ["id", "created", "expires", "capabilities"] {
-        assert_eq!(got[field], made[field], "{field}");
+        assert_eq!(got[field], key[field], "{field}");
     }
     assert_eq!(got.get("key"), None, "{got}");
-    for (field, said) in [
+    for (field, expected) in [
         ("keyType", json!("auth")),
         ("description", json!("")),
         ("expirySeconds", json!(NINETY_DAYS_S)),
     ] {
-        assert_eq!((&got[field], &made[field]), (&said, &said), "{field}");
+        assert_eq!((&got[field], &key[field]), (&expected, &expected), "{field}");
     }
     assert!(!got["invalid"].as_bool().unwrap_or_default());
 
     // "The IDs of all active keys … both API keys and also machine authentication keys."
     let listed = listed_ids(&tailnet.get(&keys).await);
-    assert!(listed.contains(&id(&made).to_owned()), "{listed:?}");
+    assert!(listed.contains(&id(&key).to_owned()), "{listed:?}");
     assert!(
         listed.iter().any(|id| tailnet.key().contains(id.as_str())),
         "{listed:?}"
@@ -52,7 +52,7 @@ async fn check_documented_examples(tailnet: &Tailnet) {
     assert!(seconds(&gone["revoked"]) >= seconds(&gone["created"]), "{gone}");
     for all in ["", "?all=true"] {
         let listed = self::listed_ids(&tailnet.get(&format!("{keys}{all}")).await);
-        assert!(!listed.contains(&id(&made).to_owned()), "{all}: {listed:?}");
+        assert!(!listed.contains(&id(&key).to_owned()), "{all}: {listed:?}");
     }
     assert_error(&tailnet.delete(&format!("{keys}/k123456CNTRL")).await, 404, "");
 }
@@ -69,27 +69,21 @@ async fn create_documented_key(tailnet: &Tailnet, keys: &str) -> Value {
 }
 }
 }"#;
-    let answer = tailnet.send_body("POST", keys, body).await.expect(200);
-    assert_eq!(answer.header("cache-control"), "no-store");
-    assert_eq!(answer.header("content-type"), "application/json");
-    let made = answer.json();
-    let create = &made["capabilities"]["devices"]["create"];
+    let response = tailnet.send_body("POST", keys, body).await.expect(200);
+    assert_eq!(response.header("cache-control"), "no-store");
+    assert_eq!(response.header("content-type"), "application/json");
+    let key = response.json();
+    let create = &key["capabilities"]["devices"]["create"];
     assert_eq!(
         (&create["reusable"], &create["ephemeral"]),
         (&json!(false), &json!(false))
     );
-    assert_eq!(
-        seconds(&made["expires"]) - seconds(&made["created"]),
-        NINETY_DAYS_S
-    );
+    assert_eq!(seconds(&key["expires"]) - seconds(&key["created"]), NINETY_DAYS_S);
     // "The identity of the key is embedded in the key itself."
-    let random = secret(&made).strip_prefix(&format!("tskey-auth-{}-", id(&made)));
-    let random = random.unwrap_or_else(|| panic!("{made}"));
+    let random = secret(&key).strip_prefix(&format!("tskey-auth-{}-", id(&key)));
+    let random = random.unwrap_or_else(|| panic!("{key}"));
     assert!(random.len() >= 27 && random.bytes().all(|byte| byte.is_ascii_alphanumeric()));
-    assert!(
-        id(&made).bytes().all(|byte| byte.is_ascii_alphanumeric()),
-        "{made}"
-    );
+    assert!(id(&key).bytes().all(|byte| byte.is_ascii_alphanumeric()), "{key}");
 
     // The minimal body of newer documentation, with curl's default form content type.
     let request = tailnet
@@ -97,9 +91,9 @@ async fn create_documented_key(tailnet: &Tailnet, keys: &str) -> Value {
         .header(CONTENT_TYPE, "application/x-www-form-urlencoded");
     let least = send(request.body(r#"{"capabilities":{"devices":{}},"unknown":[1]}"#)).await;
     let least = least.expect(200).json();
-    assert_eq!(least["capabilities"], made["capabilities"]);
+    assert_eq!(least["capabilities"], key["capabilities"]);
     tailnet.issued_secrets().add(secret(&least));
-    made
+    key
 }
 
 #[tokio::test]
@@ -118,11 +112,11 @@ async fn check_newer_fields(tailnet: &Tailnet) {
         "capabilities": { "devices": { "create": { "tags": ["tag:ci"], "preauthorized": true, "reusable": true } } },
         "expirySeconds": 3600, "description": "build machines",
     });
-    let made = tailnet.post("tailnet/-/keys", body).await.expect(200).json();
+    let key = tailnet.post("tailnet/-/keys", body).await.expect(200).json();
     let create = json!({ "reusable": true, "ephemeral": false, "preauthorized": true, "tags": ["tag:ci"] });
-    assert_eq!(made["capabilities"]["devices"]["create"], create);
+    assert_eq!(key["capabilities"]["devices"]["create"], create);
     assert_eq!(
-        (&made["expirySeconds"], &made["description"]),
+        (&key["expirySeconds"], &key["description"]),
         (&json!(3600), &json!("build machines"))
     );
 
@@ -152,7 +146,7 @@ async fn check_newer_fields(tailnet: &Tailnet) {
 
     // A key belongs to the owner of the key that created it. `all` also lists other owners' keys.
     let listed_of = async |all: &str| listed_ids(&tailnet.get(&format!("tailnet/-/keys{all}")).await);
-    assert!(listed_of("").await.contains(&id(&made).to_owned()));
+    assert!(listed_of("").await.contains(&id(&key).to_owned()));
     let client = client(tailnet, json!(["auth_keys"]), json!(["tag:ci"])).await;
     let nobodys = tailnet
         .token(&client)
@@ -173,10 +167,10 @@ pub async fn client(tailnet: &Tailnet, scopes: Value, tags: Value) -> Value {
 }
 
 /// The IDs in a list response.
-pub fn listed_ids(answer: &TestResponse) -> Vec<String> {
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    assert!(!answer.text().contains("tskey-"), "{}", answer.text());
-    let listed = answer.json();
+pub fn listed_ids(response: &TestResponse) -> Vec<String> {
+    assert_eq!(response.status, 200, "{}", response.text());
+    assert!(!response.text().contains("tskey-"), "{}", response.text());
+    let listed = response.json();
     let keys = listed["keys"].as_array().expect("a list");
     keys.iter().map(|key| id(key).to_owned()).collect()
 }

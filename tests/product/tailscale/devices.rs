@@ -58,7 +58,7 @@ async fn check_deletion_with_key(cluster: &TestCluster, tailnet: &Tailnet) {
 /// Checks the device's fields and the list filters that Tailscale's client uses.
 async fn check_fields_and_filters(tailnet: &Tailnet, joined: &EnrolledDevice, key: &Value) {
     let path = format!("device/{}", joined.id);
-    let shown = tailnet.get(&path).await.expect(200).json();
+    let device_view = tailnet.get(&path).await.expect(200).json();
     for (field, expected) in [
         ("id", json!(joined.id)),
         ("nodeId", json!(joined.id)),
@@ -71,7 +71,7 @@ async fn check_fields_and_filters(tailnet: &Tailnet, joined: &EnrolledDevice, ke
         // The key's owner.
         ("user", key["userId"].clone()),
     ] {
-        assert_eq!(shown[field], expected, "{field}: {shown}");
+        assert_eq!(device_view[field], expected, "{field}: {device_view}");
     }
     for (query, is_among) in [
         ("hostname=GOES-1", true),
@@ -83,10 +83,10 @@ async fn check_fields_and_filters(tailnet: &Tailnet, joined: &EnrolledDevice, ke
         ("os=linux&fields=all", true),
         ("os=windows", false),
     ] {
-        let answer = tailnet.get(&format!("tailnet/-/devices?{query}")).await;
-        let listed = answer.expect(200).json();
+        let response = tailnet.get(&format!("tailnet/-/devices?{query}")).await;
+        let listed = response.expect(200).json();
         let mut devices = listed["devices"].as_array().expect("a list").iter();
-        assert_eq!(devices.any(|device| *device == shown), is_among, "{query}");
+        assert_eq!(devices.any(|device| *device == device_view), is_among, "{query}");
     }
     // An unknown filter is rejected, because ignoring it would return all devices.
     assert_error(&tailnet.get("tailnet/-/devices?color=red").await, 400, "query");

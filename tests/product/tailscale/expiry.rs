@@ -57,13 +57,13 @@ async fn keys_expire_and_free_their_slots() {
     let joining = tailnet.join(secret(&brief), &TestDevice::new("late")).await;
     assert_eq!(joining.status, 401, "{}", joining.text());
     for key in [&brief, &callers_key] {
-        let shown = tailnet.get(&path(key)).await.expect(200).json();
+        let key_view = tailnet.get(&path(key)).await.expect(200).json();
         assert_eq!(
-            (&shown["invalid"], &shown["revoked"]),
+            (&key_view["invalid"], &key_view["revoked"]),
             (&json!(true), &Value::Null)
         );
         for field in ["created", "expires", "expirySeconds", "capabilities", "scopes"] {
-            assert_eq!(shown[field], key[field], "{field}");
+            assert_eq!(key_view[field], key[field], "{field}");
         }
     }
     let all = listed_ids(&tailnet.get("tailnet/-/keys?all=true").await);
@@ -75,30 +75,30 @@ async fn keys_expire_and_free_their_slots() {
     tailnet.token(&client).await;
     // An expired key can still be deleted, which restarts the period in which it is shown.
     tailnet.delete(&own_path(&caller)).await.expect(200);
-    let shown = tailnet.get(&own_path(&caller)).await.expect(200).json();
+    let key_view = tailnet.get(&own_path(&caller)).await.expect(200).json();
     assert!(
-        shown["invalid"] == true && shown["revoked"].is_string(),
-        "{shown}"
+        key_view["invalid"] == true && key_view["revoked"].is_string(),
+        "{key_view}"
     );
 
     restart_after(&mut cluster, 31 * DAY_S).await;
     for gone in [&path(&brief), &path(&deleted), &own_path(&caller)] {
         assert_error(&tailnet.get(gone).await, 404, "");
     }
-    let shown = tailnet.get(&path(&used)).await.expect(200).json();
-    assert_eq!(shown["invalid"], true, "the key is valid for 90 days");
+    let key_view = tailnet.get(&path(&used)).await.expect(200).json();
+    assert_eq!(key_view["invalid"], true, "the key is valid for 90 days");
     // The key's device can still be found by the key.
     let delete = ["--json", "keys", "delete", id(&brief), "--with-devices"];
-    let answer: Value = serde_json::from_str(&cluster.succeed(&delete)).expect("JSON");
-    assert_eq!(answer["devices"], 1, "{answer}");
+    let summary: Value = serde_json::from_str(&cluster.succeed(&delete)).expect("JSON");
+    assert_eq!(summary["devices"], 1, "{summary}");
     assert_eq!(cluster.run(&delete).status.code(), Some(3));
 
     // No API key is valid for longer than 90 days.
     restart_after(&mut cluster, 90 * DAY_S).await;
     assert_error(&tailnet.get("tailnet/-/keys").await, 401, "");
     let next = tailnet.with_new_key(&cluster, &["--scope", "all"]).await;
-    let shown = next.get(&own_path(&tailnet)).await.expect(200).json();
-    assert_eq!(shown["invalid"], true, "{shown}");
+    let key_view = next.get(&own_path(&tailnet)).await.expect(200).json();
+    assert_eq!(key_view["invalid"], true, "{key_view}");
 }
 
 /// Checks that a used single-use key is shown as invalid, but not as revoked.
@@ -108,12 +108,12 @@ async fn a_used_key_is_shown_as_invalid(tailnet: &Tailnet) -> Value {
         .join(secret(&key), &TestDevice::new("only"))
         .await
         .expect(200);
-    let shown = tailnet.get(&path(&key)).await.expect(200).json();
+    let key_view = tailnet.get(&path(&key)).await.expect(200).json();
     assert_eq!(
-        (&shown["invalid"], &shown["revoked"]),
+        (&key_view["invalid"], &key_view["revoked"]),
         (&json!(true), &Value::Null)
     );
-    assert_eq!(shown["expires"], key["expires"]);
+    assert_eq!(key_view["expires"], key["expires"]);
     let listed = listed_ids(&tailnet.get("tailnet/-/keys").await);
     assert_eq!(listed, [tailnet.key_id()]);
     key
@@ -138,14 +138,14 @@ async fn check_key_and_token_limits(cluster: &TestCluster, tailnet: &Tailnet, cl
         "limits.api_keys",
     );
     let output = cluster.run(&["keys", "create"]);
-    let said = String::from_utf8_lossy(&output.stderr);
+    let stderr = String::from_utf8_lossy(&output.stderr);
     assert!(
-        !output.status.success() && said.contains("limits.api_keys"),
-        "{said}"
+        !output.status.success() && stderr.contains("limits.api_keys"),
+        "{stderr}"
     );
     let body = format!("client_id={}&client_secret={}", id(client), secret(client));
-    let answer = send(tailnet.bare_request("POST", "oauth/token").body(body)).await;
-    assert_error(&answer, 429, "");
+    let response = send(tailnet.bare_request("POST", "oauth/token").body(body)).await;
+    assert_error(&response, 429, "");
 }
 
 /// Creates an auth key that is valid for an hour.

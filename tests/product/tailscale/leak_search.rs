@@ -42,9 +42,9 @@ pub async fn assert_no_secret_leaked(cluster: &mut TestCluster, tailnet: &Tailne
         .iter()
         .enumerate()
     {
-        let found = search.search_directory(copied);
-        assert_eq!(found.marks, BTreeMap::new(), "node {node} leaks");
-        assert!(found.files > 8, "{} files", found.files);
+        let search_result = search.search_directory(copied);
+        assert_eq!(search_result.marks, BTreeMap::new(), "node {node} leaks");
+        assert!(search_result.files > 8, "{} files", search_result.files);
     }
 }
 

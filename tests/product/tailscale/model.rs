@@ -63,9 +63,9 @@ async fn run_against_model(tailnet: &Tailnet) {
         let so_far = || format!("{:?}", &steps[..=position]);
         match *step {
             Step::MakeKey { reusable } => {
-                let shown = tailnet.auth_key(json!({ "reusable": reusable })).await;
+                let key_view = tailnet.auth_key(json!({ "reusable": reusable })).await;
                 model.keys.push(Key {
-                    shown,
+                    shown: key_view,
                     is_reusable: reusable,
                     is_used: false,
                     is_deleted: false,
@@ -76,11 +76,11 @@ async fn run_against_model(tailnet: &Tailnet) {
                     continue;
                 };
                 let path = format!("tailnet/-/keys/{}", id(&key.shown));
-                let answer = tailnet.delete(&path).await;
+                let response = tailnet.delete(&path).await;
                 assert!(
-                    answer.status == 200 || key.is_deleted,
+                    response.status == 200 || key.is_deleted,
                     "{}: {}",
-                    answer.text(),
+                    response.text(),
                     so_far()
                 );
                 key.is_deleted = true;
@@ -94,11 +94,11 @@ async fn run_against_model(tailnet: &Tailnet) {
                 let body = json!({
                     "key": secret(&model.keys[key].shown), "csr": machines[machine].request(), "name": name,
                 });
-                let answer = tailnet.send_join(body).await;
+                let response = tailnet.send_join(body).await;
                 let expected = model.expected_join_status(key, machine, &name);
-                assert_eq!(answer.status, expected, "{}: {}", answer.text(), so_far());
+                assert_eq!(response.status, expected, "{}: {}", response.text(), so_far());
                 if expected == 200 {
-                    model.record_join(key, machine, name, &answer.json(), so_far);
+                    model.record_join(key, machine, name, &response.json(), so_far);
                 }
             }
             Step::DeleteDevice(chosen) => {
@@ -160,20 +160,24 @@ impl Model {
     }
 
     async fn compare(&self, tailnet: &Tailnet) {
-        let shown = tailnet.devices().await;
-        let shown: BTreeMap<&str, &str> = shown
+        let actual_devices = tailnet.devices().await;
+        let actual_devices: BTreeMap<&str, &str> = actual_devices
             .iter()
             .map(|device| (id(device), device["hostname"].as_str().expect("a name")))
             .filter(|(_, name)| name.starts_with("model-"))
             .collect();
         let devices = self.devices.iter();
         let devices = devices.map(|(id, device)| (id.as_str(), device.name.as_str()));
-        assert_eq!(shown, devices.collect());
+        assert_eq!(actual_devices, devices.collect());
         for key in &self.keys {
             let path = format!("tailnet/-/keys/{}", id(&key.shown));
-            let shown = tailnet.get(&path).await.expect(200).json();
+            let key_view = tailnet.get(&path).await.expect(200).json();
             let is_over = key.is_deleted || key.is_used && !key.is_reusable;
-            assert_eq!(shown["invalid"].as_bool().unwrap_or_default(), is_over, "{shown}");
+            assert_eq!(
+                key_view["invalid"].as_bool().unwrap_or_default(),
+                is_over,
+                "{key_view}"
+            );
         }
     }
 }

@@ -45,13 +45,13 @@ async fn check_api_key_creation(cluster: &TestCluster, tailnet: &Tailnet) {
         assert!(!String::from_utf8_lossy(&output.stderr).contains("tskey-"));
     }
     let output = run(OPERATOR, &["create", "--ttl", "91d"]);
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains("90 days"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains("90 days"), "{stderr}");
 
     let output = run(OPERATOR, &["create-api", "--scope", "all:read"]);
-    let made: Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    tailnet.issued_secrets().add(secret(&made));
-    let reader = tailnet.with(secret(&made));
+    let key: Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    tailnet.issued_secrets().add(secret(&key));
+    let reader = tailnet.with(secret(&key));
     assert_eq!(owner_of(&reader).await, OPERATOR);
     let owner = owner_of(tailnet).await;
     assert!(!owner.is_empty());
@@ -60,7 +60,7 @@ async fn check_api_key_creation(cluster: &TestCluster, tailnet: &Tailnet) {
 
 /// The owner of the client's API key.
 async fn owner_of(holder: &Tailnet) -> String {
-    let shown = holder.get(&format!("tailnet/-/keys/{}", holder.key_id())).await;
-    let shown = shown.expect(200).json();
-    shown["userId"].as_str().unwrap_or_default().to_owned()
+    let response = holder.get(&format!("tailnet/-/keys/{}", holder.key_id())).await;
+    let key_view = response.expect(200).json();
+    key_view["userId"].as_str().unwrap_or_default().to_owned()
 }

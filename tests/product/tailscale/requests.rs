@@ -29,20 +29,23 @@ async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
     };
 
     let key_pair = KeyPair::generate().expect("a key pair");
-    let mut asked = CertificateParams::new(["node-1".to_owned()]).expect("names");
-    asked.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    asked.distinguished_name.push(DnType::CommonName, "admin");
+    let mut params = CertificateParams::new(["node-1".to_owned()]).expect("names");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(DnType::CommonName, "admin");
     let admin = SanType::URI("conclave://cluster/node-1".try_into().expect("ASCII"));
-    asked.subject_alt_names.push(admin);
-    let asked = asked.serialize_request(&key_pair).expect("a request");
-    let joined = ask("greedy", &asked.pem().expect("by PEM"))
+    params.subject_alt_names.push(admin);
+    let csr = params.serialize_request(&key_pair).expect("a request");
+    let joined = ask("greedy", &csr.pem().expect("by PEM"))
         .await
         .expect(200)
         .json();
-    let (_, shown) =
+    let (_, pem) =
         parse_x509_pem(joined["certificate"].as_str().expect("a certificate").as_bytes()).expect("by PEM");
-    let shown = shown.parse_x509().expect("a certificate");
-    let names = shown.subject_alternative_name().expect("names").expect("names");
+    let certificate = pem.parse_x509().expect("a certificate");
+    let names = certificate
+        .subject_alternative_name()
+        .expect("names")
+        .expect("names");
     match &names.value.general_names[..] {
         [GeneralName::URI(name)] => {
             assert!(name.starts_with("conclave-device://"), "{name}");
@@ -53,17 +56,17 @@ async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
         }
         others => panic!("{others:?}"),
     }
-    assert!(!shown.is_ca());
+    assert!(!certificate.is_ca());
     assert_eq!(
-        shown.subject().iter_common_name().count(),
+        certificate.subject().iter_common_name().count(),
         0,
         "{}",
-        shown.subject()
+        certificate.subject()
     );
-    assert_eq!(shown.public_key().raw, key_pair.subject_public_key_info());
+    assert_eq!(certificate.public_key().raw, key_pair.subject_public_key_info());
 
     // Corrupt one byte of the signature.
-    let mut forged = asked.der().to_vec();
+    let mut forged = csr.der().to_vec();
     *forged.last_mut().expect("a signature") ^= 1;
     let lines: Vec<String> = STANDARD
         .encode(forged)
@@ -78,8 +81,8 @@ async fn check_certificate_requests(cluster: &TestCluster, tailnet: &Tailnet) {
     let nodes = CertificateParams::default().serialize_request(&nodes);
     let nodes = nodes.expect("a request").pem().expect("by PEM");
     for wrong in [forged.as_str(), RSA, &nodes] {
-        let answer = ask("never", wrong).await;
-        assert_eq!(answer.status, 400, "{}", answer.text());
+        let response = ask("never", wrong).await;
+        assert_eq!(response.status, 400, "{}", response.text());
     }
     assert!(
         !tailnet

@@ -82,36 +82,46 @@ async fn check_each_scope(cluster: &TestCluster, tailnet: &Tailnet) {
         ("POST", Target::Device, "/tags", &tags, &["devices:core"]),
         ("DELETE", Target::Device, "", &nothing, &["devices:core"]),
     ] {
-        let is_opened_by = |held: &str| {
+        let is_opened_by = |granted_scope: &str| {
             let reads = method == "GET";
             let mut scopes = ["all"].iter().chain(opened_by);
-            scopes.any(|scope| held == *scope || reads && held.strip_suffix(":read") == Some(*scope))
+            scopes.any(|scope| {
+                granted_scope == *scope || reads && granted_scope.strip_suffix(":read") == Some(*scope)
+            })
         };
         let ask = async |holder: &Tailnet, path: &str| {
             let body = Some(body).filter(|body| !body.is_null());
             let body = body.map(Value::to_string).unwrap_or_default();
             holder.send_body(method, &format!("{path}{behind}"), body).await
         };
-        let (open, closed): (Vec<_>, Vec<_>) = holders.iter().partition(|(held, _)| is_opened_by(held));
+        let (open, closed): (Vec<_>, Vec<_>) = holders
+            .iter()
+            .partition(|(granted_scope, _)| is_opened_by(granted_scope));
         let path = target.path(cluster, tailnet).await;
         let before = tailnet.get(&path).await.expect(200).json();
-        for (held, holder) in closed {
-            let answer = ask(holder, &path).await;
-            let what = format!("{method} {target:?}{behind} with {held}: {}", answer.text());
-            assert_eq!(answer.status, 403, "{what}");
-            assert_error(&answer, 403, opened_by[0]);
+        for (granted_scope, holder) in closed {
+            let response = ask(holder, &path).await;
+            let what = format!(
+                "{method} {target:?}{behind} with {granted_scope}: {}",
+                response.text()
+            );
+            assert_eq!(response.status, 403, "{what}");
+            assert_error(&response, 403, opened_by[0]);
         }
         let after = tailnet.get(&path).await.expect(200).json();
         assert_eq!(before, after, "{method} {target:?}{behind}");
-        for (held, holder) in open {
+        for (granted_scope, holder) in open {
             let path = if method == "DELETE" {
                 target.path(cluster, tailnet).await
             } else {
                 path.clone()
             };
-            let answer = ask(holder, &path).await;
-            let what = format!("{method} {target:?}{behind} with {held}: {}", answer.text());
-            assert_eq!(answer.status, 200, "{what}");
+            let response = ask(holder, &path).await;
+            let what = format!(
+                "{method} {target:?}{behind} with {granted_scope}: {}",
+                response.text()
+            );
+            assert_eq!(response.status, 200, "{what}");
         }
     }
     lists_show_only_what_the_scope_allows(&holders).await;
@@ -124,21 +134,21 @@ async fn check_each_scope(cluster: &TestCluster, tailnet: &Tailnet) {
 }
 
 async fn lists_show_only_what_the_scope_allows(holders: &[(&str, Tailnet)]) {
-    for (held, expected) in [
+    for (granted_scope, expected) in [
         ("auth_keys:read", &["auth"][..]),
         ("oauth_keys", &["client"]),
         ("api_access_tokens", &["api"]),
         ("all:read", &["api", "auth", "client"]),
     ] {
-        let answer = client_with_scope(holders, held)
+        let response = client_with_scope(holders, granted_scope)
             .get("tailnet/-/keys?all=true")
             .await;
-        let listed = answer.expect(200).json();
+        let listed = response.expect(200).json();
         let keys = listed["keys"].as_array().expect("a list").iter();
         let mut kinds: Vec<&str> = keys.map(|key| key["keyType"].as_str().expect("a kind")).collect();
         kinds.sort_unstable();
         kinds.dedup();
-        assert_eq!(kinds, expected, "{held}");
+        assert_eq!(kinds, expected, "{granted_scope}");
     }
 }
 
@@ -146,8 +156,8 @@ async fn lists_show_only_what_the_scope_allows(holders: &[(&str, Tailnet)]) {
 async fn a_key_without_read_scopes_sees_only_itself(holders: &[(&str, Tailnet)]) {
     let secrets = client_with_scope(holders, "secrets");
     let own = format!("tailnet/-/keys/{}", secrets.key_id());
-    let shown = secrets.get(&own).await.expect(200).json();
-    assert_eq!(shown["scopes"], json!(["secrets"]));
+    let key_view = secrets.get(&own).await.expect(200).json();
+    assert_eq!(key_view["scopes"], json!(["secrets"]));
     assert_error(&secrets.delete(&own).await, 403, "scope");
     assert_error(&secrets.get("tailnet/-/keys/k0").await, 403, "scope");
     let all = client_with_scope(holders, "all");
@@ -157,8 +167,8 @@ async fn a_key_without_read_scopes_sees_only_itself(holders: &[(&str, Tailnet)])
 
 fn client_with_scope<'a>(holders: &'a [(&str, Tailnet)], scope: &str) -> &'a Tailnet {
     let mut holders = holders.iter();
-    let found = holders.find(|(held, _)| *held == scope);
-    &found.expect("one of each").1
+    let entry = holders.find(|(granted_scope, _)| *granted_scope == scope);
+    &entry.expect("one of each").1
 }
 
 impl Target {
@@ -175,8 +185,8 @@ impl Target {
                 .await
                 .key_id()),
             Self::Device => {
-                let made = tailnet.auth_key(json!({ "ephemeral": true })).await;
-                let joined = tailnet.join(secret(&made), &TestDevice::new("scopes")).await;
+                let key = tailnet.auth_key(json!({ "ephemeral": true })).await;
+                let joined = tailnet.join(secret(&key), &TestDevice::new("scopes")).await;
                 let joined = joined.expect(200).json();
                 format!("device/{}", joined["device"].as_str().expect("an id"))
             }

@@ -75,8 +75,8 @@ async fn check_streams_close(cluster: &TestCluster, tailnet: &Tailnet) {
     }
     for Follower { who, end, .. } in &followers {
         let (method, path, body) = end;
-        let answer = all.send_body(method, path, *body).await;
-        assert_eq!(answer.status, 200, "{who}: {}", answer.text());
+        let response = all.send_body(method, path, *body).await;
+        assert_eq!(response.status, 200, "{who}: {}", response.text());
     }
     administrator.put(UNSEEN, b"value").await.expect("a put");
     for follower in followers {
@@ -143,11 +143,11 @@ impl Follower {
     ) -> Self {
         let stream = request.send().await.expect("a response");
         assert_eq!(stream.status(), 200, "{who}: {:?}", stream.text().await);
-        let told = String::new();
+        let received_text = String::new();
         Self {
             who,
             stream,
-            told,
+            told: received_text,
             end,
         }
     }
@@ -156,8 +156,8 @@ impl Follower {
     async fn assert_closes_before(mut self, secret: &str) {
         self.read_until(r#""reason":"denied""#).await;
         let rest = timeout(TIMEOUT, self.stream.text()).await;
-        let told = self.told + &rest.expect("it finishes").expect("a text");
-        assert!(!told.contains(secret), "{}: {told}", self.who);
+        let received_text = self.told + &rest.expect("it finishes").expect("a text");
+        assert!(!received_text.contains(secret), "{}: {received_text}", self.who);
     }
 
     async fn read_until(&mut self, text: &str) {

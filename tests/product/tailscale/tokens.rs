@@ -15,8 +15,8 @@ async fn oauth_tokens_grant_no_more_than_their_client_and_are_revoked_with_it() 
 
 async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) {
     let scopes = json!(["auth_keys", "oauth_keys", "devices:core"]);
-    let made = client(tailnet, scopes, json!(["tag:ci", "tag:prod"])).await;
-    let token = tailnet.token(&made).await;
+    let oauth_client = client(tailnet, scopes, json!(["tag:ci", "tag:prod"])).await;
+    let token = tailnet.token(&oauth_client).await;
     for (tags, status) in [
         (json!([]), 403),
         (json!(["tag:other"]), 403),
@@ -24,10 +24,10 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         (json!(["tag:ci"]), 200),
     ] {
         let body = json!({ "capabilities": { "devices": { "create": { "tags": tags } } } });
-        let answer = token.post("tailnet/-/keys", body).await;
-        assert_eq!(answer.status, status, "{tags}: {}", answer.text());
+        let response = token.post("tailnet/-/keys", body).await;
+        assert_eq!(response.status, status, "{tags}: {}", response.text());
         if status == 403 {
-            assert_error(&answer, 403, "tag");
+            assert_error(&response, 403, "tag");
         }
     }
     for (scopes, tags, status) in [
@@ -43,7 +43,11 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         assert_eq!(created.status, status, "{body}: {}", created.text());
         if status == 403 {
             // Updating an existing client cannot escalate either.
-            assert_error(&token.put(&path(&made), body).await, 403, "that the caller has");
+            assert_error(
+                &token.put(&path(&oauth_client), body).await,
+                403,
+                "that the caller has",
+            );
         }
     }
     // The token cannot give another device a tag that it lacks itself.
@@ -55,12 +59,16 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
         let body = json!({ "tags": tags });
         assert_error(&token.post(&format!("{device}/tags"), body).await, 403, "tag");
     }
-    let shown = tailnet.get(&device).await.expect(200).json();
-    assert_eq!(shown["tags"], json!(["tag:other"]));
+    let device_view = tailnet.get(&device).await.expect(200).json();
+    assert_eq!(device_view["tags"], json!(["tag:other"]));
 
     // Updating a client revokes its tokens, including the caller's.
     let less = json!({ "scopes": ["devices:core:read"], "tags": ["tag:ci"] });
-    let changed = token.put(&path(&made), less.clone()).await.expect(200).json();
+    let changed = token
+        .put(&path(&oauth_client), less.clone())
+        .await
+        .expect(200)
+        .json();
     assert_eq!(
         (&changed["scopes"], changed.get("key")),
         (&json!(["devices:core:read"]), None)
@@ -68,22 +76,22 @@ async fn check_tokens_do_not_escalate(cluster: &TestCluster, tailnet: &Tailnet) 
     assert_revoked(cluster, &token).await;
     // No node issues a token from a stale version of the client.
     for _ in 0..10 {
-        tailnet.put(&path(&made), less.clone()).await.expect(200);
+        tailnet.put(&path(&oauth_client), less.clone()).await.expect(200);
         for node in 0..cluster.len() {
-            tailnet.at(node).token(&made).await;
+            tailnet.at(node).token(&oauth_client).await;
         }
     }
-    let reader = tailnet.token(&made).await;
+    let reader = tailnet.token(&oauth_client).await;
     reader.get("tailnet/-/devices").await.expect(200);
     let body = json!({ "capabilities": { "devices": {} } });
     assert_error(&reader.post("tailnet/-/keys", body).await, 403, "auth_keys");
-    tailnet.delete(&path(&made)).await.expect(200);
+    tailnet.delete(&path(&oauth_client)).await.expect(200);
     assert_revoked(cluster, &reader).await;
     // A deleted client is still shown for a while, but cannot be updated.
     let again = json!({ "scopes": ["all:read"] });
-    assert_error(&tailnet.put(&path(&made), again).await, 404, "key");
-    let shown = tailnet.get(&path(&made)).await.expect(200).json();
-    assert_eq!(shown["scopes"], json!(["devices:core:read"]));
+    assert_error(&tailnet.put(&path(&oauth_client), again).await, 404, "key");
+    let client_view = tailnet.get(&path(&oauth_client)).await.expect(200).json();
+    assert_eq!(client_view["scopes"], json!(["devices:core:read"]));
 }
 
 /// Asserts that every node rejects the token immediately.

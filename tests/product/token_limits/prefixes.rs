@@ -61,9 +61,9 @@ async fn prefixes_select_the_same_tokens_as_their_paths_do() {
                     None => {}
                 }
             }
-            let found = keys(&root, &format!("sys/leases/lookup/{listed}")).await;
+            let lease_keys = keys(&root, &format!("sys/leases/lookup/{listed}")).await;
             let (found_directories, found_leases): (BTreeSet<_>, BTreeSet<_>) =
-                found.into_iter().partition(|key| key.ends_with('/'));
+                lease_keys.into_iter().partition(|key| key.ends_with('/'));
             assert_eq!(
                 (found_directories, found_leases.len()),
                 (directories, leases),

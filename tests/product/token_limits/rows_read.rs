@@ -56,10 +56,10 @@ impl Probe {
                     .await
                     .expect(204);
                 let token = create(root, "create/probe").await;
-                let shown = token.get("auth/token/lookup-self").await.expect(200).json();
+                let lookup = token.get("auth/token/lookup-self").await.expect(200).json();
                 let names = keys(root, "sys/leases/lookup/auth/token/create/probe").await;
                 let lease_id = format!("auth/token/create/probe/{}", names[0]);
-                let body = json!({"token": token.token(), "accessor": shown["data"]["accessor"], "lease_id": lease_id});
+                let body = json!({"token": token.token(), "accessor": lookup["data"]["accessor"], "lease_id": lease_id});
                 let caller = if path.ends_with("-self") { &token } else { root };
                 let method = if path.ends_with("lookup-self") {
                     "GET"

@@ -114,12 +114,12 @@ async fn a_lookup_shows_the_last_renewal() {
     for increment_s in [600, 600, 7_200] {
         let renewal = json!({ "increment": increment_s });
         token.post("auth/token/renew-self", renewal).await.expect(200);
-        let shown = look_up().await;
+        let lookup = look_up().await;
         let seconds = |field: &str| {
-            let time: jiff::Timestamp = text(&shown[field]).parse().expect("a time");
+            let time: jiff::Timestamp = text(&lookup[field]).parse().expect("a time");
             time.as_second()
         };
-        assert_eq!(shown["last_renewal_time"], seconds("last_renewal"));
+        assert_eq!(lookup["last_renewal_time"], seconds("last_renewal"));
         assert_eq!(seconds("last_renewal") + increment_s, seconds("expire_time"));
     }
 
@@ -133,12 +133,12 @@ async fn a_lookup_shows_the_last_renewal() {
         .create_token(json!({"policies": ["default"], "num_uses": 5}))
         .await;
     counted.post("auth/token/renew-self", json!({})).await.expect(200);
-    let shown = root
+    let lookup = root
         .get(&format!("auth/token/lookup?token={}", counted.token()))
         .await;
-    let shown = shown.expect(200).json();
-    assert_eq!(shown["data"]["num_uses"], 4);
-    assert!(shown["data"]["last_renewal_time"].is_u64(), "{shown}");
+    let lookup = lookup.expect(200).json();
+    assert_eq!(lookup["data"]["num_uses"], 4);
+    assert!(lookup["data"]["last_renewal_time"].is_u64(), "{lookup}");
 }
 
 #[tokio::test]

@@ -34,10 +34,10 @@ async fn wrapped_responses_are_listed_looked_up_and_revoked_in_their_namespace()
             json!({"accessor": first["accessor"]}),
         ),
     ] {
-        let shown = root.post(path, body.clone()).await.expect(200).json()["data"].clone();
-        assert_eq!(shown["policies"], json!(["response-wrapping"]));
+        let lookup = root.post(path, body.clone()).await.expect(200).json()["data"].clone();
+        assert_eq!(lookup["policies"], json!(["response-wrapping"]));
         assert_eq!(
-            (&shown["path"], &shown["num_uses"]),
+            (&lookup["path"], &lookup["num_uses"]),
             (&json!("sys/wrapping/wrap"), &json!(1))
         );
         assert_ne!(root.post(&format!("team/{path}"), body).await.status, 200);

@@ -5,21 +5,21 @@ use futures::future::{join, join_all};
 use serde_json::{Value, json};
 
 /// Creates a role whose tokens can read one secret, and returns its role ID.
-async fn role(root: &Vault, said: Value) -> String {
+async fn role(root: &Vault, body: Value) -> String {
     root.post("sys/auth/approle", json!({"type": "approle"}))
         .await
         .expect(204);
     root.write_policy("app", r#"path "secret/data/app" { capabilities = ["read"] }"#)
         .await;
     root.put("app", json!({"a": "b"})).await;
-    root.post("auth/approle/role/web", said).await.expect(204);
+    root.post("auth/approle/role/web", body).await.expect(204);
     let id = root.get("auth/approle/role/web/role-id").await.expect(200).json();
     id["data"]["role_id"].as_str().expect("an id").to_owned()
 }
 
-async fn secret_id(root: &Vault, said: Value) -> Value {
-    let made = root.post("auth/approle/role/web/secret-id", said).await;
-    made.expect(200).json()["data"].clone()
+async fn secret_id(root: &Vault, body: Value) -> Value {
+    let response = root.post("auth/approle/role/web/secret-id", body).await;
+    response.expect(200).json()["data"].clone()
 }
 
 /// Logs in without a token.
@@ -27,10 +27,10 @@ async fn log_in(vault: &Vault, role_id: &str, secret_id: &Value) -> (u16, Value)
     let body = json!({"role_id": role_id, "secret_id": secret_id});
     loop {
         let request = vault.without_token("POST", "auth/approle/login");
-        let answer = send(request.body(body.to_string())).await;
+        let response = send(request.body(body.to_string())).await;
         // Retry when the node is overloaded, as real clients do.
-        if ![429, 503].contains(&answer.status) {
-            return (answer.status, answer.json());
+        if ![429, 503].contains(&response.status) {
+            return (response.status, response.json());
         }
         tokio::task::yield_now().await;
     }
@@ -40,20 +40,20 @@ async fn log_in(vault: &Vault, role_id: &str, secret_id: &Value) -> (u16, Value)
 async fn a_secret_id_logs_in_until_it_is_destroyed() {
     let cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
-    let said = json!({"token_policies": ["app"], "token_ttl": "10m", "secret_id_ttl": "1h"});
-    let role_id = role(&root, said).await;
+    let body = json!({"token_policies": ["app"], "token_ttl": "10m", "secret_id_ttl": "1h"});
+    let role_id = role(&root, body).await;
 
     for node in 0..cluster.len() {
-        let made = secret_id(&root.at(node), json!({"metadata": r#"{"team":"a"}"#})).await;
+        let credential = secret_id(&root.at(node), json!({"metadata": r#"{"team":"a"}"#})).await;
         assert_eq!(
-            (&made["secret_id_ttl"], &made["secret_id_num_uses"]),
+            (&credential["secret_id_ttl"], &credential["secret_id_num_uses"]),
             (&json!(3600), &json!(0))
         );
         // A secret ID from one node works on the next.
         let other = root.at((node + 1) % cluster.len());
-        let (status, answer) = log_in(&other, &role_id, &made["secret_id"]).await;
-        assert_eq!(status, 200, "{answer}");
-        let auth = &answer["auth"];
+        let (status, response) = log_in(&other, &role_id, &credential["secret_id"]).await;
+        assert_eq!(status, 200, "{response}");
+        let auth = &response["auth"];
         for (field, value) in [
             ("policies", json!(["app", "default"])),
             ("metadata", json!({"role_name": "web", "team": "a"})),
@@ -72,48 +72,51 @@ async fn a_secret_id_logs_in_until_it_is_destroyed() {
             (&json!("approle"), &json!("auth/approle/login"))
         );
 
-        let accessor = json!({"secret_id_accessor": made["secret_id_accessor"]});
+        let accessor = json!({"secret_id_accessor": credential["secret_id_accessor"]});
         let path = "auth/approle/role/web/secret-id-accessor";
-        let shown = other.post(&format!("{path}/lookup"), accessor.clone()).await;
-        assert_eq!(shown.expect(200).json()["data"]["metadata"], json!({"team": "a"}));
+        let lookup = other.post(&format!("{path}/lookup"), accessor.clone()).await;
+        assert_eq!(
+            lookup.expect(200).json()["data"]["metadata"],
+            json!({"team": "a"})
+        );
         let listed = send(other.request("LIST", "auth/approle/role/web/secret-id")).await;
         assert_eq!(
             listed.expect(200).json()["data"]["keys"],
-            json!([made["secret_id_accessor"]])
+            json!([credential["secret_id_accessor"]])
         );
         root.at(node)
             .post(&format!("{path}/destroy"), accessor)
             .await
             .expect(204);
-        assert_eq!(log_in(&other, &role_id, &made["secret_id"]).await.0, 400);
+        assert_eq!(log_in(&other, &role_id, &credential["secret_id"]).await.0, 400);
         // Tokens from a destroyed secret ID stay valid.
         holder.get("secret/data/app").await.expect(200);
     }
 
     // All wrong credentials get the same error.
-    let made = secret_id(&root, json!({})).await;
+    let credential = secret_id(&root, json!({})).await;
     let refused = json!({"errors": ["invalid role or secret ID"]});
     for (role_id, secret_id) in [
         (role_id.as_str(), json!("wrong")),
-        ("wrong", made["secret_id"].clone()),
+        ("wrong", credential["secret_id"].clone()),
     ] {
-        let answer = log_in(&root, role_id, &secret_id).await;
-        assert_eq!(answer, (400, refused.clone()));
+        let response = log_in(&root, role_id, &secret_id).await;
+        assert_eq!(response, (400, refused.clone()));
     }
     // So do the secret IDs of a role that was deleted and recreated with the same name.
     root.delete("auth/approle/role/web").await.expect(204);
-    assert_eq!(log_in(&root, &role_id, &made["secret_id"]).await.0, 400);
+    assert_eq!(log_in(&root, &role_id, &credential["secret_id"]).await.0, 400);
     let again = json!({"token_policies": ["app"], "role_id": role_id});
     root.post("auth/approle/role/web", again).await.expect(204);
-    assert_eq!(log_in(&root, &role_id, &made["secret_id"]).await.0, 400);
+    assert_eq!(log_in(&root, &role_id, &credential["secret_id"]).await.0, 400);
 
     // Disabling the auth method revokes its tokens on every node.
     let chosen = json!({"secret_id": "chosen"});
     root.post("auth/approle/role/web/custom-secret-id", chosen)
         .await
         .expect(200);
-    let (_, answer) = log_in(&root, &role_id, &json!("chosen")).await;
-    let holder = root.with(answer["auth"]["client_token"].as_str().expect("a token"));
+    let (_, response) = log_in(&root, &role_id, &json!("chosen")).await;
+    let holder = root.with(response["auth"]["client_token"].as_str().expect("a token"));
     holder.get("secret/data/app").await.expect(200);
     root.delete("sys/auth/approle").await.expect(204);
     for node in 0..cluster.len() {
@@ -129,7 +132,7 @@ async fn a_secret_id_logs_in_until_it_is_destroyed() {
     let log = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
     assert!(log.contains("token:approle"), "{log}");
     assert!(log.contains("auth/approle/login as web"), "{log}");
-    let secret = made["secret_id"].as_str().expect("a secret-id");
+    let secret = credential["secret_id"].as_str().expect("a secret-id");
     assert!(!log.contains(secret) && !cluster.logs().contains(secret));
 }
 
@@ -138,34 +141,34 @@ async fn secret_id_uses_are_counted_exactly_during_a_failover() {
     let mut cluster = TestCluster::builder().nodes(3).start().await;
     let root = Vault::root(&cluster);
     let role_id = role(&root, json!({"token_policies": ["app"]})).await;
-    let won = |answers: &[(u16, Value)]| {
+    let won = |responses: &[(u16, Value)]| {
         assert!(
-            answers.iter().all(|(status, _)| [200, 400].contains(status)),
-            "{answers:?}"
+            responses.iter().all(|(status, _)| [200, 400].contains(status)),
+            "{responses:?}"
         );
-        answers.iter().filter(|(status, _)| *status == 200).count()
+        responses.iter().filter(|(status, _)| *status == 200).count()
     };
 
-    let made = secret_id(&root, json!({"num_uses": 1})).await;
+    let credential = secret_id(&root, json!({"num_uses": 1})).await;
     let nodes = cluster.len();
     let callers: Vec<Vault> = (0..100).map(|number| root.at(number % nodes)).collect();
     let logins = callers
         .iter()
-        .map(|caller| log_in(caller, &role_id, &made["secret_id"]));
+        .map(|caller| log_in(caller, &role_id, &credential["secret_id"]));
     assert_eq!(won(&join_all(logins).await), 1);
 
-    let made = secret_id(&root, json!({"num_uses": 30})).await;
+    let credential = secret_id(&root, json!({"num_uses": 30})).await;
     let leader = cluster.leader().await;
     let left: Vec<usize> = (0..nodes).filter(|node| *node != leader).collect();
     let callers: Vec<Vault> = (0..100).map(|number| root.at(left[number % 2])).collect();
     let logins = callers
         .iter()
-        .map(|caller| log_in(caller, &role_id, &made["secret_id"]));
-    let (answers, ()) = join(join_all(logins), cluster.kill(leader)).await;
-    assert_eq!(won(&answers), 30);
+        .map(|caller| log_in(caller, &role_id, &credential["secret_id"]));
+    let (responses, ()) = join(join_all(logins), cluster.kill(leader)).await;
+    assert_eq!(won(&responses), 30);
     // Each successful login has a working token.
-    for (_, answer) in answers.iter().filter(|(status, _)| *status == 200) {
-        let token = answer["auth"]["client_token"].as_str().expect("a token");
+    for (_, response) in responses.iter().filter(|(status, _)| *status == 200) {
+        let token = response["auth"]["client_token"].as_str().expect("a token");
         root.at(left[0])
             .with(token)
             .get("secret/data/app")
@@ -179,7 +182,7 @@ async fn each_part_of_a_role_has_a_path() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     role(&root, json!({})).await;
-    for (part, body, shown) in [
+    for (part, body, expected) in [
         (
             "policies",
             json!({"token_policies": "a,b"}),
@@ -200,7 +203,7 @@ async fn each_part_of_a_role_has_a_path() {
         let path = format!("auth/approle/role/web/{part}");
         let before = root.get(&path).await.expect(200).json();
         root.post(&path, body).await.expect(204);
-        assert_eq!(root.get(&path).await.expect(200).json()["data"], shown);
+        assert_eq!(root.get(&path).await.expect(200).json()["data"], expected);
         root.post(&path, json!({})).await.expect(400);
         root.delete(&path).await.expect(204);
         assert_eq!(
@@ -235,10 +238,10 @@ async fn each_part_of_a_role_has_a_path() {
     // A role that is bound to another network.
     let bound = json!({"bind_secret_id": false, "secret_id_bound_cidrs": ["10.0.0.0/8"], "role_id": "far"});
     root.post("auth/approle/role/far", bound).await.expect(204);
-    let (status, answer) = log_in(&root, "far", &json!("")).await;
+    let (status, response) = log_in(&root, "far", &json!("")).await;
     assert_eq!(status, 400);
     assert!(
-        answer
+        response
             .to_string()
             .contains("unauthorized through CIDR restrictions")
     );

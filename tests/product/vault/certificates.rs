@@ -81,10 +81,10 @@ async fn a_certificate_logs_in_at_every_node_and_grants_nothing_else() {
     for arguments in [&["list"][..], &["get", "app"], &["audit", "list"]] {
         let output = cluster.command_as(Some(web)).args(arguments).output();
         let output = output.expect("it runs");
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         assert!(
-            !output.status.success() && said.contains("denied"),
-            "{arguments:?}: {said}"
+            !output.status.success() && stderr.contains("denied"),
+            "{arguments:?}: {stderr}"
         );
     }
 }
@@ -110,7 +110,7 @@ async fn a_certificate_without_a_role_cannot_log_in() {
     ] {
         assert!(cannot_connect(cluster, identity).await);
         match cluster.client_as(Some(identity)).list().await.err() {
-            Some(ClientError::Denied(said)) => assert!(said.contains(reason), "{said}"),
+            Some(ClientError::Denied(message)) => assert!(message.contains(reason), "{message}"),
             other => panic!("{other:?}"),
         }
     }
@@ -125,8 +125,8 @@ async fn a_certificate_without_a_role_cannot_log_in() {
         json!({"certificate": clients, "allowed_uri_sans": "app"}),
     )
     .await;
-    let answer = log_in(&client, None).await.expect(200).json();
-    assert_eq!(answer["auth"]["metadata"]["cert_name"], "clients");
+    let response = log_in(&client, None).await.expect(200).json();
+    assert_eq!(response["auth"]["metadata"]["cert_name"], "clients");
 
     // A role may name a single certificate. It then does not match certificates that its key signs.
     let single = new_ca_with("single", |_| {});
@@ -152,8 +152,8 @@ async fn roles_do_not_change_which_certificate_a_client_chooses() {
     let both = client_selecting_by_ca(cluster, &[web, &administrator]);
     both.json("list", json!({})).await.expect(200);
     let refused = log_in(&client_selecting_by_ca(cluster, &[web]), None).await;
-    let said = refused.expect(400).text();
-    assert!(said.contains("tls.api_asks_for_any_certificate"), "{said}");
+    let body = refused.expect(400).text();
+    assert!(body.contains("tls.api_asks_for_any_certificate"), "{body}");
 }
 
 /// A role neither admits nor blocks logins in another namespace, even with a hundred CAs of the same name.
@@ -215,8 +215,8 @@ async fn a_token_is_renewed_only_with_the_same_certificate() {
     let (cluster, root, ours, _) = &start(1).await;
     let own = Setec::new(cluster, Some(&issue(cluster, "web-1", ours, |_| {})));
     let namesake = Setec::new(cluster, Some(&issue(cluster, "web-1", ours, |_| {})));
-    let answer = log_in(&own, Some("web")).await.expect(200).json();
-    let token = answer["auth"]["client_token"]
+    let response = log_in(&own, Some("web")).await.expect(200).json();
+    let token = response["auth"]["client_token"]
         .as_str()
         .expect("a token")
         .to_owned();
@@ -265,8 +265,8 @@ async fn a_revoked_certificate_cannot_log_in() {
     root.at(0).post("auth/cert/crls/Ours", crl).await.expect(204);
     let names = root.get("auth/cert/crls?list=true").await.expect(200).json();
     assert_eq!(names["data"]["keys"], json!(["ours"]));
-    let shown = root.get("auth/cert/crls/ours").await.expect(200).json();
-    assert_eq!(shown["data"], json!({"serials": {"7": {}}}));
+    let crl = root.get("auth/cert/crls/ours").await.expect(200).json();
+    assert_eq!(crl["data"], json!({"serials": {"7": {}}}));
     log_in(&by_listed.at(1), None).await.expect(400);
     log_in(&by_other.at(1), None).await.expect(200);
     root.at(1).delete("auth/cert/crls/ours").await.expect(204);
@@ -295,7 +295,7 @@ async fn a_revoked_certificate_cannot_log_in() {
                 let login = by_stolen
                     .at(node)
                     .bare_request(Method::POST, "/v1/auth/cert/login");
-                match login.send().await.map(|answer| answer.status().as_u16()) {
+                match login.send().await.map(|response| response.status().as_u16()) {
                     Ok(200) => Err("it still logs in".to_owned()),
                     _ => Ok(()),
                 }
@@ -342,12 +342,12 @@ async fn no_login_succeeds_after_a_concurrent_revocation() {
     });
     let (mut is_revoked, mut logins, mut lists) = (false, 0, 0);
     for record in records.iter().filter(|record| record["outcome"] == "done") {
-        let said = |field: &str| record[field].as_str().unwrap_or_default();
-        if said("detail").starts_with("cert revocation lists ") && said("action") != "info" {
-            is_revoked = said("action") == "put";
+        let field_text = |field: &str| record[field].as_str().unwrap_or_default();
+        if field_text("detail").starts_with("cert revocation lists ") && field_text("action") != "info" {
+            is_revoked = field_text("action") == "put";
             lists += u32::from(is_revoked);
         }
-        if said("action") == "login" && said("principal").starts_with("token:cert-racing") {
+        if field_text("action") == "login" && field_text("principal").starts_with("token:cert-racing") {
             assert!(!is_revoked, "{record}");
             logins += 1;
         }
@@ -369,12 +369,15 @@ async fn a_login_at_a_sealed_node_is_503() {
             .bare_request(Method::POST, "/v1/auth/cert/login")
             .send()
             .await;
-        let answer = request.map_err(|error| error.to_string())?;
-        let (status, said) = (answer.status().as_u16(), answer.text().await.unwrap_or_default());
-        if status == 503 && said.contains("Vault is sealed") {
+        let response = request.map_err(|error| error.to_string())?;
+        let (status, body) = (
+            response.status().as_u16(),
+            response.text().await.unwrap_or_default(),
+        );
+        if status == 503 && body.contains("Vault is sealed") {
             Ok(())
         } else {
-            Err(format!("{status}: {said}"))
+            Err(format!("{status}: {body}"))
         }
     })
     .await;
@@ -408,12 +411,12 @@ async fn roles_decide_logins_without_a_client_ca() {
     }
 }
 
-/// Writes a role, which has the policy `app` unless `said` overrides it.
-async fn role(root: &Vault, name: &str, said: Value) {
+/// Writes a role, which has the policy `app` unless `fields` overrides it.
+async fn role(root: &Vault, name: &str, fields: Value) {
     // Repeat the name in the body, as hvac does. That must cause no warning.
     let mut role = json!({"name": name, "token_policies": "app"});
-    let said = said.as_object().expect("an object").clone();
-    role.as_object_mut().expect("an object").extend(said);
+    let fields = fields.as_object().expect("an object").clone();
+    role.as_object_mut().expect("an object").extend(fields);
     let path = format!("auth/cert/certs/{name}");
     root.post(&path, role).await.expect(204);
 }

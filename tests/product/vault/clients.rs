@@ -145,14 +145,14 @@ impl Client {
         }
     }
 
-    /// Runs the program against a node, with unique secret names. `kept` names a secret written before the
+    /// Runs the program against a node, with unique secret names. `existing_secret` names a secret written before the
     /// failover.
-    async fn check(&self, cluster: &TestCluster, node: usize, run: &str, kept: Option<&str>) {
+    async fn check(&self, cluster: &TestCluster, node: usize, run: &str, existing_secret: Option<&str>) {
         let mut command = Command::new(&self.program);
         command
             .args(&self.arguments)
             .env("CONCLAVE_INTEROP_PREFIX", format!("{run}-{}-{node}/", self.name))
-            .env("CONCLAVE_INTEROP_KEPT", kept.unwrap_or_default());
+            .env("CONCLAVE_INTEROP_KEPT", existing_secret.unwrap_or_default());
         run_at(self.name, cluster, node, command).await;
     }
 }

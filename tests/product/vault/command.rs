@@ -53,7 +53,7 @@ async fn the_requests_of_every_vault_kv_command_work() {
 
 async fn check_metadata(vault: &Vault) {
     let path = "secret/metadata/app/api";
-    let said = async || vault.get(path).await.expect(200).json()["data"].clone();
+    let read_metadata = async || vault.get(path).await.expect(200).json()["data"].clone();
     // metadata put -max-versions=9 -delete-version-after=1h -custom-metadata=a=1 -custom-metadata=b=2
     let put =
         json!({"max_versions": 9, "delete_version_after": "1h0m0s", "custom_metadata": {"a": "1", "b": "2"}});
@@ -62,7 +62,7 @@ async fn check_metadata(vault: &Vault) {
     // metadata patch -max-versions=5 also sends empty custom metadata.
     let patch = json!({"max_versions": 5, "custom_metadata": {}});
     call(vault, "PATCH", path, patch).await.expect(204);
-    let after = said().await;
+    let after = read_metadata().await;
     assert_eq!(after["custom_metadata"], json!({"a": "1", "b": "2"}));
     assert_eq!(
         (&after["max_versions"], &after["delete_version_after"]),
@@ -71,11 +71,11 @@ async fn check_metadata(vault: &Vault) {
     // metadata patch -remove-custom-metadata=a
     let patch = json!({"custom_metadata": {"a": null}});
     call(vault, "PATCH", path, patch).await.expect(204);
-    assert_eq!(said().await["custom_metadata"], json!({"b": "2"}));
+    assert_eq!(read_metadata().await["custom_metadata"], json!({"b": "2"}));
     // hvac sends null for unset fields.
     let nothing = json!({"delete_version_after": null, "max_versions": 6});
     call(vault, "POST", path, nothing).await.expect(204);
-    assert_eq!(said().await["delete_version_after"], "1h0m0s");
+    assert_eq!(read_metadata().await["delete_version_after"], "1h0m0s");
 
     // metadata put -cas-required, after which put and patch need check-and-set.
     call(vault, "PUT", path, json!({"cas_required": true}))
@@ -107,7 +107,7 @@ async fn call(vault: &Vault, method: &str, path: &str, body: Value) -> TestRespo
 }
 
 #[track_caller]
-fn assert_written(answer: &TestResponse, version: u64) {
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    assert_eq!(answer.json()["data"]["version"], version);
+fn assert_written(response: &TestResponse, version: u64) {
+    assert_eq!(response.status, 200, "{}", response.text());
+    assert_eq!(response.json()["data"]["version"], version);
 }

@@ -28,8 +28,8 @@ async fn create_users(root: &Vault, names: &[&str]) -> String {
 
 async fn log_in(vault: &Vault, name: &str) -> (Vault, String) {
     let request = vault.without_token("POST", &format!("auth/userpass/login/{name}"));
-    let answer = send(request.body(json!({"password": "correct horse"}).to_string())).await;
-    let auth = answer.expect(200).json()["auth"].clone();
+    let response = send(request.body(json!({"password": "correct horse"}).to_string())).await;
+    let auth = response.expect(200).json()["auth"].clone();
     (vault.with(&text(&auth["client_token"])), text(&auth["entity_id"]))
 }
 
@@ -62,9 +62,9 @@ async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     let logins = join_all(logins).await;
     let (ada, id) = (root.with(logins[0].0.token()), logins[0].1.clone());
     assert!(logins.iter().all(|(_, other)| *other == id));
-    let shown = data(&root, &format!("identity/entity/id/{id}")).await;
-    let alias = &shown["aliases"][0];
-    assert_eq!(shown["aliases"].as_array().map(Vec::len), Some(1));
+    let entity_view = data(&root, &format!("identity/entity/id/{id}")).await;
+    let alias = &entity_view["aliases"][0];
+    assert_eq!(entity_view["aliases"].as_array().map(Vec::len), Some(1));
     assert_eq!(
         (text(&alias["name"]), text(&alias["mount_accessor"])),
         ("ada".into(), accessor.clone())
@@ -107,11 +107,14 @@ async fn a_user_is_one_entity_with_its_own_and_its_groups_policies() {
     let can = ada.post("sys/capabilities-self", can).await.expect(200).json();
     assert_eq!(can["data"]["secret/data/shared"], json!(["read"]));
     assert_eq!(can["data"]["secret/data/eve/db"], json!(["deny"]));
-    let shown = data(&root, &format!("identity/entity/id/{id}")).await;
-    assert_eq!(shown["direct_group_ids"], json!([inner]));
-    assert_eq!(shown["inherited_group_ids"].as_array().map(Vec::len), Some(1));
+    let entity_view = data(&root, &format!("identity/entity/id/{id}")).await;
+    assert_eq!(entity_view["direct_group_ids"], json!([inner]));
+    assert_eq!(
+        entity_view["inherited_group_ids"].as_array().map(Vec::len),
+        Some(1)
+    );
     // Group membership cannot form a cycle.
-    let circle = json!({"member_group_ids": shown["inherited_group_ids"]});
+    let circle = json!({"member_group_ids": entity_view["inherited_group_ids"]});
     root.post(&format!("identity/group/id/{inner}"), circle)
         .await
         .expect(400);
@@ -241,8 +244,8 @@ async fn logins_set_the_members_of_an_external_group() {
     for node in 0..cluster.len() {
         ann.at(node).get("secret/data/shared").await.expect(200);
     }
-    let shown = data(root, &format!("identity/group/id/{group}")).await;
-    assert_eq!(shown["member_entity_ids"], json!([id]));
+    let group_view = data(root, &format!("identity/group/id/{group}")).await;
+    assert_eq!(group_view["member_entity_ids"], json!([id]));
 
     // A login without the group removes its policies from all of the entity's tokens.
     let (again, same) = log_in(1, json!(["others"])).await;
@@ -272,21 +275,21 @@ async fn ten_thousand_entities_slow_down_neither_logins_nor_group_reads() {
             issuer.log_in(&root.at(number % 3), "ann", json!(["devs"])).await;
             logins.push(began.elapsed());
             let began = Instant::now();
-            let shown = data(&root.at(number % 3), &format!("identity/group/id/{group}")).await;
+            let group_view = data(&root.at(number % 3), &format!("identity/group/id/{group}")).await;
             looks.push(began.elapsed());
-            assert_eq!(shown["member_entity_ids"].as_array().map(Vec::len), Some(1));
+            assert_eq!(group_view["member_entity_ids"].as_array().map(Vec::len), Some(1));
         }
         (median(logins), median(looks))
     };
     let before = measure().await;
-    let made = stream::iter(0..10_000).map(|number| {
+    let creations = stream::iter(0..10_000).map(|number| {
         let root = root.at(number % 3);
         async move {
             let entity = json!({"name": format!("e{number}"), "metadata": {"team": "a"}});
             root.post("identity/entity", entity).await.expect(200);
         }
     });
-    made.buffer_unordered(CONCURRENCY).collect::<()>().await;
+    creations.buffer_unordered(CONCURRENCY).collect::<()>().await;
     let after = measure().await;
     println!(
         "a login and a read of an external group: {before:?} with no other entities, {after:?} with 10,000"
@@ -301,18 +304,19 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
     let root = Vault::root(&cluster);
     let accessor = create_users(&root, &["ada"]).await;
     let post = async |path: &str, body: Value| root.post(path, body).await;
-    let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
+    let create =
+        async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
 
     let body = json!({"name": "Ada", "metadata": {"team": "core"}, "policies": ["B", "a", "b"]});
-    let ada = made("identity/entity", body.clone()).await;
+    let ada = create("identity/entity", body.clone()).await;
     post("identity/entity", body).await.expect(204);
-    let shown = data(&root, "identity/entity/name/ADA").await;
+    let entity_view = data(&root, "identity/entity/name/ADA").await;
     assert_eq!(
-        (&shown["id"], &shown["name"], &shown["policies"]),
+        (&entity_view["id"], &entity_view["name"], &entity_view["policies"]),
         (&json!(ada), &json!("Ada"), &json!(["a", "b"]))
     );
     assert_eq!(
-        (&shown["metadata"], &shown["disabled"]),
+        (&entity_view["metadata"], &entity_view["disabled"]),
         (&json!({"team": "core"}), &json!(false))
     );
     // The Vault CLI sends metadata as `key=value` strings.
@@ -325,15 +329,15 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
     );
     // A login with a pre-created alias gets that alias's entity.
     let alias = json!({"name": "ada", "mount_accessor": accessor, "canonical_id": ada});
-    let alias = made("identity/entity-alias", alias).await;
+    let alias = create("identity/entity-alias", alias).await;
     assert_eq!(log_in(&root, "ada").await.1, ada);
     let of_alias = format!("identity/entity-alias/id/{alias}");
     post(&of_alias, json!({"custom_metadata": {"badge": "7"}}))
         .await
         .expect(200);
-    let shown = data(&root, &of_alias).await;
+    let alias_view = data(&root, &of_alias).await;
     assert_eq!(
-        (&shown["canonical_id"], &shown["custom_metadata"]),
+        (&alias_view["canonical_id"], &alias_view["custom_metadata"]),
         (&json!(ada), &json!({"badge": "7"}))
     );
     for known in [
@@ -342,24 +346,24 @@ async fn entities_groups_and_aliases_are_created_read_listed_and_deleted() {
         json!({"alias_id": alias}),
         json!({"alias_name": "ada", "alias_mount_accessor": accessor}),
     ] {
-        let found = post("identity/lookup/entity", known).await.expect(200).json();
-        assert_eq!(found["data"]["id"], json!(ada));
+        let lookup = post("identity/lookup/entity", known).await.expect(200).json();
+        assert_eq!(lookup["data"]["id"], json!(ada));
     }
     post("identity/lookup/entity", json!({"name": "nobody"}))
         .await
         .expect(204);
 
     // An external group.
-    let group = made("identity/group", json!({"name": "ops", "type": "external"})).await;
+    let group = create("identity/group", json!({"name": "ops", "type": "external"})).await;
     let named = json!({"name": "ops", "mount_accessor": accessor, "canonical_id": group});
-    let of_group = made("identity/group-alias", named.clone()).await;
+    let of_group = create("identity/group-alias", named.clone()).await;
     let mut again = named;
     again["canonical_id"] = Value::Null;
     let refused = post("identity/group-alias", again).await.expect(400);
     assert!(refused.text().contains("already in use"), "{}", refused.text());
-    let shown = data(&root, &format!("identity/group/id/{group}")).await;
+    let group_view = data(&root, &format!("identity/group/id/{group}")).await;
     assert_eq!(
-        (&shown["type"], &shown["alias"]["id"]),
+        (&group_view["type"], &group_view["alias"]["id"]),
         (&json!("external"), &json!(of_group))
     );
 
@@ -400,9 +404,10 @@ async fn entities_are_listed_in_pages_and_deleted_in_a_batch() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let post = async |path: &str, body: Value| root.post(path, body).await;
-    let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
+    let create =
+        async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
 
-    let many = (0..100).map(|number| made("identity/entity", json!({"name": format!("e{number:03}")})));
+    let many = (0..100).map(|number| create("identity/entity", json!({"name": format!("e{number:03}")})));
     let many = join_all(many).await;
     let (mut seen, mut after) = (Vec::new(), String::new());
     loop {
@@ -434,9 +439,10 @@ async fn invalid_identity_requests_are_rejected() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let post = async |path: &str, body: Value| root.post(path, body).await;
-    let made = async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
-    let ada = made("identity/entity", json!({"name": "ada"})).await;
-    for (path, body, said) in [
+    let create =
+        async |path: &str, body: Value| text(&post(path, body).await.expect(200).json()["data"]["id"]);
+    let ada = create("identity/entity", json!({"name": "ada"})).await;
+    for (path, body, expected) in [
         (
             "identity/entity",
             json!({"id": "nobody"}),
@@ -495,7 +501,7 @@ async fn invalid_identity_requests_are_rejected() {
         ),
     ] {
         let refused = post(path, body).await.expect(400);
-        assert!(refused.text().contains(said), "{path}: {}", refused.text());
+        assert!(refused.text().contains(expected), "{path}: {}", refused.text());
     }
 }
 

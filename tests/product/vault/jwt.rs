@@ -36,9 +36,9 @@ async fn login(vault: &Vault, mount: &str, role: &str, jwt: &str) -> TestRespons
 }
 
 #[track_caller]
-fn assert_error(answer: &TestResponse, status: u16, words: &str) {
-    assert_eq!(answer.status, status, "{}", answer.text());
-    assert!(answer.text().contains(words), "{}", answer.text());
+fn assert_error(response: &TestResponse, status: u16, words: &str) {
+    assert_eq!(response.status, status, "{}", response.text());
+    assert!(response.text().contains(words), "{}", response.text());
 }
 
 /// Starts a cluster whose JWT mount has the default role `app` and trusts the two signers that are returned.
@@ -72,9 +72,9 @@ async fn start(nodes: usize) -> (TestCluster, Vault, [Signer; 2]) {
         "token_ttl": "10m",
     });
     root.post("auth/jwt/role/app", role).await.expect(204);
-    let shown = root.get("auth/jwt/role/app").await.expect(200).json();
+    let role_view = root.get("auth/jwt/role/app").await.expect(200).json();
     assert_eq!(
-        (&shown["data"]["token_ttl"], &shown["data"]["role_type"]),
+        (&role_view["data"]["token_ttl"], &role_view["data"]["role_type"]),
         (&json!(600), &json!("jwt"))
     );
     let roles = send(root.request("LIST", "auth/jwt/role"))
@@ -101,11 +101,11 @@ async fn a_valid_jwt_logs_in_at_every_node_until_its_role_is_deleted() {
 
     // Log in on each node and with each key, using the default role.
     for (node, signer) in [&signer, &other, &signer].into_iter().enumerate() {
-        let answer = login(&root.at(node), "jwt", "", &signer.sign(&good))
+        let response = login(&root.at(node), "jwt", "", &signer.sign(&good))
             .await
             .expect(200)
             .json();
-        let auth = &answer["auth"];
+        let auth = &response["auth"];
         assert_eq!(auth["policies"], json!(["app", "default"]));
         assert_eq!(
             auth["metadata"],
@@ -118,15 +118,15 @@ async fn a_valid_jwt_logs_in_at_every_node_until_its_role_is_deleted() {
     }
 
     // After a role is deleted, no node accepts its logins or renewals.
-    let answer = login(&root, "jwt", "app", &signer.sign(&good))
+    let response = login(&root, "jwt", "app", &signer.sign(&good))
         .await
         .expect(200)
         .json();
-    let holder = root.with(answer["auth"]["client_token"].as_str().expect("a token"));
+    let holder = root.with(response["auth"]["client_token"].as_str().expect("a token"));
     root.delete("auth/jwt/role/app").await.expect(204);
     for node in 0..3 {
-        let answer = login(&root.at(node), "jwt", "app", &signer.sign(&good)).await;
-        assert_error(&answer, 400, "could not be found");
+        let response = login(&root.at(node), "jwt", "app", &signer.sign(&good)).await;
+        assert_error(&response, 400, "could not be found");
         assert!(
             holder
                 .at(node)
@@ -227,9 +227,9 @@ mod slow {
                 json!({"jwks_url": format!("{}/keys", provider.url), "jwks_ca_pem": provider.authority});
             let path = format!("auth/{mount}/config");
             if mount != "good" {
-                let answer = root.post(&path, config.clone()).await;
-                assert_error(&answer, 400, "error checking jwks URL");
-                assert!(!answer.text().contains("hidden"));
+                let response = root.post(&path, config.clone()).await;
+                assert_error(&response, 400, "error checking jwks URL");
+                assert!(!response.text().contains("hidden"));
                 config["skip_jwks_validation"] = json!(true);
                 let warned = root.post(&path, config).await.expect(200).json();
                 assert!(warned["warnings"].to_string().contains("without TLS"), "{warned}");
@@ -282,9 +282,9 @@ fn pairs(query: &str) -> BTreeMap<String, String> {
 
 impl Issuer {
     async fn start() -> Self {
-        let asked: Arc<Mutex<BTreeMap<String, BTreeMap<String, String>>>> = Arc::default();
+        let authorizations: Arc<Mutex<BTreeMap<String, BTreeMap<String, String>>>> = Arc::default();
         let has_agreed: Arc<Mutex<bool>> = Arc::default();
-        let (codes, agreed) = (Arc::clone(&asked), Arc::clone(&has_agreed));
+        let (codes, agreed) = (Arc::clone(&authorizations), Arc::clone(&has_agreed));
         let signer = Arc::new(Signer::rsa("one"));
         let url = Arc::new(Mutex::new(String::new()));
         let own = url.clone();
@@ -297,7 +297,7 @@ impl Issuer {
         *url.lock().expect("a lock") = provider.url.clone();
         Self {
             provider,
-            asked,
+            asked: authorizations,
             has_agreed,
         }
     }
@@ -332,22 +332,22 @@ impl Issuer {
                 "device_code": "device", "user_code": "ABCD", "verification_uri": format!("{url}/agree"), "interval": 1,
             })),
             "/token" => {
-                let said = pairs(&question.body);
+                let parameters = pairs(&question.body);
                 // `us:pass word`, with each part URL-encoded.
                 assert_eq!(question.authorization, "Basic dXM6cGFzcyt3b3Jk");
-                if said.get("device_code").is_some_and(|code| code == "device") {
+                if parameters.get("device_code").is_some_and(|code| code == "device") {
                     return match *has_agreed.lock().expect("a lock") {
                         true => tokens(None),
                         false => Reply::with(400, json!({"error": "authorization_pending"})),
                     };
                 }
-                let begun = codes.lock().expect("a lock").remove(&said["code"]);
+                let begun = codes.lock().expect("a lock").remove(&parameters["code"]);
                 let Some(begun) = begun else {
                     return Reply::with(400, json!({"error": "invalid_grant"}));
                 };
-                let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&said["code_verifier"]));
+                let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&parameters["code_verifier"]));
                 assert_eq!(begun["code_challenge"], challenge);
-                assert_eq!(begun["redirect_uri"], said["redirect_uri"]);
+                assert_eq!(begun["redirect_uri"], parameters["redirect_uri"]);
                 tokens(begun.get("nonce"))
             }
             path => panic!("{path} is requested"),
@@ -358,13 +358,16 @@ impl Issuer {
     fn log_in(&self, address: &str, code: &str) -> String {
         let (address, query) = address.split_once('?').expect("an address with a query");
         assert_eq!(address, format!("{}/login", self.provider.url));
-        let said = pairs(query);
-        let state = said["state"].clone();
+        let parameters = pairs(query);
+        let state = parameters["state"].clone();
         assert_eq!(
-            (said["response_type"].as_str(), said["scope"].as_str()),
+            (parameters["response_type"].as_str(), parameters["scope"].as_str()),
             ("code", "openid groups")
         );
-        self.asked.lock().expect("a lock").insert(code.to_owned(), said);
+        self.asked
+            .lock()
+            .expect("a lock")
+            .insert(code.to_owned(), parameters);
         state
     }
 }
@@ -382,8 +385,8 @@ async fn an_oidc_login_completes_once_at_any_node() {
         "oidc_client_id": "us", "oidc_client_secret": "pass word", "default_role": "dev",
     });
     root.post("auth/oidc/config", config).await.expect(204);
-    let shown = root.get("auth/oidc/config").await.expect(200);
-    assert!(!shown.text().contains("pass word"));
+    let config_response = root.get("auth/oidc/config").await.expect(200);
+    assert!(!config_response.text().contains("pass word"));
     let redirect_uri = "http://localhost:8250/oidc/callback";
     let role = json!({
         "user_claim": "sub", "allowed_redirect_uris": redirect_uri, "groups_claim": "groups", "oidc_scopes": "groups",
@@ -392,8 +395,8 @@ async fn an_oidc_login_completes_once_at_any_node() {
     root.post("auth/oidc/role/dev", role.clone()).await.expect(204);
     let begin = async |node: usize, body: Value| {
         let request = root.at(node).without_token("POST", "auth/oidc/oidc/auth_url");
-        let answer = send(request.body(body.to_string())).await.expect(200).json();
-        answer["data"].clone()
+        let response = send(request.body(body.to_string())).await.expect(200).json();
+        response["data"].clone()
     };
     let finish = async |node: usize, query: &str| {
         let path = format!("auth/oidc/oidc/callback?{query}");
@@ -406,29 +409,29 @@ async fn an_oidc_login_completes_once_at_any_node() {
     let wrapped = root.without_token("POST", "auth/oidc/oidc/auth_url");
     let wrapped = wrapped.header("X-Vault-Wrap-TTL", "60");
     let body = json!({ "redirect_uri": redirect_uri }).to_string();
-    let told = send(wrapped.body(body)).await.expect(200).json();
+    let response = send(wrapped.body(body)).await.expect(200).json();
     assert!(
-        told["data"]["auth_url"]
+        response["data"]["auth_url"]
             .as_str()
             .is_some_and(|address| !address.is_empty()),
-        "{told}"
+        "{response}"
     );
-    let wanted = json!({"role": "dev", "redirect_uri": redirect_uri, "client_nonce": "n"});
-    let address = begin(0, wanted.clone()).await["auth_url"]
+    let auth_request = json!({"role": "dev", "redirect_uri": redirect_uri, "client_nonce": "n"});
+    let address = begin(0, auth_request.clone()).await["auth_url"]
         .as_str()
         .expect("an address")
         .to_owned();
     let state = issuer.log_in(&address, "code-1");
     let query = format!("state={state}&code=code-1&client_nonce=n");
-    let answer = finish(1, &query).await.expect(200).json();
-    assert_eq!(answer["auth"]["policies"], json!(["app", "default"]));
-    assert_eq!(answer["auth"]["metadata"], json!({"role": "dev"}));
+    let response = finish(1, &query).await.expect(200).json();
+    assert_eq!(response["auth"]["policies"], json!(["app", "default"]));
+    assert_eq!(response["auth"]["metadata"], json!({"role": "dev"}));
     for node in 0..3 {
         assert_error(&finish(node, &query).await, 400, "Expired or missing OAuth state");
     }
 
     // Of many identical callbacks, one gets a token. With another nonce, none does.
-    let address = begin(2, wanted.clone()).await["auth_url"]
+    let address = begin(2, auth_request.clone()).await["auth_url"]
         .as_str()
         .expect("an address")
         .to_owned();
@@ -437,15 +440,15 @@ async fn an_oidc_login_completes_once_at_any_node() {
         issuer.log_in(&address, "code-2")
     );
     let race = futures::future::join_all((0..9).map(|caller| finish(caller % 3, &query))).await;
-    assert_eq!(race.iter().filter(|answer| answer.status == 200).count(), 1);
-    let address = begin(0, wanted.clone()).await["auth_url"]
+    assert_eq!(race.iter().filter(|response| response.status == 200).count(), 1);
+    let address = begin(0, auth_request.clone()).await["auth_url"]
         .as_str()
         .expect("an address")
         .to_owned();
     let state = issuer.log_in(&address, "code-3");
     let other = finish(1, &format!("state={state}&code=code-3&client_nonce=m")).await;
     assert_error(&other, 400, "invalid client_nonce");
-    let address = begin(0, wanted).await["auth_url"]
+    let address = begin(0, auth_request).await["auth_url"]
         .as_str()
         .expect("an address")
         .to_owned();
@@ -464,20 +467,20 @@ async fn an_oidc_login_completes_once_at_any_node() {
     root.post("auth/oidc/role/device", device.clone())
         .await
         .expect(204);
-    let told = begin(0, json!({"role": "device", "client_nonce": "n"})).await;
+    let device_flow = begin(0, json!({"role": "device", "client_nonce": "n"})).await;
     assert_eq!(
-        (&told["user_code"], &told["poll_interval"]),
+        (&device_flow["user_code"], &device_flow["poll_interval"]),
         (&json!("ABCD"), &json!("1"))
     );
     let poll = async |node: usize| {
-        let body = json!({"state": told["state"], "client_nonce": "n"}).to_string();
+        let body = json!({"state": device_flow["state"], "client_nonce": "n"}).to_string();
         let request = root.at(node).without_token("POST", "auth/oidc/oidc/poll");
         send(request.body(body)).await
     };
     assert_error(&poll(1).await, 400, "authorization_pending");
     *issuer.has_agreed.lock().expect("a lock") = true;
-    let answer = poll(2).await.expect(200).json();
-    assert_eq!(answer["auth"]["metadata"], json!({"role": "device"}));
+    let response = poll(2).await.expect(200).json();
+    assert_eq!(response["auth"]["metadata"], json!({"role": "device"}));
     assert_error(&poll(0).await, 400, "Expired or missing OAuth state");
 
     // The role's interval replaces the issuer's.

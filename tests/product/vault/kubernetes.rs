@@ -76,9 +76,9 @@ async fn service_accounts_log_in_after_a_token_review() {
         let request = root.at(node).without_token("POST", "auth/kubernetes/login");
         send(request.body(body)).await
     };
-    let refused = |answer: &TestResponse, status: u16, words: &str| {
-        assert_eq!(answer.status, status, "{}", answer.text());
-        assert!(answer.text().contains(words), "{}", answer.text());
+    let refused = |response: &TestResponse, status: u16, words: &str| {
+        assert_eq!(response.status, status, "{}", response.text());
+        assert!(response.text().contains(words), "{}", response.text());
     };
     let config = json!({
         "kubernetes_host": kubernetes.url, "kubernetes_ca_cert": kubernetes.authority, "token_reviewer_jwt": "reviewer",
@@ -91,9 +91,9 @@ async fn service_accounts_log_in_after_a_token_review() {
     root.post("auth/kubernetes/config", config.clone())
         .await
         .expect(204);
-    let shown = root.get("auth/kubernetes/config").await.expect(200).json()["data"].clone();
-    assert_eq!(shown["token_reviewer_jwt_set"], true);
-    assert_eq!(shown.get("token_reviewer_jwt"), None);
+    let config_view = root.get("auth/kubernetes/config").await.expect(200).json()["data"].clone();
+    assert_eq!(config_view["token_reviewer_jwt_set"], true);
+    assert_eq!(config_view.get("token_reviewer_jwt"), None);
     let role = json!({
         "bound_service_account_names": "web", "bound_service_account_namespaces": "live,test-*", "token_policies": "app",
         "alias_name_source": "serviceaccount_name",
@@ -107,13 +107,13 @@ async fn service_accounts_log_in_after_a_token_review() {
     let signer = Signer::rsa("cluster");
     let web = signer.sign(&claims("live", "web"));
     for node in 0..3 {
-        let answer = login(node, "web", &web).await.expect(200).json();
-        assert_eq!(answer["auth"]["policies"], json!(["app", "default"]));
+        let response = login(node, "web", &web).await.expect(200).json();
+        assert_eq!(response["auth"]["policies"], json!(["app", "default"]));
         let metadata = json!({
             "role": "web", "service_account_name": "web", "service_account_namespace": "live",
             "service_account_secret_name": "", "service_account_uid": "uid-web",
         });
-        assert_eq!(answer["auth"]["metadata"], metadata);
+        assert_eq!(response["auth"]["metadata"], metadata);
     }
     login(0, "web", &signer.sign(&claims("test-7", "web")))
         .await
@@ -150,12 +150,12 @@ async fn service_accounts_log_in_after_a_token_review() {
     root.post("auth/kubernetes/config", with_keys).await.expect(204);
     let fresh = signer.sign(&claims("test-8", "web"));
     refused(&login(2, "web", &fresh).await, 403, "permission denied");
-    let asked = kubernetes.request_count();
+    let request_count = kubernetes.request_count();
     root.post("auth/kubernetes/config", json!({"pem_keys": [signer.pem()]}))
         .await
         .expect(204);
     login(2, "web", &fresh).await.expect(200);
-    assert_eq!(kubernetes.request_count(), asked);
+    assert_eq!(kubernetes.request_count(), request_count);
 
     // An unreachable API server is reported as an upstream failure.
     let gone = json!({"kubernetes_host": kubernetes.url, "kubernetes_ca_cert": kubernetes.authority});

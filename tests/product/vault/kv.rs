@@ -33,11 +33,13 @@ async fn a_version_1_mount_is_upgraded_to_version_2() {
     let record = records.find(|record| record["secret"] == "app/api" && record["store"].is_string());
     let record = record.expect("an audit entry that names its mount");
     let store = record["store"].as_str().expect("a text");
-    let found = |arguments: &[&str]| {
+    let count_entries = |arguments: &[&str]| {
         let list = ["--json", "audit", "list", "--secret", "app/api"];
         cluster.succeed(&[&list[..], arguments].concat()).lines().count()
     };
-    assert!(found(&["--store", store]) > 0 && found(&[]) < found(&["--store", store]));
+    assert!(
+        count_entries(&["--store", store]) > 0 && count_entries(&[]) < count_entries(&["--store", store])
+    );
 
     check_upgrade(&vault).await;
     check_lists(&vault, "team/kv/metadata").await;
@@ -133,15 +135,15 @@ async fn version_1_stores_any_object_at_any_name() {
 async fn invalid_version_1_writes_change_nothing() {
     let (_cluster, vault) = &start(1).await;
     vault.post("team/kv/there", json!({"a": "b"})).await.expect(204);
-    for (body, status, said) in [
+    for (body, status, expected) in [
         ("", 400, "missing data fields"),
         ("{}", 400, "missing data fields"),
         ("[1]", 400, "not an object"),
         (r#"{"a":"hidden","a":1}"#, 400, "same key twice"),
     ] {
-        let answer = send(vault.request("POST", "team/kv/there").body(body)).await;
-        let answer = answer.expect(status);
-        assert!(answer.text().contains(said), "{}", answer.text());
+        let response = send(vault.request("POST", "team/kv/there").body(body)).await;
+        let response = response.expect(status);
+        assert!(response.text().contains(expected), "{}", response.text());
     }
     let folder = vault.post("team/kv/there/", json!({"a": "b"})).await;
     assert!(
@@ -217,8 +219,8 @@ async fn check_upgrade(vault: &Vault) {
     vault.post("team/kv/app/api", json!({"n": 0})).await.expect(204);
     vault.post("team/kv/app/api", json!({"n": 1})).await.expect(204);
     let options = |version: &str| json!({"options": {"version": version}});
-    let answer = vault.post("sys/mounts/team/kv/tune", options("2")).await;
-    assert!(matches!(answer.status, 200 | 204), "{}", answer.text());
+    let response = vault.post("sys/mounts/team/kv/tune", options("2")).await;
+    assert!(matches!(response.status, 200 | 204), "{}", response.text());
     vault.at(1).get("team/kv/app/api").await.expect(404);
 
     let api = data(vault.at(2).get("team/kv/data/app/api").await);
@@ -248,10 +250,10 @@ async fn check_upgrade(vault: &Vault) {
 /// Tests check-and-set on metadata, and detailed lists.
 async fn check_metadata_cas_and_detailed_lists(vault: &Vault) {
     let path = "team/kv/metadata/zone";
-    let said = |cas: i64| json!({"metadata_cas": cas, "custom_metadata": {"owner": "a"}});
-    vault.post(path, said(1)).await.expect(400);
-    vault.post(path, said(0)).await.expect(204);
-    vault.post(path, said(0)).await.expect(400);
+    let metadata_body = |cas: i64| json!({"metadata_cas": cas, "custom_metadata": {"owner": "a"}});
+    vault.post(path, metadata_body(1)).await.expect(400);
+    vault.post(path, metadata_body(0)).await.expect(204);
+    vault.post(path, metadata_body(0)).await.expect(400);
     let required = json!({"metadata_cas": 1, "metadata_cas_required": true});
     vault.post(path, required).await.expect(204);
     let without = vault.post(path, json!({"max_versions": 3})).await;
@@ -284,6 +286,6 @@ async fn check_metadata_cas_and_detailed_lists(vault: &Vault) {
     assert_eq!(scanned["key_info"]["db/one"]["current_version"], 1);
 }
 
-fn data(answer: TestResponse) -> Value {
-    answer.expect(200).json()["data"].clone()
+fn data(response: TestResponse) -> Value {
+    response.expect(200).json()["data"].clone()
 }

@@ -23,12 +23,12 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
     root.post("auth/people/users/ada", ada).await.expect(204);
     let log_in = async |node: usize| {
         let (at_node, password) = (root.at(node), json!({"password": "right"}));
-        let answer = at_node.post("auth/people/login/ada", password).await;
-        let auth = answer.expect(200).json()["auth"].clone();
+        let response = at_node.post("auth/people/login/ada", password).await;
+        let auth = response.expect(200).json()["auth"].clone();
         root.with(auth["client_token"].as_str().expect("a token"))
     };
     let (first, second) = (log_in(0).await, log_in(1).await);
-    let (made, _) = root
+    let (token_client, _) = root
         .create_token(json!({"ttl": "1h", "policies": ["default"]}))
         .await;
     let (below, _) = root.create_token(json!({"ttl": "1h"})).await;
@@ -59,29 +59,30 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .map(|name| format!("auth/people/login/ada/{name}"))
         .collect();
     for node in 0..cluster.len() {
-        let shown = made
+        let lookup = token_client
             .at(node)
             .post("sys/leases/lookup", json!({"lease_id": ids[0]}))
             .await;
-        let shown = shown.expect(200).json()["data"].clone();
+        let lookup = lookup.expect(200).json()["data"].clone();
         assert_eq!(
-            (&shown["id"], &shown["path"]),
+            (&lookup["id"], &lookup["path"]),
             (&json!(ids[0]), &json!("auth/people/login/ada"))
         );
-        assert!(shown["ttl"].as_u64().is_some_and(|ttl| ttl > 0), "{shown}");
+        assert!(lookup["ttl"].as_u64().is_some_and(|ttl| ttl > 0), "{lookup}");
         assert!(
-            shown["issue_time"].is_string() && shown["expire_time"].is_string(),
-            "{shown}"
+            lookup["issue_time"].is_string() && lookup["expire_time"].is_string(),
+            "{lookup}"
         );
         assert_eq!(
-            (&shown["renewable"], &shown["last_renewal"]),
+            (&lookup["renewable"], &lookup["last_renewal"]),
             (&json!(true), &Value::Null)
         );
     }
-    send(made.request("LIST", "sys/leases/lookup/auth"))
+    send(token_client.request("LIST", "sys/leases/lookup/auth"))
         .await
         .expect(403);
-    made.post("sys/leases/revoke", json!({"lease_id": ids[0]}))
+    token_client
+        .post("sys/leases/revoke", json!({"lease_id": ids[0]}))
         .await
         .expect(403);
 
@@ -108,7 +109,12 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .expect(204);
     assert!(!lives(&again, 0).await && !lives(&another, 0).await);
     for node in 0..cluster.len() {
-        for (holder, is_living) in [(&first, false), (&second, false), (&third, false), (&made, true)] {
+        for (holder, is_living) in [
+            (&first, false),
+            (&second, false),
+            (&third, false),
+            (&token_client, true),
+        ] {
             assert_eq!(lives(holder, node).await, is_living);
         }
     }
@@ -118,7 +124,7 @@ async fn leases_are_listed_shown_and_revoked_at_every_node() {
         .post("sys/revoke-force/auth/token", json!({}))
         .await
         .expect(204);
-    for holder in [&made, &below, &child] {
+    for holder in [&token_client, &below, &child] {
         assert!(!lives(holder, 0).await);
     }
     root.get("auth/token/lookup-self").await.expect(200);
@@ -139,7 +145,7 @@ async fn invalid_lease_requests_are_rejected() {
     let names = keys(&root, "sys/leases/lookup/auth/people/login/ada").await;
     let id = format!("auth/people/login/ada/{}", names[0].as_str().expect("a lease"));
     let unknown = format!("auth/people/login/ada/h{}", "0".repeat(32));
-    for (path, body, status, said) in [
+    for (path, body, status, expected) in [
         ("leases/lookup", json!({}), 400, "lease_id must be specified"),
         (
             "leases/lookup",
@@ -179,10 +185,10 @@ async fn invalid_lease_requests_are_rejected() {
         ("leases/revoke-prefix/auth/nobody", json!({}), 204, ""),
         ("leases/tidy", json!({}), 202, "tidy"),
     ] {
-        let answer = root.post(&format!("sys/{path}"), body.clone()).await;
-        let text = answer.text();
+        let response = root.post(&format!("sys/{path}"), body.clone()).await;
+        let text = response.text();
         assert!(
-            answer.status == status && text.contains(said),
+            response.status == status && text.contains(expected),
             "{path} {body}: {text}"
         );
     }

@@ -8,8 +8,8 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 /// The error messages in a response.
-fn errors(answer: &TestResponse) -> String {
-    answer.json()["errors"].to_string()
+fn errors(response: &TestResponse) -> String {
+    response.json()["errors"].to_string()
 }
 
 async fn call_in_namespace(
@@ -39,11 +39,11 @@ async fn a_mount_change_is_immediately_visible_at_every_node() {
     let logins = one.get("sys/auth").await.expect(200).json();
     assert_eq!(logins["data"]["token/"]["type"], "token");
 
-    let wanted = json!({"type": "kv-v2", "description": "ours", "config": {"max_lease_ttl": "3h"}});
-    one.post("sys/mounts/apps/web", wanted).await.expect(204);
-    let shown = two.get("sys/mounts/apps/web").await.expect(200).json();
-    assert_eq!(shown["data"]["description"], "ours");
-    assert_eq!(shown["data"]["config"]["max_lease_ttl"], 10_800);
+    let body = json!({"type": "kv-v2", "description": "ours", "config": {"max_lease_ttl": "3h"}});
+    one.post("sys/mounts/apps/web", body).await.expect(204);
+    let mount = two.get("sys/mounts/apps/web").await.expect(200).json();
+    assert_eq!(mount["data"]["description"], "ours");
+    assert_eq!(mount["data"]["config"]["max_lease_ttl"], 10_800);
     two.post("apps/web/data/db", json!({"data": {"a": "b"}}))
         .await
         .expect(200);
@@ -53,7 +53,7 @@ async fn a_mount_change_is_immediately_visible_at_every_node() {
     three.get("secret/data/db").await.expect(404);
 
     // Mounts cannot be nested.
-    for (path, said) in [
+    for (path, expected) in [
         ("apps/web", "path is already in use at apps/web/"),
         ("apps", "path is already in use at apps/web/"),
         ("apps/web/below", "path is already in use at apps/web/"),
@@ -65,15 +65,15 @@ async fn a_mount_change_is_immediately_visible_at_every_node() {
             .post(&format!("sys/mounts/{path}"), json!({"type": "kv"}))
             .await
             .expect(400);
-        assert!(errors(&refused).contains(said), "{path}: {}", refused.text());
+        assert!(errors(&refused).contains(expected), "{path}: {}", refused.text());
     }
     for kind in ["transit", "database", "pki"] {
         let refused = one
             .post("sys/mounts/x", json!({ "type": kind }))
             .await
             .expect(400);
-        let said = format!("plugin not found in the catalog: {kind}");
-        assert!(errors(&refused).contains(&said), "{}", refused.text());
+        let expected = format!("plugin not found in the catalog: {kind}");
+        assert!(errors(&refused).contains(&expected), "{}", refused.text());
     }
 
     // Tune the mount, move it, and read the move's status.
@@ -122,10 +122,10 @@ async fn a_mount_change_is_immediately_visible_at_every_node() {
     let accessor = removed["mounts"][0]["accessor"].as_str().expect("an accessor");
     // A restore fails while another mount has the path.
     let refused = cluster.run(&["mount", "restore", accessor]);
-    let said = String::from_utf8_lossy(&refused.stderr);
+    let stderr = String::from_utf8_lossy(&refused.stderr);
     assert!(
-        !refused.status.success() && said.contains("already in use"),
-        "{said}"
+        !refused.status.success() && stderr.contains("already in use"),
+        "{stderr}"
     );
     two.delete("sys/mounts/shop").await.expect(204);
     cluster.succeed(&["mount", "restore", accessor]);
@@ -139,8 +139,8 @@ async fn a_mount_change_is_immediately_visible_at_every_node() {
     cluster.succeed(&["mount", "restore", "shop"]);
     two.get("shop/data/db").await.expect(200);
     let refused = cluster.run(&["mount", "restore", "nowhere"]);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(said.contains("no such mount can be restored"), "{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr);
+    assert!(stderr.contains("no such mount can be restored"), "{stderr}");
 
     // Disabling the default mount only removes it from the Vault API.
     root.put("shared", json!({"a": "b"})).await;
@@ -194,8 +194,8 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
     assert_eq!(scanned["data"]["keys"], json!(["team/", "team/app/"]));
 
     // The namespace may be in the header, in the path, or split between both.
-    let wanted = json!({"type": "kv-v2"});
-    call_in_namespace(&one, "team/app", "POST", "sys/mounts/kv", wanted)
+    let body = json!({"type": "kv-v2"});
+    call_in_namespace(&one, "team/app", "POST", "sys/mounts/kv", body)
         .await
         .expect(204);
     let fields = json!({"data": {"a": "b"}});
@@ -232,7 +232,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
             .expect(404);
     }
 
-    for (name, said) in [
+    for (name, expected) in [
         ("a/b", "cannot contain /"),
         ("sys", "reserved"),
         ("a b", "space"),
@@ -242,7 +242,7 @@ async fn a_namespace_has_mounts_and_secrets_of_its_own() {
             .post(&format!("sys/namespaces/{name}"), nothing())
             .await
             .expect(400);
-        assert!(errors(&refused).contains(said), "{name}: {}", refused.text());
+        assert!(errors(&refused).contains(expected), "{name}: {}", refused.text());
     }
     let refused = one
         .post("sys/mounts/team", json!({"type": "kv"}))
@@ -275,13 +275,13 @@ async fn removing_an_auth_mount_or_namespace_revokes_its_tokens() {
         let at = |path: &str| format!("{namespace}auth/people/{path}");
         let password = json!({"password": "correct horse"});
         one.post(&at("users/ada"), password.clone()).await.expect(204);
-        let answer = two.post(&at("login/ada"), password).await.expect(200).json();
-        three.with(answer["auth"]["client_token"].as_str().expect("a token"))
+        let response = two.post(&at("login/ada"), password).await.expect(200).json();
+        three.with(response["auth"]["client_token"].as_str().expect("a token"))
     };
-    let wanted = json!({"type": "userpass"});
+    let body = json!({"type": "userpass"});
     for namespace in ["", "team/"] {
         let path = format!("{namespace}sys/auth/people");
-        one.post(&path, wanted.clone()).await.expect(204);
+        one.post(&path, body.clone()).await.expect(204);
     }
     let own = "auth/token/lookup-self";
     let (here, there) = (log_in("").await, log_in("team/").await);

@@ -29,14 +29,14 @@ async fn a_token_works_in_its_namespace_and_below_it() {
         .expect(204);
     root.get("sys/policies/acl/reader").await.expect(404);
 
-    let wanted = json!({"policies": ["reader"], "ttl": "1h"});
-    let made = root
+    let body = json!({"policies": ["reader"], "ttl": "1h"});
+    let response = root
         .at(1)
-        .post("team/auth/token/create", wanted)
+        .post("team/auth/token/create", body)
         .await
         .expect(200)
         .json();
-    let token = made["auth"]["client_token"].as_str().expect("a token");
+    let token = response["auth"]["client_token"].as_str().expect("a token");
     for node in 0..cluster.len() {
         let reader = root.with(token).at(node);
         for (path, status) in [
@@ -68,12 +68,12 @@ async fn a_token_works_in_its_namespace_and_below_it() {
         "{token}"
     );
     let reader = root.with(token).at(2);
-    let shown = reader.get("auth/token/lookup-self").await.expect(200).json();
+    let lookup = reader.get("auth/token/lookup-self").await.expect(200).json();
     assert_eq!(
-        (&shown["data"]["namespace_path"], &shown["data"]["id"]),
+        (&lookup["data"]["namespace_path"], &lookup["data"]["id"]),
         (&json!("team/"), &json!(token))
     );
-    let accessor = json!({"accessor": shown["data"]["accessor"]});
+    let accessor = json!({"accessor": lookup["data"]["accessor"]});
     reader.post("auth/token/renew-self", json!({})).await.expect(200);
     let named = json!({ "token": token });
     for path in ["lookup", "renew"] {
@@ -99,15 +99,15 @@ async fn a_token_works_in_its_namespace_and_below_it() {
         .expect("a lease")
         .to_owned();
     let lease = json!({"lease_id": format!("auth/token/create/{lease}")});
-    let shown = root.post("sys/leases/lookup", lease).await.expect(200).json();
-    assert_eq!(shown["data"]["namespace_path"], "team/");
+    let lookup = root.post("sys/leases/lookup", lease).await.expect(200).json();
+    assert_eq!(lookup["data"]["namespace_path"], "team/");
     let (another, _) = root.create_token(json!({"ttl": "1h"})).await;
-    let made = root
+    let response = root
         .post("team/auth/token/create", json!({"ttl": "1h"}))
         .await
         .expect(200)
         .json();
-    let short = root.with(made["auth"]["client_token"].as_str().expect("a token"));
+    let short = root.with(response["auth"]["client_token"].as_str().expect("a token"));
     short.post("auth/token/revoke-self", json!({})).await.expect(204);
     short.get("team/auth/token/lookup-self").await.expect(403);
     another.get("auth/token/lookup-self").await.expect(200);

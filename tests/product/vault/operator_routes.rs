@@ -62,11 +62,11 @@ async fn operator_routes_require_permission(root: &Vault) {
     root.post("sys/namespaces/team", json!({})).await.expect(200);
     let policy = json!({"policy": everything(r#", "sudo""#)});
     root.post("team/sys/policies/acl/all", policy).await.expect(204);
-    let made = root
+    let response = root
         .post("team/auth/token/create", json!({"policies": ["all"]}))
         .await;
-    let made = made.expect(200).json();
-    let of_team = root.with(made["auth"]["client_token"].as_str().expect("a token"));
+    let response = response.expect(200).json();
+    let of_team = root.with(response["auth"]["client_token"].as_str().expect("a token"));
     for (method, path, wants_sudo) in PATHS {
         send(nobody.request(method, path)).await.expect(403);
         if wants_sudo {
@@ -88,13 +88,19 @@ async fn leadership_moves(cluster: &TestCluster, root: &Vault) {
     let text = r#"path "sys/step-down" { capabilities = ["update", "sudo"] }"#;
     root.write_policy("steps-down", text).await;
     let leader = cluster.leader().await;
-    for asked in [leader, (leader + 1) % 3] {
-        let wanted = json!({"policies": ["steps-down"], "num_uses": 1});
-        let (once, _) = root.create_token(wanted).await;
+    for target_node in [leader, (leader + 1) % 3] {
+        let body = json!({"policies": ["steps-down"], "num_uses": 1});
+        let (once, _) = root.create_token(body).await;
         let leader = cluster.leader().await;
-        once.at(asked).post("sys/step-down", json!({})).await.expect(204);
+        once.at(target_node)
+            .post("sys/step-down", json!({}))
+            .await
+            .expect(204);
         cluster.wait_for_new_leader(leader).await;
-        once.at(asked).post("sys/step-down", json!({})).await.expect(403);
+        once.at(target_node)
+            .post("sys/step-down", json!({}))
+            .await
+            .expect(403);
     }
     let recorded = cluster.succeed(&["audit", "list", "--action", "operate", "--limit", "0"]);
     assert!(recorded.contains("cluster transfer"), "{recorded}");
@@ -105,23 +111,23 @@ async fn every_node_reports_the_same(cluster: &TestCluster, root: &Vault) {
     let leads = format!("node-{}", leader + 1);
     for node in 0..cluster.len() {
         let at = root.at(node);
-        let told = eventually("all members are known to be healthy", TIMEOUT, async || {
-            let told = at
+        let state = eventually("all members are known to be healthy", TIMEOUT, async || {
+            let state = at
                 .get("sys/storage/raft/autopilot/state")
                 .await
                 .expect(200)
                 .json();
-            let told = told["data"].clone();
-            (told["healthy"] == true)
-                .then(|| told.clone())
-                .ok_or_else(|| told.to_string())
+            let state = state["data"].clone();
+            (state["healthy"] == true)
+                .then(|| state.clone())
+                .ok_or_else(|| state.to_string())
         });
-        let told = told.await;
+        let state = state.await;
         assert_eq!(
-            (&told["leader"], &told["failure_tolerance"]),
+            (&state["leader"], &state["failure_tolerance"]),
             (&json!(leads), &json!(1))
         );
-        assert_eq!(told["servers"][&leads]["status"], "leader", "{told}");
+        assert_eq!(state["servers"][&leads]["status"], "leader", "{state}");
 
         let nodes = at.get("sys/ha-status").await.expect(200).json()["nodes"].clone();
         let nodes = nodes.as_array().expect("nodes").clone();
@@ -201,21 +207,21 @@ async fn a_node_reports_its_own_state(root: &Vault) {
 }
 
 async fn cors_allows_configured_origins(root: &Vault) {
-    let shown = root.get("sys/config/cors").await.expect(200).json();
+    let cors_config = root.get("sys/config/cors").await.expect(200).json();
     assert_eq!(
-        (&shown["data"]["enabled"], &shown["allowed_origins"]),
+        (&cors_config["data"]["enabled"], &cors_config["allowed_origins"]),
         (&json!(true), &json!([PAGE]))
     );
     let refused = root
         .post("sys/config/cors", json!({"allowed_origins": "*"}))
         .await;
     assert!(refused.expect(400).text().contains("api.allowed_origins"));
-    let asked = root
+    let preflight = root
         .without_token("OPTIONS", "secret/data/kept")
         .header("Origin", PAGE)
         .header("Access-Control-Request-Method", "GET")
         .header("Access-Control-Request-Headers", "x-vault-token");
-    let may = send(asked).await.expect(204).headers;
+    let may = send(preflight).await.expect(204).headers;
     let headers = may["access-control-allow-headers"].to_str().expect("text");
     assert!(headers.contains("X-Vault-Token"), "{headers}");
     let read = root.request("GET", "secret/data/kept").header("Origin", PAGE);

@@ -23,17 +23,17 @@ async fn what_one_api_writes_the_others_read() {
     setec
         .put("app/json", br#"{ "big": 123456789012345678901234567890 }"#)
         .await;
-    let answer = vault.get("secret/data/app/json").await.expect(200);
+    let response = vault.get("secret/data/app/json").await.expect(200);
     assert!(
-        answer
+        response
             .text()
             .contains(r#""data":{"big":123456789012345678901234567890}"#)
     );
 
     // One audit log has all of it, with the API and the token's principal.
     let log = cluster.succeed(&["--json", "audit", "list"]);
-    for said in ["\"vault\"", "\"setec\"", "token:root", "app/api"] {
-        assert!(log.contains(said), "{said} is not in {log}");
+    for expected in ["\"vault\"", "\"setec\"", "token:root", "app/api"] {
+        assert!(log.contains(expected), "{expected} is not in {log}");
     }
 }
 

@@ -35,7 +35,7 @@ impl PgpHolder {
             .can_encrypt(EncryptionCaps::All)
             .build()
             .expect("a subkey for encryption");
-        let wanted = SecretKeyParamsBuilder::default()
+        let params = SecretKeyParamsBuilder::default()
             .key_type(KeyType::Ed25519Legacy)
             .can_certify(true)
             .can_sign(true)
@@ -43,7 +43,7 @@ impl PgpHolder {
             .subkey(part)
             .build()
             .expect("a kind of key");
-        let key = wanted.generate(OsRng).expect("a key");
+        let key = params.generate(OsRng).expect("a key");
         Self {
             exported: base64_lines(&key.to_public_key().to_bytes().expect("bytes")),
             fingerprint: key.fingerprint().to_string(),

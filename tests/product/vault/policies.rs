@@ -14,7 +14,7 @@ const TEXT: &str = "# Team A\r\npath \"secret/data/app\" {\n  capabilities = [\"
 async fn policies_are_written_read_listed_and_deleted() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
+    let data = |response: TestResponse| response.expect(200).json()["data"].clone();
     let listed = async |path: &str| data(send(root.request("LIST", path)).await)["keys"].clone();
 
     assert_eq!(listed("sys/policies/acl").await, json!(["default", "root"]));
@@ -44,7 +44,7 @@ async fn policies_are_written_read_listed_and_deleted() {
 async fn an_invalid_policy_request_changes_nothing() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
+    let data = |response: TestResponse| response.expect(200).json()["data"].clone();
     root.write_policy("app", TEXT).await;
     let app = data(root.get("sys/policies/acl/app").await);
 
@@ -75,7 +75,7 @@ async fn an_invalid_policy_request_changes_nothing() {
 async fn policies_support_check_and_set_and_patches() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
+    let data = |response: TestResponse| response.expect(200).json()["data"].clone();
     root.write_policy("app", TEXT).await;
 
     let strict = json!({"policy": TEXT, "cas": 1, "cas_required": true});
@@ -151,20 +151,23 @@ async fn capabilities_are_those_of_the_token_that_is_asked_about() {
     let root = Vault::root(&cluster);
     root.write_policy("app", TEXT).await;
     let (app, accessor) = root.create_token(json!({"policies": ["app"]})).await;
-    let asked = async |vault: &Vault, path: &str, body: Value| {
-        let answer = vault.post(&format!("sys/{path}"), body).await;
-        answer.expect(200).json()["data"].clone()
+    let capabilities = async |vault: &Vault, path: &str, body: Value| {
+        let response = vault.post(&format!("sys/{path}"), body).await;
+        response.expect(200).json()["data"].clone()
     };
     let path = json!({"path": "secret/data/app"});
     let reads = json!({"secret/data/app": ["read"], "capabilities": ["read"]});
-    assert_eq!(asked(&app, "capabilities-self", path.clone()).await, reads);
+    assert_eq!(capabilities(&app, "capabilities-self", path.clone()).await, reads);
     let by_token = json!({"token": app.token(), "paths": ["secret/data/app"]});
-    assert_eq!(asked(&root, "capabilities", by_token).await, reads);
+    assert_eq!(capabilities(&root, "capabilities", by_token).await, reads);
     let by_accessor = json!({"accessor": accessor, "paths": "secret/data/app,sys/mounts"});
     let both = json!({"secret/data/app": ["read"], "sys/mounts": ["deny"]});
-    assert_eq!(asked(&root, "capabilities-accessor", by_accessor).await, both);
     assert_eq!(
-        asked(&root, "capabilities-self", path.clone()).await["capabilities"],
+        capabilities(&root, "capabilities-accessor", by_accessor).await,
+        both
+    );
+    assert_eq!(
+        capabilities(&root, "capabilities-self", path.clone()).await["capabilities"],
         json!(["root"])
     );
 
@@ -204,7 +207,7 @@ async fn a_restored_cluster_has_its_policies() {
 }
 
 #[track_caller]
-fn assert_error(answer: &TestResponse, words: &str) {
-    assert_eq!(answer.status, 400, "{}", answer.text());
-    assert!(answer.text().contains(words), "{}", answer.text());
+fn assert_error(response: &TestResponse, words: &str) {
+    assert_eq!(response.status, 400, "{}", response.text());
+    assert!(response.text().contains(words), "{}", response.text());
 }

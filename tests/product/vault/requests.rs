@@ -98,15 +98,16 @@ async fn temporary_errors_have_retry_after() {
         .await;
     let vault = Vault::root(&cluster).at(0);
     vault.put("there", json!({"a": "b"})).await;
-    let is_told =
-        |answer: &TestResponse| answer.header("retry-after") == "1" && answer.json()["errors"][0].is_string();
+    let is_told = |response: &TestResponse| {
+        response.header("retry-after") == "1" && response.json()["errors"][0].is_string()
+    };
 
     let (greedy, _) = vault.create_token(json!({"ttl": "1h"})).await;
-    let answers = join_all((0..60).map(|_| greedy.get("secret/data/there"))).await;
-    let (served, refused): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 200);
+    let responses = join_all((0..60).map(|_| greedy.get("secret/data/there"))).await;
+    let (served, refused): (Vec<_>, Vec<_>) = responses.iter().partition(|response| response.status == 200);
     assert!(served.len() >= 20 && !refused.is_empty());
-    for answer in refused {
-        assert!(answer.status == 429 && is_told(answer), "{}", answer.text());
+    for response in refused {
+        assert!(response.status == 429 && is_told(response), "{}", response.text());
     }
     // Other callers are unaffected.
     vault.fields("there").await;
@@ -114,8 +115,8 @@ async fn temporary_errors_have_retry_after() {
     for node in [1, 2] {
         cluster.kill(node).await;
     }
-    let answer = vault.get("secret/data/there").await.expect(503);
-    assert!(is_told(&answer), "{}", answer.text());
+    let response = vault.get("secret/data/there").await.expect(503);
+    assert!(is_told(&response), "{}", response.text());
 }
 
 #[tokio::test]
@@ -138,10 +139,10 @@ async fn the_body_size_limit_matches_vault() {
         "POST /v1/secret/data/large HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: {token}\r\n\
          Content-Length: {bytes}\r\nExpect: 100-continue\r\nConnection: close\r\n\r\n"
     );
-    let answer = raw::send(&cluster, 0, &request).await;
+    let response = raw::send(&cluster, 0, &request).await;
     assert!(
-        answer.starts_with("HTTP/1.1 413 ") && answer.contains("33554432 bytes"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 413 ") && response.contains("33554432 bytes"),
+        "{response}"
     );
 }
 
@@ -177,9 +178,9 @@ async fn check_bodies(vault: &Vault) {
             "check-and-set parameter did not match",
         ),
     ] {
-        let answer = send(vault.request("POST", "secret/data/there").body(body.to_owned())).await;
-        assert!(!answer.text().contains("hidden"));
-        assert_error(&answer, 400, named);
+        let response = send(vault.request("POST", "secret/data/there").body(body.to_owned())).await;
+        assert!(!response.text().contains("hidden"));
+        assert_error(&response, 400, named);
     }
 }
 
@@ -199,12 +200,12 @@ async fn check_sizes(vault: &Vault) {
 
 async fn check_versions(vault: &Vault) {
     for current in ["0", "-1", ""] {
-        let answer = vault.get(&format!("secret/data/there?version={current}")).await;
-        assert_eq!(answer.expect(200).json()["data"]["metadata"]["version"], 1);
+        let response = vault.get(&format!("secret/data/there?version={current}")).await;
+        assert_eq!(response.expect(200).json()["data"]["metadata"]["version"], 1);
     }
     for never in ["2", "4294967296"] {
-        let answer = vault.get(&format!("secret/data/there?version={never}")).await;
-        assert_eq!(answer.expect(404).text(), r#"{"errors":[]}"#);
+        let response = vault.get(&format!("secret/data/there?version={never}")).await;
+        assert_eq!(response.expect(404).text(), r#"{"errors":[]}"#);
     }
     assert_error(
         &vault.get("secret/data/there?version=one").await,
@@ -291,10 +292,13 @@ async fn check_dot_segments(cluster: &TestCluster, vault: &Vault) {
         let request = format!(
             "GET /v1/{path} HTTP/1.1\r\nHost: localhost\r\nX-Vault-Token: {token}\r\nConnection: close\r\n\r\n"
         );
-        let answer = raw::send(cluster, 0, &request).await;
+        let response = raw::send(cluster, 0, &request).await;
         let location = format!("location: /v1/{tidy}");
-        assert!(answer.starts_with("HTTP/1.1 307 "), "{path}: {answer}");
-        assert!(answer.lines().any(|line| line == location), "{path}: {answer}");
+        assert!(response.starts_with("HTTP/1.1 307 "), "{path}: {response}");
+        assert!(
+            response.lines().any(|line| line == location),
+            "{path}: {response}"
+        );
     }
 }
 
@@ -349,12 +353,12 @@ async fn check_patches_of_deleted_versions(vault: &Vault) {
         vault.patch("secret/data/gone", body).await
     };
     for wrong in [0, 2] {
-        let answer = patch(json!({"cas": wrong})).await;
-        assert_error(&answer, 400, "check-and-set parameter did not match");
+        let response = patch(json!({"cas": wrong})).await;
+        assert_error(&response, 400, "check-and-set parameter did not match");
     }
     for right in [json!({}), json!({"cas": 1})] {
-        let answer = patch(right).await.expect(404).json();
-        assert_eq!(answer["data"]["version"], 1);
+        let response = patch(right).await.expect(404).json();
+        assert_eq!(response["data"]["version"], 1);
     }
     let required = json!({"cas_required": true});
     vault.post("secret/metadata/gone", required).await.expect(204);
@@ -394,11 +398,11 @@ async fn check_tokens(vault: &Vault) {
         .header("X-Vault-Wrap-TTL", "soon");
     assert_error(&send(wrapped).await, 400, "X-Vault-Wrap-TTL");
     let mounts = |token: &str| {
-        let asked = vault.without_token("GET", "sys/internal/ui/mounts");
-        send(asked.header("X-Vault-Token", token))
+        let request = vault.without_token("GET", "sys/internal/ui/mounts");
+        send(request.header("X-Vault-Token", token))
     };
-    let shown = mounts("").await.expect(200).json();
-    assert_eq!(shown["data"], json!({"auth": {}, "secret": {}}));
+    let listing = mounts("").await.expect(200).json();
+    assert_eq!(listing["data"], json!({"auth": {}, "secret": {}}));
     assert_error(&mounts("s.wrong").await, 403, "permission denied");
     for open in ["sys/health", "sys/seal-status", "sys/leader", "sys/init"] {
         send(vault.without_token("GET", open)).await.expect(200);
@@ -407,7 +411,7 @@ async fn check_tokens(vault: &Vault) {
 
 /// Checks that optional client headers have no effect.
 async fn check_headers(vault: &Vault) {
-    let asked = [
+    let headers = [
         ("X-Vault-Request", "true"),
         ("X-Vault-Index", "djE6a2V5"),
         ("X-Vault-Inconsistent", "forward-active-node"),
@@ -422,7 +426,7 @@ async fn check_headers(vault: &Vault) {
         ("Content-Type", "text/plain"),
     ];
     let with_all = |request| {
-        asked
+        headers
             .iter()
             .fold(request, |request: RequestBuilder, (name, value)| {
                 request.header(*name, *value)
@@ -433,8 +437,8 @@ async fn check_headers(vault: &Vault) {
     let capabilities = vault
         .request("PUT", "sys/capabilities-self")
         .body(r#"{"paths":["a"]}"#);
-    let answer = send(with_all(capabilities)).await.expect(200).json();
-    assert_eq!(answer["data"]["a"], json!(["root"]));
+    let response = send(with_all(capabilities)).await.expect(200).json();
+    assert_eq!(response["data"]["a"], json!(["root"]));
 }
 
 /// Checks that every non-empty response body is JSON, with that content type.
@@ -449,13 +453,13 @@ async fn check_content_types(vault: &Vault) {
         ("PUT", "secret/data/there", 400),
         ("BREW", "secret/data/there", 405),
     ] {
-        let answer = send(vault.request(method, path)).await.expect(status);
+        let response = send(vault.request(method, path)).await.expect(status);
         assert_eq!(
-            answer.header("content-type"),
+            response.header("content-type"),
             "application/json",
             "{method} {path}"
         );
-        answer.json();
+        response.json();
     }
     let done = vault.delete("secret/metadata/nowhere").await.expect(204);
     assert_eq!((done.header("content-type"), done.text().as_str()), ("", ""));
@@ -463,17 +467,17 @@ async fn check_content_types(vault: &Vault) {
 
 /// Checks that any capability on a path allows reading its help.
 async fn check_help(vault: &Vault) {
-    let said = async |path: &str| {
+    let read_help = async |path: &str| {
         let help = vault.get(path).await.expect(200).json();
         help["help"].as_str().expect("a text").to_owned()
     };
-    let data = said("secret/data/there?help=1").await;
+    let data = read_help("secret/data/there?help=1").await;
     assert!(
         data.contains("data/{path}") && data.contains("options (object)"),
         "{data}"
     );
     for mount in ["secret?help=1", "secret/?help=1&list=true"] {
-        let mount = said(mount).await;
+        let mount = read_help(mount).await;
         assert!(
             mount.contains("data/{path}") && mount.contains("config"),
             "{mount}"
@@ -481,7 +485,7 @@ async fn check_help(vault: &Vault) {
     }
     send(vault.request("HELP", "auth/token/create")).await.expect(200);
     assert!(
-        said("sys/health?help=1")
+        read_help("sys/health?help=1")
             .await
             .contains("Whether the node serves")
     );
@@ -514,9 +518,9 @@ async fn check_help(vault: &Vault) {
 
 /// Asserts the status, the error format and the message.
 #[track_caller]
-fn assert_error(answer: &TestResponse, status: u16, words: &str) {
-    assert_eq!(answer.status, status, "{}", answer.text());
-    let errors = answer.json()["errors"]
+fn assert_error(response: &TestResponse, status: u16, words: &str) {
+    assert_eq!(response.status, status, "{}", response.text());
+    let errors = response.json()["errors"]
         .as_array()
         .cloned()
         .expect("a list of errors");

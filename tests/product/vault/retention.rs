@@ -7,19 +7,19 @@ use serde_json::{Value, json};
 async fn max_versions_limits_the_retained_versions() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let vault = Vault::root(&cluster);
-    let kept = async |name: &str| {
-        let answer = vault
+    let retained_versions = async |name: &str| {
+        let response = vault
             .get(&format!("secret/metadata/{name}"))
             .await
             .expect(200)
             .json();
-        let versions = answer["data"]["versions"].as_object().expect("an object").len();
-        (versions, answer["data"]["oldest_version"].clone())
+        let versions = response["data"]["versions"].as_object().expect("an object").len();
+        (versions, response["data"]["oldest_version"].clone())
     };
     for number in 1..=12 {
         vault.put("ten", json!({ "number": number })).await;
     }
-    assert_eq!(kept("ten").await, (10, json!(3)));
+    assert_eq!(retained_versions("ten").await, (10, json!(3)));
     assert_eq!(
         vault.get("secret/data/ten?version=2").await.expect(404).text(),
         r#"{"errors":[]}"#
@@ -31,7 +31,7 @@ async fn max_versions_limits_the_retained_versions() {
         .await
         .expect(204);
     vault.put("ten", json!({})).await;
-    assert_eq!(kept("ten").await.0, 2);
+    assert_eq!(retained_versions("ten").await.0, 2);
     vault
         .post("secret/config", json!({"max_versions": 4}))
         .await
@@ -39,7 +39,7 @@ async fn max_versions_limits_the_retained_versions() {
     for _ in 0..4 {
         vault.put("ten", json!({})).await;
     }
-    assert_eq!(kept("ten").await.0, 4);
+    assert_eq!(retained_versions("ten").await.0, 4);
     vault
         .post("secret/config", json!({"max_versions": 0}))
         .await
@@ -51,7 +51,7 @@ async fn max_versions_limits_the_retained_versions() {
         setec.put("all", format!("{number}").as_bytes()).await;
     }
     vault.put("all", json!({})).await;
-    assert_eq!(kept("all").await, (13, json!(0)));
+    assert_eq!(retained_versions("all").await, (13, json!(0)));
 }
 
 #[tokio::test]
@@ -64,11 +64,11 @@ async fn delete_version_after_hides_a_version_until_it_is_undeleted() {
         .expect(204);
     vault.put("brief", json!({"a": "b"})).await;
     let gone: Value = eventually("the version has expired", TIMEOUT, async || {
-        let answer = vault.get("secret/data/brief").await;
-        if answer.status == 404 {
-            Ok(answer.json())
+        let response = vault.get("secret/data/brief").await;
+        if response.status == 404 {
+            Ok(response.json())
         } else {
-            Err(answer.text())
+            Err(response.text())
         }
     })
     .await;

@@ -53,8 +53,8 @@ async fn assert_uninitialized(cluster: &TestCluster, stranger: &Vault) {
     for node in 0..cluster.len() {
         let node = stranger.at(node);
         eventually("the node listens", TIMEOUT, async || {
-            let asked = node.without_token("GET", "sys/init").send().await;
-            asked.map(drop).map_err(|error| error.to_string())
+            let response = node.without_token("GET", "sys/init").send().await;
+            response.map(drop).map_err(|error| error.to_string())
         })
         .await;
         assert_eq!(read(&node, "sys/init").await, json!({"initialized": false}));
@@ -111,7 +111,7 @@ async fn initialize_concurrently(cluster: &TestCluster, stranger: &Vault) -> (Ve
         Some(ann) => people[0] = ann,
         None => skip("GnuPG is not installed, so decryption with gpg is not tested"),
     }
-    let wanted = json!({
+    let body = json!({
         "secret_shares": 5,
         "secret_threshold": 3,
         "pgp_keys": people.each_ref().map(|holder| &holder.exported),
@@ -122,38 +122,38 @@ async fn initialize_concurrently(cluster: &TestCluster, stranger: &Vault) -> (Ve
     let mut given_out = Vec::new();
     eventually("both nodes have responded", TIMEOUT, async || {
         let [first, second] = &nodes;
-        let asked = (
-            put_without_token(first, "sys/init", wanted.clone()),
-            put_without_token(second, "sys/init", wanted.clone()),
+        let requests = (
+            put_without_token(first, "sys/init", body.clone()),
+            put_without_token(second, "sys/init", body.clone()),
         );
-        let answers: [TestResponse; 2] = futures::future::join(asked.0, asked.1).await.into();
-        let are_refused = answers.iter().filter(|answer| answer.status == 400);
+        let responses: [TestResponse; 2] = futures::future::join(requests.0, requests.1).await.into();
+        let are_refused = responses.iter().filter(|response| response.status == 400);
         for refused in are_refused.clone() {
             assert_error(refused, 400, "already initialized");
         }
-        let (refused, said) = (are_refused.count(), answers[0].text());
-        given_out.extend(answers.into_iter().filter(|answer| answer.status == 200));
+        let (refused, first_body) = (are_refused.count(), responses[0].text());
+        given_out.extend(responses.into_iter().filter(|response| response.status == 200));
         match (given_out.len(), refused) {
             (1, 1..) => Ok(()),
             // A cluster that has just formed may not know yet.
-            _ => Err(said),
+            _ => Err(first_body),
         }
     })
     .await;
     assert_eq!(given_out.len(), 1);
-    let made = given_out[0].json();
-    let keys = decrypt_unseal_keys(&people, &made);
+    let init_response = given_out[0].json();
+    let keys = decrypt_unseal_keys(&people, &init_response);
     for node in 0..cluster.len() {
         let node = stranger.at(node);
         eventually("every node knows", TIMEOUT, async || {
             let status = read(&node, "sys/seal-status").await;
-            let told = (
+            let seal_state = (
                 &status["initialized"],
                 &status["sealed"],
                 &status["t"],
                 &status["n"],
             );
-            let is_told = told == (&json!(true), &json!(true), &json!(3), &json!(5));
+            let is_told = seal_state == (&json!(true), &json!(true), &json!(3), &json!(5));
             is_told.then_some(()).ok_or(status.to_string())
         })
         .await;
@@ -164,13 +164,13 @@ async fn initialize_concurrently(cluster: &TestCluster, stranger: &Vault) -> (Ve
             "Vault is sealed",
         );
     }
-    let token = people[0].decrypt(made["root_token"].as_str().expect("a text"));
+    let token = people[0].decrypt(init_response["root_token"].as_str().expect("a text"));
     (keys, token)
 }
 
 /// Decrypts each holder's unseal key in a response.
-fn decrypt_unseal_keys(people: &[PgpHolder], made: &Value) -> Vec<String> {
-    let (digits, base64) = (texts(&made["keys"]), texts(&made["keys_base64"]));
+fn decrypt_unseal_keys(people: &[PgpHolder], response: &Value) -> Vec<String> {
+    let (digits, base64) = (texts(&response["keys"]), texts(&response["keys_base64"]));
     assert_eq!((digits.len(), base64.len()), (people.len(), people.len()));
     for (digits, base64) in digits.iter().zip(&base64) {
         assert_eq!(STANDARD.decode(base64).expect("base64"), decode_hex(digits));
@@ -229,10 +229,10 @@ async fn guessing_does_not_block_valid_unseal_keys(root: &Vault, keys: &[String]
     root.post("sys/seal", json!({})).await.expect(204);
     let guess = json!({"key": "07".repeat(33)});
     eventually("the guesser is rate-limited", TIMEOUT, async || {
-        let answer = put_without_token(root, "sys/unseal", guess.clone()).await;
-        match (answer.status, answer.header("retry-after")) {
+        let response = put_without_token(root, "sys/unseal", guess.clone()).await;
+        match (response.status, response.header("retry-after")) {
             (429, after) if !after.is_empty() => Ok(()),
-            _ => Err(answer.text()),
+            _ => Err(response.text()),
         }
     })
     .await;
@@ -322,9 +322,9 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
         }
         assert_error(&enter(2, &keys[0], nonce).await, 400, "already entered");
         assert_eq!(read(root, &attempt).await["progress"], 2);
-        let made = enter(2, &keys[3], nonce).await.expect(200).json();
-        assert_eq!(made["complete"], true);
-        let encoded = made["data"]["encoded_token"].as_str().expect("a text");
+        let root_response = enter(2, &keys[3], nonce).await.expect(200).json();
+        assert_eq!(root_response["complete"], true);
+        let encoded = root_response["data"]["encoded_token"].as_str().expect("a text");
         let token = STANDARD_NO_PAD.decode(encoded).expect("base64");
         let token: Vec<u8> = token
             .iter()
@@ -332,13 +332,13 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
             .map(|(byte, other)| byte ^ other)
             .collect();
         let token = String::from_utf8(token).expect("a token is text");
-        let looked = root
+        let lookup = root
             .with(&token)
             .get("auth/token/lookup-self")
             .await
             .expect(200)
             .json();
-        assert_eq!(looked["data"]["policies"], json!(["root"]));
+        assert_eq!(lookup["data"]["policies"], json!(["root"]));
         let decoded = share_holders[0]
             .post("sys/decode-token", json!({"encoded_token": encoded, "otp": otp}))
             .await;
@@ -353,16 +353,16 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
         (&begun["pgp_fingerprint"], &begun["otp"]),
         (&json!(ann.fingerprint), &json!(""))
     );
-    let mut made = Value::Null;
+    let mut root_response = Value::Null;
     for key in &keys[..3] {
         let entered = json!({"key": key, "nonce": begun["nonce"]});
-        made = put_without_token(root, "sys/generate-root/update", entered)
+        root_response = put_without_token(root, "sys/generate-root/update", entered)
             .await
             .expect(200)
             .json();
     }
-    assert_eq!(made["pgp_fingerprint"], ann.fingerprint);
-    let token = ann.decrypt(made["encoded_token"].as_str().expect("a text"));
+    assert_eq!(root_response["pgp_fingerprint"], ann.fingerprint);
+    let token = ann.decrypt(root_response["encoded_token"].as_str().expect("a text"));
     root.with(&token).get("auth/token/lookup-self").await.expect(200);
 
     root.post(path, json!({})).await.expect(200);
@@ -373,9 +373,9 @@ async fn generate_root_with_unseal_keys(root: &Vault, keys: &[String]) {
 /// Rekeys and returns the new unseal keys. They work immediately, and the old ones stop working.
 async fn rekey_unseal_keys(root: &Vault, keys: &[String]) -> Vec<String> {
     let (init, update) = ("sys/rekey/init", "sys/rekey/update");
-    let wanted = json!({"secret_shares": 3, "secret_threshold": 2});
+    let body = json!({"secret_shares": 3, "secret_threshold": 2});
     assert_error(
-        &put_without_token(root, init, wanted.clone()).await,
+        &put_without_token(root, init, body.clone()).await,
         403,
         "permission denied",
     );
@@ -399,7 +399,7 @@ async fn rekey_unseal_keys(root: &Vault, keys: &[String]) -> Vec<String> {
     ] {
         assert_error(&root.post(init, wrong).await, 400, named);
     }
-    let begun = root.post(init, wanted).await.expect(200).json();
+    let begun = root.post(init, body).await.expect(200).json();
     let progress = ["started", "t", "n", "progress", "required"].map(|field| begun[field].clone());
     assert_eq!(progress, [json!(true), json!(2), json!(3), json!(0), json!(3)]);
     let enter =
@@ -408,12 +408,15 @@ async fn rekey_unseal_keys(root: &Vault, keys: &[String]) -> Vec<String> {
         enter(key).await.expect(200);
     }
     assert_eq!(read(root, init).await["progress"], 2);
-    let made = enter(&keys[2]).await.expect(200).json();
+    let rekey_response = enter(&keys[2]).await.expect(200).json();
     assert_eq!(
-        (&made["complete"], &made["verification_required"]),
+        (
+            &rekey_response["complete"],
+            &rekey_response["verification_required"]
+        ),
         (&json!(true), &json!(false))
     );
-    let new = texts(&made["keys"]);
+    let new = texts(&rekey_response["keys"]);
     assert_eq!(new.len(), 3);
 
     root.post("sys/seal", json!({})).await.expect(204);
@@ -442,17 +445,14 @@ async fn rekey_unseal_keys(root: &Vault, keys: &[String]) -> Vec<String> {
 async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
     let people = ["ann", "ben", "cem", "dag", "eve"].map(PgpHolder::new);
     let fingerprints = json!(people.each_ref().map(|holder| &holder.fingerprint));
-    let wanted = json!({
+    let body = json!({
         "secret_shares": 5,
         "secret_threshold": 3,
         "require_verification": true,
         "pgp_keys": people.each_ref().map(|holder| &holder.exported),
     });
     let begin = async || {
-        let begun = root
-            .post("sys/rotate/root/init", wanted.clone())
-            .await
-            .expect(200);
+        let begun = root.post("sys/rotate/root/init", body.clone()).await.expect(200);
         let begun = begun.json()["data"].clone();
         assert_eq!(begun["pgp_fingerprints"], fingerprints);
         begun["nonce"].clone()
@@ -465,22 +465,22 @@ async fn rekey_with_verification(root: &Vault, keys: &[String]) -> Vec<String> {
         "no rekey configuration",
     );
     let nonce = begin().await;
-    let mut made = Value::Null;
+    let mut rekey_response = Value::Null;
     for key in &keys[..2] {
         let entered = json!({"key": key, "nonce": nonce});
-        made = put_without_token(root, "sys/rotate/root/update", entered)
+        rekey_response = put_without_token(root, "sys/rotate/root/update", entered)
             .await
             .expect(200)
             .json()["data"]
             .clone();
     }
-    assert_eq!(made["verification_required"], true);
-    assert_eq!(made["pgp_fingerprints"], fingerprints);
-    let new = decrypt_unseal_keys(&people, &made);
+    assert_eq!(rekey_response["verification_required"], true);
+    assert_eq!(rekey_response["pgp_fingerprints"], fingerprints);
+    let new = decrypt_unseal_keys(&people, &rekey_response);
 
     // Nothing has changed yet, and verification can be restarted.
     let restarted = root.delete("sys/rotate/root/verify").await.expect(200).json();
-    assert_ne!(restarted["nonce"], made["verification_nonce"]);
+    assert_ne!(restarted["nonce"], rekey_response["verification_nonce"]);
     let verify = async |key: &str| {
         let entered = json!({"key": key, "nonce": restarted["nonce"]});
         put_without_token(root, "sys/rotate/root/verify", entered).await
@@ -611,11 +611,11 @@ fn decode_hex(digits: &str) -> Vec<u8> {
 }
 
 #[track_caller]
-fn assert_error(answer: &TestResponse, status: u16, words: &str) {
-    let said = answer.text();
+fn assert_error(response: &TestResponse, status: u16, words: &str) {
+    let body = response.text();
     assert!(
-        answer.status == status && said.contains(words),
-        "{}: {said}",
-        answer.status
+        response.status == status && body.contains(words),
+        "{}: {body}",
+        response.status
     );
 }

@@ -18,10 +18,10 @@ async fn a_role_sets_the_properties_of_its_tokens() {
     root.post("auth/token/roles/ci", role).await.expect(204);
 
     // The role allows policies that the creator lacks.
-    let made = maker
+    let response = maker
         .post("auth/token/create/ci", json!({"policies": ["a"]}))
         .await;
-    let auth = made.expect(200).json()["auth"].clone();
+    let auth = response.expect(200).json()["auth"].clone();
     for (field, value) in [
         ("policies", json!(["a", "default"])),
         ("orphan", json!(true)),
@@ -31,10 +31,10 @@ async fn a_role_sets_the_properties_of_its_tokens() {
         assert_eq!(auth[field], value, "{field}");
     }
     let accessor = json!({"accessor": auth["accessor"]});
-    let shown = root.post("auth/token/lookup-accessor", accessor.clone()).await;
-    let shown = shown.expect(200).json()["data"].clone();
+    let lookup = root.post("auth/token/lookup-accessor", accessor.clone()).await;
+    let lookup = lookup.expect(200).json()["data"].clone();
     assert_eq!(
-        (&shown["role"], &shown["path"], &shown["period"]),
+        (&lookup["role"], &lookup["path"], &lookup["period"]),
         (&json!("ci"), &json!("auth/token/create/ci/v1"), &json!(3600))
     );
     for (policies, words) in [
@@ -62,8 +62,8 @@ async fn a_role_sets_the_properties_of_its_tokens() {
     )
     .await
     .expect(204);
-    let made = root.post("auth/token/create/ci", alias).await.expect(200).json();
-    assert_ne!(made["auth"]["entity_id"], "");
+    let response = root.post("auth/token/create/ci", alias).await.expect(200).json();
+    assert_ne!(response["auth"]["entity_id"], "");
 
     let listed = send(root.request("LIST", "auth/token/roles")).await.expect(200);
     assert_eq!(listed.json()["data"]["keys"], json!(["ci"]));
@@ -81,26 +81,26 @@ async fn a_bound_token_works_only_from_its_cidrs() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     for (role, networks) in [("near", "127.0.0.0/8"), ("far", "10.0.0.0/8")] {
-        let said = json!({ "token_bound_cidrs": networks });
-        root.post(&format!("auth/token/roles/{role}"), said)
+        let body = json!({ "token_bound_cidrs": networks });
+        root.post(&format!("auth/token/roles/{role}"), body)
             .await
             .expect(204);
     }
-    let made = async |role: &str| {
+    let create_token = async |role: &str| {
         let body = json!({"policies": ["default"]});
-        let made = root.post(&format!("auth/token/create/{role}"), body).await;
-        let made = made.expect(200).json();
-        root.with(made["auth"]["client_token"].as_str().expect("a token"))
+        let response = root.post(&format!("auth/token/create/{role}"), body).await;
+        let response = response.expect(200).json();
+        root.with(response["auth"]["client_token"].as_str().expect("a token"))
     };
-    let (near, far) = (made("near").await, made("far").await);
+    let (near, far) = (create_token("near").await, create_token("far").await);
 
     near.get("auth/token/lookup-self").await.expect(200);
     far.get("auth/token/lookup-self").await.expect(403);
-    let shown = root
+    let lookup = root
         .post("auth/token/lookup", json!({"token": far.token()}))
         .await;
     assert_eq!(
-        shown.expect(200).json()["data"]["bound_cidrs"],
+        lookup.expect(200).json()["data"]["bound_cidrs"],
         json!(["10.0.0.0/8"])
     );
 }

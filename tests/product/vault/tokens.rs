@@ -180,13 +180,13 @@ async fn an_administrator_creates_the_first_token_of_a_production_cluster() {
     let mut command = cluster.command_as(Some(&operator));
     let refused = command.args(["vault", "root-token"]).output().expect("it runs");
     assert_eq!(refused.status.code(), Some(4), "{refused:?}");
-    let made = cluster.succeed(&["vault", "root-token"]);
-    let root = Vault::with_token(&cluster, made.trim());
+    let root_token = cluster.succeed(&["vault", "root-token"]);
+    let root = Vault::with_token(&cluster, root_token.trim());
     root.put("a", json!({"b": "c"})).await;
-    let shown = root.get("auth/token/lookup-self").await.expect(200).json();
-    assert_eq!(shown["data"]["policies"], json!(["root"]));
+    let lookup = root.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(lookup["data"]["policies"], json!(["root"]));
     assert_eq!(
-        (&shown["data"]["ttl"], &shown["data"]["expire_time"]),
+        (&lookup["data"]["ttl"], &lookup["data"]["expire_time"]),
         (&json!(0), &json!(null))
     );
     // Its children are revoked with it, even those without an expiry.
@@ -198,7 +198,7 @@ async fn an_administrator_creates_the_first_token_of_a_production_cluster() {
         assert_eq!(token.get("secret/data/a").await.status, status);
     }
     let log = cluster.succeed(&["--json", "audit", "list"]);
-    assert!(log.contains("vault root-token") && !log.contains(made.trim()));
+    assert!(log.contains("vault root-token") && !log.contains(root_token.trim()));
 }
 
 #[tokio::test]
@@ -256,7 +256,11 @@ async fn num_uses_is_exact_under_concurrent_requests() {
     // A denied request does not consume a use.
     counted.get("secret/data/other").await.expect(403);
     let reads = (0..100).map(|_| counted.get("secret/data/app/db"));
-    let statuses: Vec<u16> = join_all(reads).await.iter().map(|answer| answer.status).collect();
+    let statuses: Vec<u16> = join_all(reads)
+        .await
+        .iter()
+        .map(|response| response.status)
+        .collect();
     let won = statuses.iter().filter(|status| **status == 200).count();
     assert_eq!(won, 5, "{statuses:?}");
     assert!(
@@ -267,8 +271,8 @@ async fn num_uses_is_exact_under_concurrent_requests() {
     let (twice, _) = root
         .create_token(json!({"policies": ["app"], "num_uses": 2}))
         .await;
-    let shown = twice.get("auth/token/lookup-self").await.expect(200).json();
-    assert_eq!(shown["data"]["num_uses"], 1);
+    let lookup = twice.get("auth/token/lookup-self").await.expect(200).json();
+    assert_eq!(lookup["data"]["num_uses"], 1);
     // The last use is enough for the whole request.
     twice.get("secret/data/app/db").await.expect(200);
     twice.get("auth/token/lookup-self").await.expect(403);
@@ -278,10 +282,10 @@ async fn num_uses_is_exact_under_concurrent_requests() {
 async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let wanted = json!({"policies": ["app"], "ttl": "1h", "meta": {"team": "a"}, "num_uses": 0});
-    let made = root.post("auth/token/create", wanted).await.expect(200).json();
-    assert_eq!(made["warnings"], json!(["Policy \"app\" does not exist"]));
-    let auth = &made["auth"];
+    let body = json!({"policies": ["app"], "ttl": "1h", "meta": {"team": "a"}, "num_uses": 0});
+    let creation = root.post("auth/token/create", body).await.expect(200).json();
+    assert_eq!(creation["warnings"], json!(["Policy \"app\" does not exist"]));
+    let auth = &creation["auth"];
     for (field, value) in [
         ("policies", json!(["app", "default"])),
         ("token_policies", json!(["app", "default"])),
@@ -297,7 +301,7 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
     assert!(token.starts_with("s.") && token.len() == 26);
     let holder = root.with(token);
 
-    let data = |answer: Value| answer["data"].clone();
+    let data = |response: Value| response["data"].clone();
     let own = data(holder.get("auth/token/lookup-self").await.expect(200).json());
     assert_eq!((&own["id"], &own["accessor"]), (&json!(token), &accessor));
     assert_eq!(
@@ -310,11 +314,11 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
             .is_some_and(|ttl| (3_480..=3_600).contains(&ttl))
     );
     let by_accessor = json!({ "accessor": accessor });
-    let shown = root.post("auth/token/lookup-accessor", by_accessor.clone()).await;
-    assert_eq!(data(shown.expect(200).json())["id"], "");
+    let lookup = root.post("auth/token/lookup-accessor", by_accessor.clone()).await;
+    assert_eq!(data(lookup.expect(200).json())["id"], "");
     let by_token = json!({ "token": token });
-    let shown = root.post("auth/token/lookup", by_token.clone()).await;
-    assert_eq!(data(shown.expect(200).json())["meta"], json!({"team": "a"}));
+    let lookup = root.post("auth/token/lookup", by_token.clone()).await;
+    assert_eq!(data(lookup.expect(200).json())["meta"], json!({"team": "a"}));
     let listed = send(root.request("LIST", "auth/token/accessors"))
         .await
         .expect(200)
@@ -351,7 +355,7 @@ async fn tokens_are_shown_and_renewed_as_openbao_does_it() {
     assert!(
         renewed["warnings"][0]
             .as_str()
-            .is_some_and(|said| said.contains("exceeded the effective max_ttl"))
+            .is_some_and(|warning| warning.contains("exceeded the effective max_ttl"))
     );
 }
 
@@ -376,7 +380,7 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
         );
     }
     let unknown = json!({"token": "s.nobodyhasthis", "accessor": "nobodyhasthis"});
-    for (path, status, said) in [
+    for (path, status, expected) in [
         ("lookup", 403, "bad token"),
         ("lookup-accessor", 400, "invalid accessor"),
         ("renew", 400, "token not found"),
@@ -385,14 +389,14 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
         ("revoke-accessor", 200, "No token found with this accessor"),
         ("revoke-orphan", 400, "token to revoke not found"),
     ] {
-        let answer = root.post(&format!("auth/token/{path}"), unknown.clone()).await;
+        let response = root.post(&format!("auth/token/{path}"), unknown.clone()).await;
         assert!(
-            answer.status == status && answer.text().contains(said),
+            response.status == status && response.text().contains(expected),
             "{path}: {}",
-            answer.text()
+            response.text()
         );
     }
-    for (path, said) in [
+    for (path, expected) in [
         ("renew", "missing token ID"),
         ("revoke", "missing token ID"),
         ("revoke-orphan", "missing token ID"),
@@ -400,11 +404,11 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
         ("renew-self", "lease is not renewable"),
         ("revoke-self", "cannot be revoked"),
     ] {
-        let answer = root
+        let response = root
             .post(&format!("auth/token/{path}"), json!({}))
             .await
             .expect(400);
-        assert!(answer.text().contains(said), "{path}: {}", answer.text());
+        assert!(response.text().contains(expected), "{path}: {}", response.text());
     }
 
     // A token cannot grant policies that it lacks, unless it has `sudo`.
@@ -413,7 +417,7 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
     let maker = r#"path "auth/token/create" { capabilities = ["update"] }"#;
     root.write_policy("maker", maker).await;
     let (maker, _) = root.create_token(json!({"policies": ["maker"]})).await;
-    for (body, said) in [
+    for (body, expected) in [
         (
             json!({"policies": ["app"]}),
             "child policies must be subset of parent",
@@ -432,7 +436,7 @@ async fn invalid_token_requests_are_rejected_with_the_reason() {
         ),
     ] {
         let refused = maker.post("auth/token/create", body).await.expect(400);
-        assert!(refused.text().contains(said), "{}", refused.text());
+        assert!(refused.text().contains(expected), "{}", refused.text());
     }
     let (counted, _) = root
         .create_token(json!({"policies": ["maker"], "num_uses": 9}))
@@ -452,8 +456,9 @@ async fn a_hundred_thousand_child_tokens_are_revoked_within_ten_milliseconds() {
     const CONCURRENCY: usize = 96;
     let cluster = TestCluster::builder().nodes(3).start().await;
     let (top, _) = Vault::root(&cluster).create_token(json!({"ttl": "1h"})).await;
-    let made = stream::iter(0..100_000).map(|_| async { top.create_token(json!({"ttl": "1h"})).await.0 });
-    let some: Vec<Vault> = made
+    let creations =
+        stream::iter(0..100_000).map(|_| async { top.create_token(json!({"ttl": "1h"})).await.0 });
+    let some: Vec<Vault> = creations
         .buffer_unordered(CONCURRENCY)
         .enumerate()
         .filter_map(async |(number, token)| number.is_multiple_of(1_000).then_some(token))

@@ -18,9 +18,9 @@ async fn log_in(vault: &Vault, name: &str, password: &str) -> TestResponse {
     send(request.body(json!({ "password": password }).to_string())).await
 }
 
-fn token(answer: &TestResponse) -> String {
-    let answer: Value = answer.json();
-    answer["auth"]["client_token"]
+fn token(response: &TestResponse) -> String {
+    let response: Value = response.json();
+    response["auth"]["client_token"]
         .as_str()
         .expect("a token")
         .to_owned()
@@ -40,11 +40,11 @@ async fn users_log_in_with_passwords() {
     root.post("auth/userpass/users/alice", alice).await.expect(204);
 
     for node in 0..cluster.len() {
-        let answer = log_in(&root.at(node), "Alice", "correct horse").await.expect(200);
-        let auth = answer.json()["auth"].clone();
+        let response = log_in(&root.at(node), "Alice", "correct horse").await.expect(200);
+        let auth = response.json()["auth"].clone();
         assert_eq!(auth["metadata"], json!({"username": "alice"}));
         assert_eq!(auth["lease_duration"], 3600);
-        let holder = root.with(&token(&answer));
+        let holder = root.with(&token(&response));
         for other in 0..cluster.len() {
             holder.at(other).get("secret/data/app").await.expect(200);
         }
@@ -53,12 +53,12 @@ async fn users_log_in_with_passwords() {
         holder.post("auth/token/renew-self", json!({})).await.expect(200);
     }
 
-    let shown = root.get("auth/userpass/users/alice").await.expect(200).json();
+    let user = root.get("auth/userpass/users/alice").await.expect(200).json();
     assert_eq!(
-        (&shown["data"]["ttl"], &shown["data"]["token_ttl"]),
+        (&user["data"]["ttl"], &user["data"]["token_ttl"]),
         (&json!(3600), &json!(3600))
     );
-    assert!(!shown.to_string().contains("$2"), "{shown}");
+    assert!(!user.to_string().contains("$2"), "{user}");
     let listed = send(root.request("LIST", "auth/userpass/users"))
         .await
         .expect(200);
@@ -87,8 +87,8 @@ async fn users_log_in_with_passwords() {
         .await
         .expect(204);
     log_in(&root, "alice", "correct horse").await.expect(400);
-    let answer = log_in(&root, "alice", "another").await.expect(200);
-    let holder = root.with(&token(&answer));
+    let response = log_in(&root, "alice", "another").await.expect(200);
+    let holder = root.with(&token(&response));
 
     // A renewal fails if the user's policies have changed.
     for (policies, status) in [("default", 400), ("app", 200)] {
@@ -162,7 +162,7 @@ async fn repeated_failures_lock_a_user_out() {
 
     // The limit of five failures applies across concurrent requests to all nodes. Neither the response nor
     // its timing reveals whether the user exists.
-    let (mut answers, first) = (Vec::new(), root.at(0));
+    let (mut responses, first) = (Vec::new(), root.at(0));
     for name in ["alice", "nobody"] {
         let began = Instant::now();
         let nodes: Vec<Vault> = (0..3).map(|node| root.at(node)).collect();
@@ -177,9 +177,9 @@ async fn repeated_failures_lock_a_user_out() {
         }
         assert!(refused.iter().all(|guess| guess.status == 403));
         assert!(began.elapsed().as_millis() >= 500);
-        answers.push(log_in(&first, name, "right").await.expect(403).json());
+        responses.push(log_in(&first, name, "right").await.expect(403).json());
     }
-    assert_eq!(answers[0], answers[1]);
+    assert_eq!(responses[0], responses[1]);
 
     // All nodes enforce the lockout until an administrator unlocks the user.
     for node in 0..cluster.len() {

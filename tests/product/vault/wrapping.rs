@@ -13,9 +13,12 @@ const WRAP: &str = "X-Vault-Wrap-TTL";
 /// Requests a wrapped response, and returns its `wrap_info`.
 async fn request_wrapped(holder: &Vault, method: &str, path: &str, body: Value) -> Value {
     let request = holder.request(method, path).header(WRAP, "5m");
-    let answer = send(request.body(body.to_string())).await.expect(200).json();
-    assert!(answer["data"].is_null() && answer["auth"].is_null(), "{answer}");
-    answer["wrap_info"].clone()
+    let response = send(request.body(body.to_string())).await.expect(200).json();
+    assert!(
+        response["data"].is_null() && response["auth"].is_null(),
+        "{response}"
+    );
+    response["wrap_info"].clone()
 }
 
 /// Unwraps with only the wrapping token.
@@ -46,9 +49,9 @@ async fn a_wrapped_response_is_unwrapped_once() {
     let lookup = node
         .without_token("POST", "sys/wrapping/lookup")
         .body(about.to_string());
-    let told = send(lookup).await.expect(200).json();
+    let lookup_response = send(lookup).await.expect(200).json();
     assert_eq!(
-        told["data"],
+        lookup_response["data"],
         json!({"creation_path": "secret/data/app/db", "creation_time": info["creation_time"], "creation_ttl": 300})
     );
     // The wrapping token grants no other access.
@@ -56,14 +59,14 @@ async fn a_wrapped_response_is_unwrapped_once() {
     root.with(token).get("auth/token/lookup-self").await.expect(403);
     // Exactly one of a hundred concurrent requests across the nodes gets the response.
     let racing = (0..100).map(|racer| unwrap_at(&root, racer % 3, token));
-    let answers = join_all(racing).await;
-    let (won, lost): (Vec<_>, Vec<_>) = answers.iter().partition(|answer| answer.status == 200);
+    let responses = join_all(racing).await;
+    let (won, lost): (Vec<_>, Vec<_>) = responses.iter().partition(|response| response.status == 200);
     assert_eq!(won.len(), 1);
     assert_eq!(won[0].json()["data"]["data"], json!({"password": "geheim-4711"}));
-    for answer in lost {
-        assert_eq!(answer.status, 400);
+    for response in lost {
+        assert_eq!(response.status, 400);
         assert!(
-            answer
+            response
                 .text()
                 .contains("wrapping token is not valid or does not exist")
         );
@@ -74,7 +77,7 @@ async fn a_wrapped_response_is_unwrapped_once() {
     send(lookup).await.expect(400);
 
     // A caller with its own token sends the wrapping token in the body.
-    let made = request_wrapped(
+    let token_wrap_info = request_wrapped(
         &root,
         "POST",
         "auth/token/create",
@@ -83,18 +86,18 @@ async fn a_wrapped_response_is_unwrapped_once() {
     .await;
     let (holder, _) = root.create_token(json!({"policies": ["default"]})).await;
     let unwrapped = holder
-        .post("sys/wrapping/unwrap", json!({"token": made["token"]}))
+        .post("sys/wrapping/unwrap", json!({"token": token_wrap_info["token"]}))
         .await
         .expect(200)
         .json();
-    assert_eq!(unwrapped["auth"]["accessor"], made["wrapped_accessor"]);
+    assert_eq!(unwrapped["auth"]["accessor"], token_wrap_info["wrapped_accessor"]);
     let token = text(&unwrapped["auth"]["client_token"]);
     root.with(token).get("auth/token/lookup-self").await.expect(200);
 
     // Rewrapping invalidates the old token.
-    let given = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": {"b": 1.50}})).await;
+    let wrap_info = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": {"b": 1.50}})).await;
     let again = root
-        .post("sys/wrapping/rewrap", json!({"token": given["token"]}))
+        .post("sys/wrapping/rewrap", json!({"token": wrap_info["token"]}))
         .await
         .expect(200)
         .json();
@@ -103,22 +106,23 @@ async fn a_wrapped_response_is_unwrapped_once() {
         (&again["creation_path"], &again["ttl"]),
         (&json!("sys/wrapping/wrap"), &json!(300))
     );
-    unwrap(&root, text(&given["token"])).await.expect(400);
+    unwrap(&root, text(&wrap_info["token"])).await.expect(400);
 
     // The creator can revoke the wrapped response, even without the token.
     for path in ["revoke", "revoke-accessor"] {
-        let given = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": 1})).await;
-        root.post(&format!("auth/token/{path}"), given.clone())
+        let wrap_info = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({"a": 1})).await;
+        root.post(&format!("auth/token/{path}"), wrap_info.clone())
             .await
             .expect(204);
-        unwrap(&root, text(&given["token"])).await.expect(400);
+        unwrap(&root, text(&wrap_info["token"])).await.expect(400);
     }
 
     // When the leader is killed mid-request, each response is either unwrapped once or still available.
     let mut waiting = vec![text(&again["token"]).to_owned()];
     for number in 0..11 {
-        let given = request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({ "number": number })).await;
-        waiting.push(text(&given["token"]).to_owned());
+        let wrap_info =
+            request_wrapped(&root, "POST", "sys/wrapping/wrap", json!({ "number": number })).await;
+        waiting.push(text(&wrap_info["token"]).to_owned());
     }
     let leader = cluster.leader().await;
     let left: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
@@ -126,9 +130,9 @@ async fn a_wrapped_response_is_unwrapped_once() {
         .iter()
         .enumerate()
         .map(|(number, token)| unwrap_at(&root, left[number % 2], token));
-    let (taken, ()) = futures::future::join(join_all(taking), cluster.kill(leader)).await;
+    let (first_responses, ()) = futures::future::join(join_all(taking), cluster.kill(leader)).await;
     cluster.wait_for_new_leader(leader).await;
-    for (first, token) in taken.iter().zip(&waiting) {
+    for (first, token) in first_responses.iter().zip(&waiting) {
         let second = unwrap_at(&root, left[0], token).await;
         match first.status {
             200 => assert_eq!(second.status, 400, "unwrapped twice"),
@@ -137,14 +141,18 @@ async fn a_wrapped_response_is_unwrapped_once() {
             status => panic!("{status}: {}", first.text()),
         }
     }
-    assert!(taken.iter().any(|answer| answer.status == 200));
+    assert!(first_responses.iter().any(|response| response.status == 200));
 
     // The audit log shows who unwrapped the secret. No log contains its value or the tokens.
     let log = cluster.succeed(&["--json", "audit", "list", "--secret", "app/db", "--limit", "1000"]);
     assert!(log.contains("out of wrapped answer"), "{log}");
     let all = cluster.succeed(&["--json", "audit", "list", "--limit", "1000"]);
-    for kept in ["geheim-4711", text(&info["token"]), text(&made["token"])] {
-        assert!(!all.contains(kept) && !cluster.logs().contains(kept));
+    for plaintext in [
+        "geheim-4711",
+        text(&info["token"]),
+        text(&token_wrap_info["token"]),
+    ] {
+        assert!(!all.contains(plaintext) && !cluster.logs().contains(plaintext));
     }
 }
 
@@ -193,11 +201,11 @@ async fn secret_ids_and_logins_can_be_wrapped() {
 
     // A response wrapped in a namespace can be unwrapped from any namespace, until its own is deleted.
     root.post("sys/namespaces/team", json!({})).await.expect(200);
-    let given = async || request_wrapped(&root, "POST", "team/sys/wrapping/wrap", json!({"a": 1})).await;
-    let (first, second) = (given().await, given().await);
+    let wrap = async || request_wrapped(&root, "POST", "team/sys/wrapping/wrap", json!({"a": 1})).await;
+    let (first, second) = (wrap().await, wrap().await);
     assert_eq!(first["creation_path"], "sys/wrapping/wrap");
-    let taken = unwrap(&root, text(&first["token"])).await.expect(200);
-    assert_eq!(taken.json()["data"], json!({"a": 1}));
+    let response = unwrap(&root, text(&first["token"])).await.expect(200);
+    assert_eq!(response.json()["data"], json!({"a": 1}));
     let deleted = root.delete("sys/namespaces/team").await;
     assert!([200, 202, 204].contains(&deleted.status), "{}", deleted.text());
     unwrap(&root, text(&second["token"])).await.expect(400);
@@ -216,7 +224,7 @@ async fn wrapping_limits_and_exceptions_apply() {
         let request = holder.request("GET", "secret/data/a").header(WRAP, ttl);
         assert_eq!(send(request).await.status, status, "{ttl:?}");
     }
-    for (ttl, said) in [
+    for (ttl, expected) in [
         ("-1", "negative"),
         ("soon", "X-Vault-Wrap-TTL"),
         ("9999999h", "292 years"),
@@ -224,7 +232,7 @@ async fn wrapping_limits_and_exceptions_apply() {
         let request = root.request("POST", "secret/data/a").header(WRAP, ttl);
         let data = json!({"data": {"b": "d"}});
         let refused = send(request.body(data.to_string())).await.expect(400);
-        assert!(refused.text().contains(said), "{}", refused.text());
+        assert!(refused.text().contains(expected), "{}", refused.text());
     }
     assert_eq!(root.fields("a").await.1, 1, "nothing was partly applied");
 
@@ -232,8 +240,11 @@ async fn wrapping_limits_and_exceptions_apply() {
     let open = root
         .without_token("GET", "sys/internal/ui/mounts")
         .header(WRAP, "106000d");
-    let told = send(open).await.expect(200).json();
-    assert!(told["wrap_info"].is_null() && told["data"].is_object(), "{told}");
+    let response = send(open).await.expect(200).json();
+    assert!(
+        response["wrap_info"].is_null() && response["data"].is_object(),
+        "{response}"
+    );
     let wrapped = |method, path| root.request(method, path).header(WRAP, "60");
     let missing = send(wrapped("GET", "secret/data/nowhere")).await.expect(404);
     assert_eq!(missing.json(), json!({"errors": []}));
@@ -243,7 +254,7 @@ async fn wrapping_limits_and_exceptions_apply() {
         .expect(204);
 
     let token = json!({"token": root.token()});
-    for (path, body, said) in [
+    for (path, body, expected) in [
         (
             "wrap",
             json!({"a": 1}),
@@ -269,7 +280,7 @@ async fn wrapping_limits_and_exceptions_apply() {
         ("rewrap", token, "wrapping token is not valid or does not exist"),
     ] {
         let refused = root.post(&format!("sys/wrapping/{path}"), body).await.expect(400);
-        assert!(refused.text().contains(said), "{path}: {}", refused.text());
+        assert!(refused.text().contains(expected), "{path}: {}", refused.text());
     }
     // Trying to unwrap an ordinary token does not consume one of its uses.
     let (counted, _) = root
@@ -338,8 +349,8 @@ async fn a_cubbyhole_is_private_to_its_token() {
         .post("cubbyhole/for-you", json!({"key": "k"}))
         .await
         .expect(204);
-    let taken = twice.at(1).get("cubbyhole/for-you").await.expect(200);
-    assert_eq!(taken.json()["data"], json!({"key": "k"}));
+    let response = twice.at(1).get("cubbyhole/for-you").await.expect(200);
+    assert_eq!(response.json()["data"], json!({"key": "k"}));
     twice.get("cubbyhole/for-you").await.expect(403);
     let (twice, _) = root
         .create_token(json!({"policies": ["default"], "num_uses": 2}))

@@ -92,12 +92,12 @@ async fn check_wrong_value(
         .collect();
     among_others.insert(field.to_owned(), value.clone());
     for body in [alone, among_others.into()] {
-        let answer = send_body(vault, at, &body).await;
-        let (status, said) = (answer.status, answer.text());
-        if status != 400 || answer.json()["errors"][0].as_str().is_none() {
-            return Some(format!("{at:?} {body}: {status} {said}"));
+        let response = send_body(vault, at, &body).await;
+        let (status, response_text) = (response.status, response.text());
+        if status != 400 || response.json()["errors"][0].as_str().is_none() {
+            return Some(format!("{at:?} {body}: {status} {response_text}"));
         }
-        if said.contains(field) {
+        if response_text.contains(field) {
             return None;
         }
     }
@@ -146,12 +146,12 @@ async fn list_everything(vault: &Vault, paths: &Map<String, Value>) -> Vec<(Stri
         let lists = |parameter: &Value| parameter["name"] == "list";
         if parameters.is_some_and(|parameters| parameters.iter().any(lists)) {
             let path = path_of(path);
-            let answer = send(vault.request("LIST", &path)).await;
-            let data = match answer.status {
-                200 => answer.json()["data"].clone(),
+            let response = send(vault.request("LIST", &path)).await;
+            let data = match response.status {
+                200 => response.json()["data"].clone(),
                 _ => Value::Null,
             };
-            seen.push((path, answer.status, data));
+            seen.push((path, response.status, data));
         }
     }
     let (fields, version) = vault.fields(NAME).await;

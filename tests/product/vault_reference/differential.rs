@@ -53,21 +53,21 @@ async fn conclave_responds_as_vault_does() {
         let actual = at_conclave
             .run(&step, |method, path| root.without_token(method, path))
             .await;
-        let mut found = BTreeMap::new();
+        let mut differences = BTreeMap::new();
         if expected.0 == actual.0 {
-            compare(&expected.1, &actual.1, "", &mut found);
+            compare(&expected.1, &actual.1, "", &mut differences);
         } else {
-            found.insert(
+            differences.insert(
                 "status".to_owned(),
                 format!("Vault {expected:?}, Conclave {actual:?}"),
             );
         }
         for pointer in &step.intended_differences {
-            if found.remove(*pointer).is_none() {
+            if differences.remove(*pointer).is_none() {
                 failures.push(format!("{}\n    {pointer} no longer differs", step.request));
             }
         }
-        for (pointer, values) in found {
+        for (pointer, values) in differences {
             failures.push(format!("{}\n    {pointer}: {values}", step.request));
         }
     }
@@ -154,7 +154,7 @@ impl Session {
 }
 
 /// Collects, by JSON pointer, the values of `expected` that `actual` does not have.
-fn compare(expected: &Value, actual: &Value, pointer: &str, found: &mut BTreeMap<String, String>) {
+fn compare(expected: &Value, actual: &Value, pointer: &str, differences: &mut BTreeMap<String, String>) {
     let is_empty = |value: &Value| {
         [
             json!(null),
@@ -170,20 +170,20 @@ fn compare(expected: &Value, actual: &Value, pointer: &str, found: &mut BTreeMap
         (Value::Object(members), _) => {
             for (key, value) in members {
                 if !VOLATILE_KEYS.contains(&key.as_str()) && !UNSUPPORTED_KEYS.contains(&key.as_str()) {
-                    compare(value, &actual[key], &format!("{pointer}/{key}"), found);
+                    compare(value, &actual[key], &format!("{pointer}/{key}"), differences);
                 }
             }
         }
         (Value::Array(items), Value::Array(actual)) if items.len() == actual.len() => {
             for (index, (item, actual)) in items.iter().zip(actual).enumerate() {
-                compare(item, actual, &format!("{pointer}/{index}"), found);
+                compare(item, actual, &format!("{pointer}/{index}"), differences);
             }
         }
         // Vault sends no body with some 404s, where Conclave sends an empty list of errors.
         (Value::Null, _) if pointer.is_empty() => {}
         _ if expected == actual || (is_empty(expected) && is_empty(actual)) => {}
         _ => {
-            found.insert(pointer.to_owned(), format!("Vault {expected}, Conclave {actual}"));
+            differences.insert(pointer.to_owned(), format!("Vault {expected}, Conclave {actual}"));
         }
     }
 }

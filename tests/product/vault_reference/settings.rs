@@ -196,8 +196,8 @@ async fn alias_metadata_feeds_policy_templates() {
 
     let role = json!({"token_policies": "team", "alias_metadata": {"team": "blue"}});
     assert_eq!(reads(&auth_of_role(&root, role).await).await, [200, 403]);
-    let shown = root.get(ROLE).await.expect(200).json();
-    assert_eq!(shown["data"]["alias_metadata"], json!({"team": "blue"}));
+    let role_view = root.get(ROLE).await.expect(200).json();
+    assert_eq!(role_view["data"]["alias_metadata"], json!({"team": "blue"}));
 
     // Vault's CLI sends the pairs as strings.
     let user = json!({"password": "p", "token_policies": "team", "alias_metadata": ["team=red"]});
@@ -219,8 +219,8 @@ async fn alias_metadata_feeds_policy_templates() {
     root.post(USER, json!({"alias_metadata": {}})).await.expect(204);
     let auth = log_in_as_user(&root).await.expect(200).json()["auth"].clone();
     assert_eq!(reads(&auth).await, [403, 403]);
-    let shown = root.get(&alias).await.expect(200).json();
-    assert_eq!(shown["data"]["custom_metadata"], json!({"desk": "7"}));
+    let alias_view = root.get(&alias).await.expect(200).json();
+    assert_eq!(alias_view["data"]["custom_metadata"], json!({"desk": "7"}));
 }
 
 #[tokio::test]

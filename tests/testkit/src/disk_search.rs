@@ -67,41 +67,45 @@ impl MarkerSearch {
     }
 
     pub fn search_bytes(&self, bytes: &[u8]) -> BTreeSet<String> {
-        let mut found = BTreeSet::new();
+        let mut marks = BTreeSet::new();
         for (position, pair) in bytes.windows(2).enumerate() {
             let start = [pair[0], pair[1]];
             if self.starts[usize::from(u16::from_be_bytes(start))] {
                 for &needle in &self.by_start[&start] {
                     if bytes[position..].starts_with(&self.needles[needle].bytes) {
-                        found.insert(self.needles[needle].what.clone());
+                        marks.insert(self.needles[needle].what.clone());
                     }
                 }
             }
         }
-        found
+        marks
     }
 
     /// Searches the name and content of every file below a directory, and every row of every RocksDB database
     /// in it.
     pub fn search_directory(&self, folder: &Path) -> SearchResult {
-        let mut found = SearchResult::default();
-        let note = |found: &mut SearchResult, place: String, marks: BTreeSet<String>| {
+        let mut search_result = SearchResult::default();
+        let note = |search_result: &mut SearchResult, place: String, marks: BTreeSet<String>| {
             if !marks.is_empty() {
-                found.marks.entry(place).or_default().extend(marks);
+                search_result.marks.entry(place).or_default().extend(marks);
             }
         };
         for path in files(folder) {
             let bytes = fs::read(&path).expect("a file");
-            found.files += 1;
-            found.bytes += bytes.len() as u64;
+            search_result.files += 1;
+            search_result.bytes += bytes.len() as u64;
             let relative = path.strip_prefix(folder).expect("the file is in the directory");
             let name = relative.to_string_lossy();
             note(
-                &mut found,
+                &mut search_result,
                 format!("name of {name}"),
                 self.search_bytes(name.as_bytes()),
             );
-            note(&mut found, format!("file {name}"), self.search_bytes(&bytes));
+            note(
+                &mut search_result,
+                format!("file {name}"),
+                self.search_bytes(&bytes),
+            );
         }
         for database in databases(folder) {
             let (options, families) = (Options::default(), column_families(&database));
@@ -112,12 +116,12 @@ impl MarkerSearch {
                     let (key, value) = record.expect("a record");
                     for part in [key, value] {
                         let place = format!("record of {} in {family}", database.display());
-                        note(&mut found, place, self.search_bytes(&part));
+                        note(&mut search_result, place, self.search_bytes(&part));
                     }
                 }
             }
         }
-        found
+        search_result
     }
 }
 

@@ -20,16 +20,16 @@ impl GoModule {
         let folder = crate::repository().join("tests/interop").join(name);
         let module = fs::read_to_string(folder.join("go.mod")).expect("the module exists");
         // An older Go would download the required toolchain, and there may be no network.
-        let wanted = version_in(
+        let required_version = version_in(
             module
                 .lines()
                 .find(|line| line.starts_with("go "))
                 .unwrap_or_default(),
         );
-        let wanted = wanted.expect("go.mod names a version of Go");
-        let needs = format!("{what}: it needs Go {}", format_version(wanted));
+        let required_version = required_version.expect("go.mod names a version of Go");
+        let needs = format!("{what}: it needs Go {}", format_version(required_version));
         match installed_version() {
-            Some(version) if version >= wanted => return Some(Self(folder)),
+            Some(version) if version >= required_version => return Some(Self(folder)),
             Some(version) => skip(&format!(
                 "{needs} or later, but {} is installed",
                 format_version(version)
@@ -45,8 +45,8 @@ impl GoModule {
         let mut command = Command::new("go");
         command.args(["test", "-c", "-o"]).arg(&program).args(arguments);
         let compiled = command.current_dir(&self.0).output().expect("go runs");
-        let said = String::from_utf8_lossy(&compiled.stderr);
-        assert!(compiled.status.success(), "{name} does not compile:\n{said}");
+        let stderr = String::from_utf8_lossy(&compiled.stderr);
+        assert!(compiled.status.success(), "{name} does not compile:\n{stderr}");
         program
     }
 

@@ -577,20 +577,22 @@ impl TestCluster {
     }
 
     async fn current_leader(&self) -> Result<usize, String> {
-        let mut said = Vec::new();
+        let mut statuses = Vec::new();
         for node in self.running_nodes() {
             if let Some(status) = self.status(node).await {
                 let leads = status.leader_id.is_some() && status.leader_id == status.node_id;
-                said.push((status.term, status.leader_id, leads, node));
+                statuses.push((status.term, status.leader_id, leads, node));
             }
         }
-        let term = said.iter().map(|(term, ..)| *term).max();
-        let newest: Vec<_> = said.iter().filter(|(of, ..)| Some(*of) == term).collect();
+        let term = statuses.iter().map(|(term, ..)| *term).max();
+        let newest: Vec<_> = statuses.iter().filter(|(of, ..)| Some(*of) == term).collect();
         let follow = |leader| newest.iter().all(|(_, followed, ..)| *followed == leader);
-        let others_were_cut_off = said.iter().all(|(of, _, leads, _)| Some(*of) == term || *leads);
+        let others_were_cut_off = statuses
+            .iter()
+            .all(|(of, _, leads, _)| Some(*of) == term || *leads);
         match newest.iter().find(|(.., leads, _)| *leads) {
             Some((_, id, _, leader)) if follow(*id) && others_were_cut_off => Ok(*leader),
-            _ => Err(format!("(term, leader, leads, node): {said:?}")),
+            _ => Err(format!("(term, leader, leads, node): {statuses:?}")),
         }
     }
 
@@ -724,8 +726,8 @@ impl Drop for TestCluster {
         }
         self.folder = None;
         if std::env::var_os("CONCLAVE_KEEP_TEST_FOLDERS").is_some() {
-            let kept = self.directory.take().map(tempfile::TempDir::keep);
-            eprintln!("kept: {}", kept.unwrap_or_default().display());
+            let path = self.directory.take().map(tempfile::TempDir::keep);
+            eprintln!("kept: {}", path.unwrap_or_default().display());
         }
     }
 }

@@ -57,15 +57,15 @@ impl Load {
 
     /// Waits until `puts` more puts are acknowledged.
     pub async fn wait_for_more(&self, puts: usize) {
-        let wanted = self.ledger().acknowledged.len() + puts;
+        let target_count = self.ledger().acknowledged.len() + puts;
         eventually("more puts are acknowledged", TIMEOUT, async || {
             let ledger = self.ledger();
             let acknowledged = ledger.acknowledged.len();
-            if acknowledged >= wanted {
+            if acknowledged >= target_count {
                 Ok(())
             } else {
                 let failed = &ledger.failed;
-                Err(format!("{acknowledged} of {wanted}; failed: {failed:?}"))
+                Err(format!("{acknowledged} of {target_count}; failed: {failed:?}"))
             }
         })
         .await;

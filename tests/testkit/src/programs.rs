@@ -20,9 +20,9 @@ pub async fn run(what: &str, mut program: Command) {
 
 /// Asserts that a program succeeded, and returns its standard output.
 pub fn assert_succeeded(what: &str, output: &Output) -> String {
-    let [said, errors] = [&output.stdout, &output.stderr].map(|said| String::from_utf8_lossy(said));
-    assert!(output.status.success(), "{what}:\n{said}{errors}");
-    said.into_owned()
+    let [stdout, errors] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    assert!(output.status.success(), "{what}:\n{stdout}{errors}");
+    stdout.into_owned()
 }
 
 /// A command's standard output as text.
@@ -42,6 +42,6 @@ pub fn json_lines(output: &Output) -> Vec<Value> {
 #[track_caller]
 pub fn outcome(output: &Output, name: &str) -> Value {
     let mut lines = json_lines(output).into_iter();
-    let found = lines.find(|line| line["name"] == name);
-    found.unwrap_or_else(|| panic!("{name}: {output:?}"))
+    let line = lines.find(|line| line["name"] == name);
+    line.unwrap_or_else(|| panic!("{name}: {output:?}"))
 }

@@ -104,9 +104,9 @@ pub async fn alias_metadata(root: &Vault, login: TestResponse) -> Value {
 }
 
 #[track_caller]
-pub fn assert_error(answer: &TestResponse, status: u16, message: &str) {
-    assert_eq!(answer.status, status, "{}", answer.text());
-    assert!(answer.text().contains(message), "{}", answer.text());
+pub fn assert_error(response: &TestResponse, status: u16, message: &str) {
+    assert_eq!(response.status, status, "{}", response.text());
+    assert!(response.text().contains(message), "{}", response.text());
 }
 
 /// Runs `conclave import vault` against a mock, which runs on this test's runtime.

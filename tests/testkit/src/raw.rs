@@ -23,10 +23,10 @@ pub async fn send(cluster: &TestCluster, node: usize, request: &str) -> String {
         let tcp = TcpStream::connect(("127.0.0.1", cluster.node(node).ports.api)).await?;
         let mut stream = TlsConnector::from(Arc::new(tls)).connect(name, tcp).await?;
         stream.write_all(request.as_bytes()).await?;
-        let mut answer = Vec::new();
-        stream.read_to_end(&mut answer).await?;
-        Ok::<_, io::Error>(String::from_utf8_lossy(&answer).into_owned())
+        let mut response = Vec::new();
+        stream.read_to_end(&mut response).await?;
+        Ok::<_, io::Error>(String::from_utf8_lossy(&response).into_owned())
     };
-    let answer = timeout(TIMEOUT, exchange).await.expect("a response in time");
-    answer.expect("a response")
+    let response = timeout(TIMEOUT, exchange).await.expect("a response in time");
+    response.expect("a response")
 }

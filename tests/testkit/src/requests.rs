@@ -49,12 +49,12 @@ pub fn http_from(cluster: &TestCluster, identity: &Identity, address: IpAddr) ->
 /// A node's metrics.
 pub async fn metrics(cluster: &TestCluster, node: usize) -> String {
     let port = cluster.node(node).ports.metrics;
-    let answer = cluster
+    let response = cluster
         .http(None)
         .get(format!("http://127.0.0.1:{port}/metrics"))
         .send()
         .await;
-    answer.expect("a response").text().await.expect("a body")
+    response.expect("a response").text().await.expect("a body")
 }
 
 /// The sum of a metric over all its labels.

@@ -90,33 +90,35 @@ impl Scaleway {
     }
 
     /// Creates a secret with this name and these further fields, and returns the response body.
-    pub async fn create(&self, name: &str, mut said: Value) -> Value {
-        said["name"] = name.into();
-        said["project_id"] = self.project_id.as_str().into();
-        self.post("secrets", said).await.expect(200).json()
+    pub async fn create(&self, name: &str, mut body: Value) -> Value {
+        body["name"] = name.into();
+        body["project_id"] = self.project_id.as_str().into();
+        self.post("secrets", body).await.expect(200).json()
     }
 
     /// Adds a version to the secret with this ID, and returns the response body.
     pub async fn add(&self, secret: &str, data: &[u8]) -> Value {
         let body = json!({ "data": STANDARD.encode(data) });
-        let answer = self.post(&format!("secrets/{secret}/versions"), body).await;
-        answer.expect(200).json()
+        let response = self.post(&format!("secrets/{secret}/versions"), body).await;
+        response.expect(200).json()
     }
 
     /// Reads the data of a version.
     pub async fn data(&self, secret: &str, revision: &str) -> Vec<u8> {
-        let answer = self
+        let response = self
             .get(&format!("secrets/{secret}/versions/{revision}/access"))
             .await;
-        let answer = answer.expect(200).json();
+        let response = response.expect(200).json();
         STANDARD
-            .decode(answer["data"].as_str().expect("a text"))
+            .decode(response["data"].as_str().expect("a text"))
             .expect("base64")
     }
 }
 
 /// The `id` field of a response.
 #[track_caller]
-pub fn id(shown: &Value) -> &str {
-    shown["id"].as_str().unwrap_or_else(|| panic!("no id: {shown}"))
+pub fn id(resource: &Value) -> &str {
+    resource["id"]
+        .as_str()
+        .unwrap_or_else(|| panic!("no id: {resource}"))
 }

@@ -73,13 +73,13 @@ impl Setec {
 
     /// Puts a value and returns its version.
     pub async fn put(&self, name: &str, value: &[u8]) -> u64 {
-        let answer = self
+        let response = self
             .json(
                 "put",
                 serde_json::json!({"Name": name, "Value": STANDARD.encode(value)}),
             )
             .await;
-        answer.expect(200).json().as_u64().expect("a version")
+        response.expect(200).json().as_u64().expect("a version")
     }
 
     /// Builds a request with setec's required headers and no body.

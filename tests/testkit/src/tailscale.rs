@@ -117,9 +117,9 @@ impl Tailnet {
         let request = self
             .request(method, path)
             .header(CONTENT_TYPE, "application/json");
-        let answer = send(request.body(body.into())).await;
-        self.minted.collect_from(&answer);
-        answer
+        let response = send(request.body(body.into())).await;
+        self.minted.collect_from(&response);
+        response
     }
 
     /// Creates an auth key and returns the response body.
@@ -133,9 +133,9 @@ impl Tailnet {
         let body = format!("client_id={}&client_secret={}", id(client), secret(client));
         let request = self.bare_request("POST", "oauth/token");
         let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-        let answer = send(request.body(body)).await.expect(200);
-        self.minted.collect_from(&answer);
-        self.with(answer.json()["access_token"].as_str().expect("a token"))
+        let response = send(request.body(body)).await.expect(200);
+        self.minted.collect_from(&response);
+        self.with(response.json()["access_token"].as_str().expect("a token"))
     }
 
     /// Requests enrolment of a device with this auth key.
@@ -180,12 +180,12 @@ impl IssuedSecrets {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn collect_from(&self, answer: &TestResponse) {
-        let Ok(said) = serde_json::from_slice::<Value>(&answer.body) else {
+    fn collect_from(&self, response: &TestResponse) {
+        let Ok(body) = serde_json::from_slice::<Value>(&response.body) else {
             return;
         };
         for field in ["key", "access_token"] {
-            if let Some(secret) = said[field].as_str() {
+            if let Some(secret) = body[field].as_str() {
                 self.add(secret);
             }
         }
@@ -239,27 +239,29 @@ impl TestDevice {
 
 /// The `id` field of a response.
 #[track_caller]
-pub fn id(shown: &Value) -> &str {
-    shown["id"].as_str().unwrap_or_else(|| panic!("no id: {shown}"))
+pub fn id(resource: &Value) -> &str {
+    resource["id"]
+        .as_str()
+        .unwrap_or_else(|| panic!("no id: {resource}"))
 }
 
 /// The full key in a creation response, which is the only place where it appears.
 #[track_caller]
-pub fn secret(shown: &Value) -> &str {
-    shown["key"].as_str().unwrap_or_else(|| panic!("no key: {shown}"))
+pub fn secret(key: &Value) -> &str {
+    key["key"].as_str().unwrap_or_else(|| panic!("no key: {key}"))
 }
 
 /// Asserts an error in Tailscale's format that contains `words` and no key.
 #[track_caller]
-pub fn assert_error(answer: &TestResponse, status: u16, words: &str) {
-    let text = answer.text();
-    assert_eq!(answer.status, status, "{text}");
-    assert_eq!(answer.header("content-type"), "application/json", "{text}");
-    let message = answer.json()["message"].as_str().unwrap_or_default().to_owned();
+pub fn assert_error(response: &TestResponse, status: u16, words: &str) {
+    let text = response.text();
+    assert_eq!(response.status, status, "{text}");
+    assert_eq!(response.header("content-type"), "application/json", "{text}");
+    let message = response.json()["message"].as_str().unwrap_or_default().to_owned();
     assert!(!message.is_empty() && message.contains(words), "{words}: {text}");
     assert!(!text.contains("tskey-"), "{text}");
     if [429, 503].contains(&status) {
-        assert!(answer.header("retry-after").parse::<u64>().is_ok(), "{text}");
+        assert!(response.header("retry-after").parse::<u64>().is_ok(), "{text}");
     }
 }
 
@@ -270,7 +272,7 @@ pub fn basic(user: &str, password: &str) -> String {
 
 async fn api_key(cluster: &TestCluster, minted: &IssuedSecrets, options: &[&str]) -> String {
     let arguments = [&["--json", "keys", "create-api"], options].concat();
-    let made: Value = serde_json::from_str(&cluster.succeed(&arguments)).expect("JSON");
-    minted.add(secret(&made));
-    secret(&made).to_owned()
+    let key: Value = serde_json::from_str(&cluster.succeed(&arguments)).expect("JSON");
+    minted.add(secret(&key));
+    secret(&key).to_owned()
 }

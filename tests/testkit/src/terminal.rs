@@ -97,17 +97,17 @@ impl Terminal {
     }
 
     /// Waits for the question, and types a line.
-    pub async fn answer(&mut self, question: &str, answer: &str) {
+    pub async fn answer(&mut self, question: &str, reply: &str) {
         self.wait_for(question).await;
         self.input
-            .write_all(format!("{answer}\n").as_bytes())
+            .write_all(format!("{reply}\n").as_bytes())
             .await
             .expect("script reads");
         self.input.flush().await.expect("script reads");
     }
 
     /// Types the answer once the terminal has turned echo off, as a user would.
-    pub async fn answer_hidden(&mut self, question: &str, answer: &str) {
+    pub async fn answer_hidden(&mut self, question: &str, reply: &str) {
         self.wait_for(question).await;
         let device = fs::File::open(&self.device).expect("the terminal");
         eventually("the terminal turns echo off", TIMEOUT, async || {
@@ -120,7 +120,7 @@ impl Terminal {
         })
         .await;
         drop(device);
-        self.answer(question, answer).await;
+        self.answer(question, reply).await;
     }
 
     /// Waits for the process to exit, and returns its output and exit code.

@@ -52,10 +52,10 @@ impl Vault {
     }
 
     /// Creates a token with these parameters. Returns a client that uses it, and its accessor.
-    pub async fn create_token(&self, wanted: Value) -> (Self, String) {
-        let answer = self.post("auth/token/create", wanted).await.expect(200).json();
-        let said = |field: &str| answer["auth"][field].as_str().expect("a text").to_owned();
-        (self.with(&said("client_token")), said("accessor"))
+    pub async fn create_token(&self, body: Value) -> (Self, String) {
+        let response = self.post("auth/token/create", body).await.expect(200).json();
+        let auth_field = |field: &str| response["auth"][field].as_str().expect("a text").to_owned();
+        (self.with(&auth_field("client_token")), auth_field("accessor"))
     }
 
     /// Writes a policy.
@@ -95,17 +95,19 @@ impl Vault {
 
     /// Writes a secret to the default mount, and returns the new version.
     pub async fn put(&self, name: &str, fields: Value) -> u64 {
-        let answer = self
+        let response = self
             .post(&format!("secret/data/{name}"), json!({ "data": fields }))
             .await;
-        let answer = answer.expect(200).json();
-        answer["data"]["version"].as_u64().expect("a version")
+        let response = response.expect(200).json();
+        response["data"]["version"].as_u64().expect("a version")
     }
 
     /// Reads a secret's fields and version from the default mount.
     pub async fn fields(&self, name: &str) -> (Value, u64) {
-        let answer = self.get(&format!("secret/data/{name}")).await.expect(200).json();
-        let version = answer["data"]["metadata"]["version"].as_u64().expect("a version");
-        (answer["data"]["data"].clone(), version)
+        let response = self.get(&format!("secret/data/{name}")).await.expect(200).json();
+        let version = response["data"]["metadata"]["version"]
+            .as_u64()
+            .expect("a version");
+        (response["data"]["data"].clone(), version)
     }
 }

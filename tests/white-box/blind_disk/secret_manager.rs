@@ -33,7 +33,7 @@ pub const MARKERS: [&str; 9] = [
 
 /// Creates, reads, updates and deletes secrets. Returns the API keys that were issued.
 pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<String> {
-    let wanted = CreateScalewayKey {
+    let request = CreateScalewayKey {
         project_id: Some(PROJECT.to_owned()),
         permission: Permission::Full,
         path: Some(format!("/{FOLDER}")),
@@ -41,7 +41,7 @@ pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<Stri
     };
     let key = cluster
         .client()
-        .create_scaleway_key(&wanted)
+        .create_scaleway_key(&request)
         .await
         .expect("a key");
     let ask = async |method: reqwest::Method, path: &str, body: Value| {
@@ -63,8 +63,8 @@ pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<Stri
         "project_id": PROJECT, "path": format!("/{FOLDER}"), "name": TITLE, "type": KIND, "tags": [TAG],
         "description": DESCRIPTION,
     });
-    let made = ask(post.clone(), "secrets", secret).await;
-    let secret = format!("secrets/{}", made["id"].as_str().expect("an id"));
+    let created_secret = ask(post.clone(), "secrets", secret).await;
+    let secret = format!("secrets/{}", created_secret["id"].as_str().expect("an id"));
     let login = json!({
         "engine": "postgres", "username": "a", "password": VALUE, "host": "db", "dbname": "a", "port": "5432",
     });
@@ -84,8 +84,8 @@ pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<Stri
         format!("secrets/browse?project_id={PROJECT}&prefix=/{FOLDER}"),
         format!("tags?project_id={PROJECT}"),
     ] {
-        let shown = ask(get.clone(), &path, Value::Null).await;
-        assert_ne!(shown["total_count"], 0, "{path}: {shown}");
+        let listing = ask(get.clone(), &path, Value::Null).await;
+        assert_ne!(listing["total_count"], 0, "{path}: {listing}");
     }
     ask(reqwest::Method::DELETE, &secret, Value::Null).await;
     vec![key.secret_key.to_string(), key.access_key]

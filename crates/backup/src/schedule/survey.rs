@@ -65,11 +65,11 @@ impl ScheduledBackups {
     pub(super) async fn survey_and_prune(&self, settings: &Settings) {
         let survey = self.survey(settings).await;
         let Some(keep) = settings.keep else { return };
-        let pruned = match survey {
+        let prune_result = match survey {
             Ok(survey) => self.prune(survey, keep).await,
             Err(error) => Err(error),
         };
-        self.local().retention_failure = pruned.err().map(|error| {
+        self.local().retention_failure = prune_result.err().map(|error| {
             tracing::warn!(target: LOG_TARGET, %error, "failed to delete old backups");
             metrics::count_retention_failure();
             StorageFailure::new(now_ms(), error.to_string())
@@ -89,23 +89,23 @@ impl ScheduledBackups {
         &self,
         record: &mut BackupRecord,
         files: &[ScheduledFile],
-        planned: Option<PlannedFile>,
+        planned_file: Option<PlannedFile>,
     ) {
-        let Some(planned) = planned else { return };
+        let Some(planned_file) = planned_file else { return };
         let is_fork = self.runs_on_copy(record) && !self.has_backup_since_start(record);
-        let verified = record
+        let verified_id = record
             .last_success
             .as_ref()
             .and_then(|last| parse_location(&last.location)?.id);
         self.stamp_data_directory(record);
         let history = record
             .history
-            .get_or_insert_with(|| History::begin(planned.after));
+            .get_or_insert_with(|| History::begin(planned_file.after));
         if is_fork {
-            history.disown_newest(verified);
+            history.disown_newest(verified_id);
         }
-        let unrecorded = self.local().unrecorded;
-        for file in unrecorded.into_iter().chain([planned]) {
+        let unrecorded_file = self.local().unrecorded;
+        for file in unrecorded_file.into_iter().chain([planned_file]) {
             history.add(file);
         }
         history.remember_foreign(files.iter().map(|(name, _)| name));
@@ -147,18 +147,21 @@ impl ScheduledBackups {
     }
 
     /// Publishes the files of other histories, which are newest first, and logs what is new.
-    fn report(&self, mut foreign: Vec<String>, skipped: Vec<String>) {
+    fn report(&self, mut foreign: Vec<String>, skip_reasons: Vec<String>) {
         let mut local = self.local();
-        for reason in skipped.iter().filter(|reason| !local.skipped.contains(reason)) {
+        for reason in skip_reasons
+            .iter()
+            .filter(|reason| !local.skipped.contains(reason))
+        {
             tracing::warn!(target: LOG_TARGET, reason, "skipped an object in the directory of backups");
         }
-        local.skipped = skipped;
+        local.skipped = skip_reasons;
         let count = foreign.len();
         metrics::set_other_history(count);
         foreign.truncate(LOCATIONS_MAX);
-        let known = local.other_history.take().unwrap_or_default();
+        let previous_report = local.other_history.take().unwrap_or_default();
         let Some(newest) = foreign.first() else { return };
-        if known.locations.first() != Some(newest) {
+        if previous_report.locations.first() != Some(newest) {
             tracing::error!(target: LOG_TARGET, count, newest, "found scheduled backups of another history; no backup will be deleted");
         }
         let mut other = OtherHistory::default();
@@ -197,12 +200,19 @@ impl ScheduledBackups {
 
     /// Removes a backup that is gone from the record. Returns whether it did.
     async fn forget(&self, last: &VerifiedBackup) -> bool {
-        let forget =
-            |record: &mut BackupRecord| record.last_success.take_if(|stored| stored == last).is_some();
-        let updated = self.records.update(&forget, Instant::now() + TIMEOUT).await;
+        let forget = |record: &mut BackupRecord| {
+            record
+                .last_success
+                .take_if(|stored_backup| stored_backup == last)
+                .is_some()
+        };
+        let update_result = self.records.update(&forget, Instant::now() + TIMEOUT).await;
         let mut local = self.local();
-        let was_own = local.last_success.take().is_some_and(|own| own == *last);
-        if !was_own && !matches!(updated, Ok(true)) {
+        let was_own = local
+            .last_success
+            .take()
+            .is_some_and(|local_backup| local_backup == *last);
+        if !was_own && !matches!(update_result, Ok(true)) {
             return false;
         }
         let location = last.location.as_str();
@@ -232,8 +242,8 @@ impl ScheduledBackups {
 
     fn runs_on_copy(&self, record: &BackupRecord) -> bool {
         self.own_stamp().is_some_and(|(raft_id, stamp)| {
-            let recorded = record.data_directories.get(&raft_id);
-            recorded.is_some_and(|recorded| stamp.is_copy_of(*recorded))
+            let stored_stamp = record.data_directories.get(&raft_id);
+            stored_stamp.is_some_and(|stored_stamp| stamp.is_copy_of(*stored_stamp))
         })
     }
 

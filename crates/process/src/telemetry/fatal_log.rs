@@ -70,8 +70,8 @@ mod tests {
         const SIGABRT: i32 = 6;
         for level in ["info", "off"] {
             let ended = failing(level).output().unwrap();
-            let said = String::from_utf8_lossy(&ended.stderr);
-            let last = said.lines().last().unwrap_or_default();
+            let stderr = String::from_utf8_lossy(&ended.stderr);
+            let last = stderr.lines().last().unwrap_or_default();
             assert!(last.contains(REASON), "{level}: {last}");
             assert_eq!(ended.status.signal(), Some(SIGABRT));
         }
@@ -83,8 +83,8 @@ mod tests {
         let mut process = failing("info").spawn().unwrap();
         let status = process.wait().unwrap();
         assert!(status.signal().is_some(), "{status}");
-        let mut said = Vec::new();
-        process.stderr.take().unwrap().read_to_end(&mut said).unwrap();
-        assert!(!said.is_empty());
+        let mut stderr = Vec::new();
+        process.stderr.take().unwrap().read_to_end(&mut stderr).unwrap();
+        assert!(!stderr.is_empty());
     }
 }

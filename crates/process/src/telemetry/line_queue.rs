@@ -68,19 +68,19 @@ impl LineQueue {
         self.lines().dropped
     }
 
-    /// Writes lines until the process exits. `tell` logs the number of lines dropped since startup.
-    pub(super) fn write_to(&self, mut output: impl Write, tell: impl Fn(u64)) {
+    /// Writes lines until the process exits. `report_drops` logs the number of lines dropped since startup.
+    pub(super) fn write_to(&self, mut output: impl Write, report_drops: impl Fn(u64)) {
         loop {
-            let (lines, count, to_tell) = self.next();
+            let (lines, count, drop_report) = self.next();
             // Report before anything else is logged, so that the report marks the gap.
-            if let Some(dropped) = to_tell {
-                tell(dropped);
+            if let Some(dropped_count) = drop_report {
+                report_drops(dropped_count);
             }
-            let written = output.write_all(&lines);
+            let write_result = output.write_all(&lines);
             let mut lines = self.lines();
             lines.is_writing = false;
-            lines.flow = written.is_ok();
-            if written.is_err() {
+            lines.flow = write_result.is_ok();
+            if write_result.is_err() {
                 lines.dropped += count;
             }
             self.changed.notify_all();
@@ -90,19 +90,23 @@ impl LineQueue {
     /// Waits until all lines are written, or until the timeout.
     pub(super) fn wait_until_written(&self, timeout: Duration) {
         let is_unwritten = |lines: &mut Lines| lines.is_writing || lines.has_next();
-        let waited = self
+        let wait_result = self
             .changed
             .wait_timeout_while(self.lines(), timeout, is_unwritten);
-        drop(waited);
+        drop(wait_result);
     }
 
     fn next(&self) -> (Vec<u8>, u64, Option<u64>) {
-        let waited = self.changed.wait_while(self.lines(), |lines| !lines.has_next());
-        let mut lines = waited.unwrap_or_else(PoisonError::into_inner);
-        let to_tell = lines.has_unreported_drops().then_some(lines.dropped);
-        lines.told = to_tell.unwrap_or(lines.told);
+        let wait_result = self.changed.wait_while(self.lines(), |lines| !lines.has_next());
+        let mut lines = wait_result.unwrap_or_else(PoisonError::into_inner);
+        let drop_report = lines.has_unreported_drops().then_some(lines.dropped);
+        lines.told = drop_report.unwrap_or(lines.told);
         lines.is_writing = true;
-        (take(&mut lines.waiting), take(&mut lines.waiting_count), to_tell)
+        (
+            take(&mut lines.waiting),
+            take(&mut lines.waiting_count),
+            drop_report,
+        )
     }
 
     fn lines(&self) -> MutexGuard<'_, Lines> {
@@ -171,7 +175,7 @@ mod tests {
 
     fn queue(limit_bytes: usize) -> (Arc<LineQueue>, Reader) {
         let queue = Arc::new(LineQueue::new(limit_bytes));
-        let ((written, to_read), (said, ends)) = (sync_channel(0), sync_channel(1));
+        let ((written, to_read), (result_sender, ends)) = (sync_channel(0), sync_channel(1));
         let writing = queue.clone();
         thread::spawn(move || {
             let telling = writing.clone();
@@ -179,7 +183,7 @@ mod tests {
                 telling.push(format!("{dropped} dropped\n").as_bytes());
             })
         });
-        (queue, Reader(to_read, said))
+        (queue, Reader(to_read, result_sender))
     }
 
     #[test]

@@ -12,15 +12,15 @@ const LOG_TARGET: &str = "conclave::telemetry::panics";
 
 /// Installs the panic hook. It flushes the log, because a panic may end the process.
 pub(super) fn install_hook() {
-    panic::set_hook(Box::new(|panicked| {
-        let what = panicked.to_string().replace('\n', " ");
+    panic::set_hook(Box::new(|panic_info| {
+        let message = panic_info.to_string().replace('\n', " ");
         if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
             let backtrace = Backtrace::capture();
             let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| display(backtrace));
             let current = thread::current();
-            tracing::error!(target: LOG_TARGET, thread = current.name(), backtrace, "{what}");
+            tracing::error!(target: LOG_TARGET, thread = current.name(), backtrace, "{message}");
         } else {
-            print_stderr(&what);
+            print_stderr(&message);
         }
         flush_before_exit();
     }));
@@ -66,13 +66,13 @@ mod tests {
                 .env(LEVEL, level)
                 .output()
                 .unwrap();
-            let said = String::from_utf8_lossy(&ended.stderr);
+            let stderr = String::from_utf8_lossy(&ended.stderr);
             assert!(
-                said.contains("panicked at ") && said.contains("the reason"),
-                "{said}"
+                stderr.contains("panicked at ") && stderr.contains("the reason"),
+                "{stderr}"
             );
-            assert_eq!(said.contains("the line before"), has_all, "{said}");
-            assert_eq!(said.contains("\"thread\":\"worker\""), has_all, "{said}");
+            assert_eq!(stderr.contains("the line before"), has_all, "{stderr}");
+            assert_eq!(stderr.contains("\"thread\":\"worker\""), has_all, "{stderr}");
         }
     }
 }

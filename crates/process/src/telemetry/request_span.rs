@@ -83,8 +83,9 @@ where
             formatted: None,
         };
         attributes.record(&mut visitor);
-        if let (Some(formatted), Some(span)) = (visitor.formatted, context.span(id)) {
-            span.extensions_mut().insert(FormattedFields::<N>::new(formatted));
+        if let (Some(formatted_id), Some(span)) = (visitor.formatted, context.span(id)) {
+            span.extensions_mut()
+                .insert(FormattedFields::<N>::new(formatted_id));
         }
     }
 }

@@ -26,7 +26,7 @@ impl Write for StandardError {
         loop {
             match self.0.write(bytes) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(RETRY_DELAY),
-                written => return written,
+                write_result => return write_result,
             }
         }
     }

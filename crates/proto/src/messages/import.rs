@@ -142,6 +142,6 @@ fn setecs_store() -> String {
     "secret".to_owned()
 }
 
-fn is_default<T: Default + PartialEq>(said: &T) -> bool {
-    *said == T::default()
+fn is_default<T: Default + PartialEq>(field: &T) -> bool {
+    *field == T::default()
 }

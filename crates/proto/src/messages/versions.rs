@@ -39,11 +39,13 @@ impl ClusterVersions {
 
     /// A sentence that names the members which keep the version from being raised, if there are any.
     pub fn waiting_for(&self) -> Option<String> {
-        let supported = self
+        let supported_versions = self
             .members
             .iter()
             .filter_map(|member| member.supported_rules_version);
-        let newest = supported.max().filter(|newest| *newest > self.rules_version)?;
+        let newest = supported_versions
+            .max()
+            .filter(|newest| *newest > self.rules_version)?;
         let reason = |member: &MemberVersion| match member.supported_rules_version {
             None => Some(format!("{} does not answer", member.name)),
             Some(version) if version < newest => Some(format!("{} supports only {version}", member.name)),

@@ -194,8 +194,8 @@ impl ReportRow for ExposureRow {
     ];
 
     fn cells(&self) -> Vec<String> {
-        let renamed = self.current_path.as_ref().map(|path| format!("now {path}"));
-        let details = [renamed, self.detail.clone(), self.explanation.clone()];
+        let rename_note = self.current_path.as_ref().map(|path| format!("now {path}"));
+        let details = [rename_note, self.detail.clone(), self.explanation.clone()];
         let details: Vec<_> = details.into_iter().flatten().collect();
         let (status, rotate) = match (self.status, self.credential_status) {
             (Some(status), _) => (status.as_str(), if self.must_rotate { "yes" } else { "no" }),

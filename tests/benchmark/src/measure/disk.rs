@@ -22,21 +22,21 @@ pub struct DiskUsage {
 /// # Errors
 /// Fails if it cannot be read.
 pub fn measure_usage(folder: &Path) -> io::Result<DiskUsage> {
-    let mut taken = DiskUsage::default();
-    add(folder, &mut taken, &mut BTreeSet::new())?;
-    Ok(taken)
+    let mut usage = DiskUsage::default();
+    add(folder, &mut usage, &mut BTreeSet::new())?;
+    Ok(usage)
 }
 
-fn add(folder: &Path, taken: &mut DiskUsage, seen: &mut BTreeSet<u64>) -> io::Result<()> {
+fn add(folder: &Path, usage: &mut DiskUsage, seen: &mut BTreeSet<u64>) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         // A running node can delete a file during the scan.
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.is_dir() {
-            add(&entry.path(), taken, seen)?;
+            add(&entry.path(), usage, seen)?;
         } else if seen.insert(metadata.ino()) {
-            taken.bytes += metadata.blocks() * 512;
-            taken.files += 1;
+            usage.bytes += metadata.blocks() * 512;
+            usage.files += 1;
         }
     }
     Ok(())

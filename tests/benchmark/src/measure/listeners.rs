@@ -76,31 +76,31 @@ async fn open(target: &Target) -> Result<TlsStream<TcpStream>, BenchmarkError> {
     let host = target.authority();
     let request = format!("GET /conclave/v1/audit/stream HTTP/1.1\r\nhost: {host}\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = vec![0; BUFFER_BYTES];
-    let count = stream.read(&mut answer).await?;
-    let answer = String::from_utf8_lossy(&answer[..count]);
-    if answer.starts_with("HTTP/1.1 200 ") {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    let count = stream.read(&mut buffer).await?;
+    let response = String::from_utf8_lossy(&buffer[..count]);
+    if response.starts_with("HTTP/1.1 200 ") {
         Ok(stream)
     } else {
-        Err(format!("the node rejected a stream: {answer}").into())
+        Err(format!("the node rejected a stream: {response}").into())
     }
 }
 
 async fn listen(mut stream: TlsStream<TcpStream>, mut is_over: watch::Receiver<bool>) -> Deliveries {
-    let mut heard = Deliveries::default();
+    let mut deliveries = Deliveries::default();
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let read = tokio::select! {
             read = stream.read(&mut buffer) => read,
-            _ = is_over.changed() => return heard,
+            _ = is_over.changed() => return deliveries,
         };
         let Ok(count @ 1..) = read else {
-            heard.was_disconnected = true;
-            return heard;
+            deliveries.was_disconnected = true;
+            return deliveries;
         };
         if let Some(through) = last_event_id(&buffer[..count]) {
             let at_ms = now_ms();
-            heard.arrivals.push(Arrival { at_ms, through });
+            deliveries.arrivals.push(Arrival { at_ms, through });
         }
     }
 }
@@ -138,13 +138,13 @@ mod tests {
     #[test]
     fn each_event_has_its_own_lag_and_missing_events_are_counted() {
         let arrival = |at_ms, through| Arrival { at_ms, through };
-        let heard = Deliveries {
+        let deliveries = Deliveries {
             arrivals: vec![arrival(100, 4), arrival(110, 6), arrival(130, 7)],
             was_disconnected: false,
         };
         let mut lags = Measurement::new(Duration::from_secs(1));
         // The entries are 5 to 9.
-        assert_eq!(heard.add_lags(4, &[100, 105, 110, 120, 120], &mut lags), 2);
+        assert_eq!(deliveries.add_lags(4, &[100, 105, 110, 120, 120], &mut lags), 2);
         assert_eq!(lags.operations(), 3);
         assert!((lags.latency_ms(0.01) - 5.0).abs() < 0.1);
         assert!((lags.latency_ms(1.0) - 20.0).abs() < 0.1);

@@ -61,17 +61,17 @@ async fn rates(
     tailnet: &Tailnet,
     auth_key: &Arc<str>,
 ) -> Result<Table, BenchmarkError> {
-    let (mut made, mut joined) = (Rounds::default(), Rounds::default());
+    let (mut key_rounds, mut joined) = (Rounds::default(), Rounds::default());
     let clients = options.setup.clients;
     for _ in 0..options.rounds {
         let (leader, servers) = cluster.leading().await?;
         let makers = (0..clients).map(|_| tailnet.auth_key_creator(&leader)).collect();
-        made.push(round(plan(None, options.seconds), makers, &servers).await?);
+        key_rounds.push(round(plan(None, options.seconds), makers, &servers).await?);
         let joiners = (0..clients).map(|_| Joiner::new(&leader, auth_key)).collect();
         joined.push(round(plan(None, options.seconds), joiners, &servers).await?);
     }
     let mut table = Table::new(&HEADINGS);
-    for (what, rounds) in [("auth keys created", &made), ("devices enrolled", &joined)] {
+    for (what, rounds) in [("auth keys created", &key_rounds), ("devices enrolled", &joined)] {
         table.row(row(
             &format!("{what}, {clients} clients at the leader"),
             "conclave",
@@ -145,12 +145,12 @@ async fn served_after_deletion(
     // Give each caller time for a few successful requests.
     sleep(Duration::from_millis(100)).await;
     tailnet.delete(teller, machine).await?;
-    let answered = Instant::now();
+    let deletion_time = Instant::now();
     let mut served = Vec::new();
     let ended = timeout(STALENESS_BOUND * 4, async {
         while let Some(caller) = callers.join_next().await {
             let (is_poll, last) = caller?;
-            let after = last?.saturating_duration_since(answered).as_secs_f64() * 1_000.0;
+            let after = last?.saturating_duration_since(deletion_time).as_secs_f64() * 1_000.0;
             let none = 0.0;
             served.push(match is_poll {
                 true => ServedAfterDeletion {
@@ -180,11 +180,11 @@ async fn last_served(mut connection: Connection, is_poll: bool) -> Result<Instan
     let mut last = None;
     loop {
         let began = Instant::now();
-        let (status, answer) = connection.post("/api/get", body.to_string().into()).await?;
+        let (status, response) = connection.post("/api/get", body.to_string().into()).await?;
         match (status.as_u16(), last) {
             (200 | 304, _) => last = Some(began),
             (403, Some(last)) => return Ok(last),
-            _ => return Err(format!("{status}: {}", String::from_utf8_lossy(&answer))),
+            _ => return Err(format!("{status}: {}", String::from_utf8_lossy(&response))),
         }
     }
 }

@@ -56,9 +56,9 @@ fn row<C: Cluster>(cluster: &C, filled: Duration) -> Result<[String; 4], Benchma
     let mut sizes = Vec::new();
     let mut files = Vec::new();
     for node in 0..cluster.len() {
-        let taken = measure_usage(cluster.data_dir(node))?;
-        sizes.push(thousands(mebibytes(taken.bytes)));
-        files.push(taken.files.to_string());
+        let usage = measure_usage(cluster.data_dir(node))?;
+        sizes.push(thousands(mebibytes(usage.bytes)));
+        files.push(usage.files.to_string());
     }
     Ok([
         cluster.name().to_owned(),

@@ -126,10 +126,10 @@ async fn scaleway_page(
     let mut elapsed_ms = Vec::new();
     for _ in 0..times {
         let started = Instant::now();
-        let found = lister.count_page(query).await?;
+        let count = lister.count_page(query).await?;
         elapsed_ms.push(started.elapsed().as_secs_f64() * 1_000.0);
-        if found != expected {
-            return Err(format!("{query}: {found} secrets instead of {expected}").into());
+        if count != expected {
+            return Err(format!("{query}: {count} secrets instead of {expected}").into());
         }
     }
     Ok(Spread::of(elapsed_ms))

@@ -43,13 +43,16 @@ pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let secrets = default_secrets(&options.setup);
     let cluster = conclave(&options.setup, "conclave").await?;
     fill(&cluster, &secrets).await?;
-    let (mut without, mut with, mut told) =
+    let (mut without, mut with, mut stream_results) =
         (VariantResults::default(), VariantResults::default(), Vec::new());
     for _ in 0..options.rounds {
         without.put(&cluster, &secrets, options).await?;
-        told.push(with.put_with_streams(&cluster, &secrets, options).await?);
+        stream_results.push(with.put_with_streams(&cluster, &secrets, options).await?);
     }
-    Ok(Section::new("streams", vec![puts(&without, &with), lags(&told)]))
+    Ok(Section::new(
+        "streams",
+        vec![puts(&without, &with), lags(&stream_results)],
+    ))
 }
 
 impl VariantResults {
@@ -86,15 +89,18 @@ impl VariantResults {
         self.put(cluster, secrets, options).await?;
         let last = cluster.audit_entry_count().await?;
         sleep(SETTLE_TIME).await;
-        let heard = listeners.close().await;
+        let deliveries = listeners.close().await;
         let recorded_ms = times_ms(cluster.client(), first, last).await?;
         let mut lags = Measurement::new(Duration::from_secs(options.seconds.into()));
-        let missing = heard
+        let missing = deliveries
             .iter()
-            .map(|heard| heard.add_lags(first, &recorded_ms, &mut lags));
+            .map(|deliveries| deliveries.add_lags(first, &recorded_ms, &mut lags));
         Ok(StreamResults {
             missing: missing.sum(),
-            disconnected: heard.iter().filter(|heard| heard.was_disconnected).count(),
+            disconnected: deliveries
+                .iter()
+                .filter(|deliveries| deliveries.was_disconnected)
+                .count(),
             lags,
         })
     }
@@ -152,15 +158,15 @@ fn puts(without: &VariantResults, with: &VariantResults) -> Table {
     table
 }
 
-fn lags(told: &[StreamResults]) -> Table {
+fn lags(stream_results: &[StreamResults]) -> Table {
     let mut table = Table::new(&["delivery lag from audit entry to stream", "ms"]);
     for (share, name) in [(0.5, "median"), (0.99, "p99"), (1.0, "longest")] {
-        let lags = Spread::of(told.iter().map(|told| told.lags.latency_ms(share)));
+        let lags = Spread::of(stream_results.iter().map(|round| round.lags.latency_ms(share)));
         table.row([name.to_owned(), lags.to_string()]);
     }
-    let disconnected: usize = told.iter().map(|told| told.disconnected).sum();
-    let missing: usize = told.iter().map(|told| told.missing).sum();
-    let came: u64 = told.iter().map(|told| told.lags.operations()).sum();
+    let disconnected: usize = stream_results.iter().map(|round| round.disconnected).sum();
+    let missing: usize = stream_results.iter().map(|round| round.missing).sum();
+    let came: u64 = stream_results.iter().map(|round| round.lags.operations()).sum();
     table.verdict(
         &format!("{STREAMS} streams on one node hold at {PUTS_PER_S} events a second"),
         format!("{disconnected} were disconnected; {came} events came, {missing} did not"),

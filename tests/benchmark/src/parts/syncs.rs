@@ -76,12 +76,12 @@ async fn measure<C: Cluster>(
             .zip(&after)
             .map(|(before, after)| (after - before) as f64 / elapsed_s)
             .collect();
-        let shown: Vec<String> = per_second.iter().map(|figure| thousands(*figure)).collect();
+        let rates: Vec<String> = per_second.iter().map(|figure| thousands(*figure)).collect();
         table.row([
             format!("{} at {}", work.name(), work.at.name()),
             cluster.name().to_owned(),
             thousands(done.measured.per_second()),
-            shown.join(", "),
+            rates.join(", "),
             thousands(done.measured.per_second() / per_second[0]),
         ]);
     }

@@ -103,8 +103,8 @@ impl Conclave {
             .output()
             .await?;
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr);
-            return Err(format!("conclave {}: {said}", arguments.join(" ")).into());
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            return Err(format!("conclave {}: {stderr}", arguments.join(" ")).into());
         }
         Ok(String::from_utf8(output.stdout)?)
     }

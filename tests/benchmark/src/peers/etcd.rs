@@ -113,11 +113,11 @@ impl Etcd {
 
     async fn status(&self, node: usize) -> Result<Status, BenchmarkError> {
         let mut connection = GrpcConnection::new(self.targets[node].clone());
-        let answer = connection.call("/etcdserverpb.Maintenance/Status", &[]).await?;
-        let header = protobuf::bytes(&answer, 1)?;
+        let response = connection.call("/etcdserverpb.Maintenance/Status", &[]).await?;
+        let header = protobuf::bytes(&response, 1)?;
         Ok(Status {
             member_id: protobuf::number(header, 2)?,
-            leader: protobuf::number(&answer, 4)?,
+            leader: protobuf::number(&response, 4)?,
         })
     }
 }
@@ -231,9 +231,9 @@ impl EtcdCaller {
     /// Reads a key. Range requests are linearizable by default.
     async fn get(&mut self, index: usize) -> Result<(), String> {
         let request = protobuf::message(&[(1, self.secrets.name(index).as_bytes())]);
-        let answer = self.connection.call("/etcdserverpb.KV/Range", &request).await?;
-        let found = protobuf::bytes(&answer, 2)?;
-        if protobuf::bytes(found, 5)?.len() == self.secrets.value_bytes() {
+        let response = self.connection.call("/etcdserverpb.KV/Range", &request).await?;
+        let key_value = protobuf::bytes(&response, 2)?;
+        if protobuf::bytes(key_value, 5)?.len() == self.secrets.value_bytes() {
             Ok(())
         } else {
             Err("etcd returned a value of the wrong size".to_owned())

@@ -41,13 +41,13 @@ impl GrpcConnection {
     /// # Errors
     /// Returns a description if there is no response or its status is not OK.
     pub async fn call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
-        let answered = timeout(CALL_TIMEOUT, self.try_call(method, message)).await;
-        let answer = answered.unwrap_or_else(|_| Err("no response within 60 s".into()));
-        if answer.is_err() {
+        let timeout_result = timeout(CALL_TIMEOUT, self.try_call(method, message)).await;
+        let response = timeout_result.unwrap_or_else(|_| Err("no response within 60 s".into()));
+        if response.is_err() {
             self.sender = None;
             tokio::time::sleep(RETRY_DELAY).await;
         }
-        answer
+        response
     }
 
     async fn try_call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {

@@ -130,7 +130,7 @@ async fn eventually<T>(
     let deadline = tokio::time::Instant::now() + READY_TIMEOUT;
     loop {
         match ask().await {
-            Ok(answer) => return Ok(answer),
+            Ok(response) => return Ok(response),
             Err(reason) if tokio::time::Instant::now() >= deadline => {
                 return Err(
                     format!("{what}: timed out after {} s: {reason}", READY_TIMEOUT.as_secs()).into(),

@@ -26,8 +26,8 @@ pub enum Value<'a> {
 ///
 /// # Errors
 /// Fails if the message is malformed.
-pub fn fields(mut message: &[u8], wanted: u64) -> Result<Vec<Value<'_>>, String> {
-    let mut found = Vec::new();
+pub fn fields(mut message: &[u8], field_number: u64) -> Result<Vec<Value<'_>>, String> {
+    let mut values = Vec::new();
     while !message.is_empty() {
         let key = varint(&mut message)?;
         let value = match (key & 7) as u8 {
@@ -40,21 +40,21 @@ pub fn fields(mut message: &[u8], wanted: u64) -> Result<Vec<Value<'_>>, String>
             }
             other => return Err(format!("a field of wire type {other}")),
         };
-        if key >> 3 == wanted {
-            found.push(value);
+        if key >> 3 == field_number {
+            values.push(value);
         }
     }
-    Ok(found)
+    Ok(values)
 }
 
 /// Returns a varint field, or proto3's default of 0 if it is absent.
 ///
 /// # Errors
 /// Fails if the message is malformed or the field has another type.
-pub fn number(message: &[u8], wanted: u64) -> Result<u64, String> {
-    match fields(message, wanted)?.last() {
+pub fn number(message: &[u8], field_number: u64) -> Result<u64, String> {
+    match fields(message, field_number)?.last() {
         Some(Value::Number(number)) => Ok(*number),
-        Some(Value::Bytes(_)) => Err(format!("field {wanted} is not a number")),
+        Some(Value::Bytes(_)) => Err(format!("field {field_number} is not a number")),
         None => Ok(0),
     }
 }
@@ -63,10 +63,10 @@ pub fn number(message: &[u8], wanted: u64) -> Result<u64, String> {
 ///
 /// # Errors
 /// Fails if the message is malformed or the field has another type.
-pub fn bytes(message: &[u8], wanted: u64) -> Result<&[u8], String> {
-    match fields(message, wanted)?.last() {
+pub fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], String> {
+    match fields(message, field_number)?.last() {
         Some(Value::Bytes(bytes)) => Ok(bytes),
-        Some(Value::Number(_)) => Err(format!("field {wanted} is a number")),
+        Some(Value::Number(_)) => Err(format!("field {field_number} is a number")),
         None => Ok(&[]),
     }
 }

@@ -51,16 +51,16 @@ impl ScalewayLister {
     /// # Errors
     /// Fails if the key cannot be created.
     pub async fn create(cluster: &Conclave, target: &Target) -> Result<Self, BenchmarkError> {
-        let made = ["--json", "keys", "create-scaleway", "--permission", "read"];
-        let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
-        let said = |field: &str| match made[field].as_str() {
+        let arguments = ["--json", "keys", "create-scaleway", "--permission", "read"];
+        let key: Value = serde_json::from_str(&cluster.command(&arguments).await?)?;
+        let key_field = |field: &str| match key[field].as_str() {
             Some(text) => Ok(text.to_owned()),
             None => Err(format!("the new key has no {field}")),
         };
         Ok(Self {
             connection: Connection::new(target.clone()),
-            key: said("secret_key")?,
-            project: said("project_id")?,
+            key: key_field("secret_key")?,
+            project: key_field("project_id")?,
         })
     }
 
@@ -133,10 +133,10 @@ async fn send_request(connection: &mut Connection, key: &str, path: &str) -> Res
     let request = Request::builder()
         .uri(format!("{REGION}{path}"))
         .header("x-auth-token", key);
-    let (status, answer) = connection.send(request, Bytes::new()).await?;
+    let (status, response) = connection.send(request, Bytes::new()).await?;
     if status.is_success() {
-        return Ok(answer);
+        return Ok(response);
     }
-    let text = String::from_utf8_lossy(&answer);
+    let text = String::from_utf8_lossy(&response);
     Err(format!("{path}: {}: {}", status.as_u16(), text.trim()))
 }

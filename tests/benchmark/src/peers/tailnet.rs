@@ -45,10 +45,10 @@ impl Tailnet {
     /// # Errors
     /// Fails if the command does.
     pub async fn create(cluster: &Conclave) -> Result<Self, BenchmarkError> {
-        let made = ["--json", "keys", "create-api", "--scope", "all"];
-        let made: Value = serde_json::from_str(&cluster.command(&made).await?)?;
+        let arguments = ["--json", "keys", "create-api", "--scope", "all"];
+        let api_key: Value = serde_json::from_str(&cluster.command(&arguments).await?)?;
         Ok(Self {
-            key: text(&made, "key")?.into(),
+            key: text(&api_key, "key")?.into(),
         })
     }
 
@@ -58,8 +58,8 @@ impl Tailnet {
     /// Fails if the request does.
     pub async fn auth_key(&self, cluster: &Conclave) -> Result<Arc<str>, BenchmarkError> {
         let mut connection = Connection::new(cluster.leading().await?.0);
-        let made = self.call(&mut connection, Method::POST, KEYS, &key(true)).await?;
-        Ok(text(&made, "key")?.into())
+        let auth_key = self.call(&mut connection, Method::POST, KEYS, &key(true)).await?;
+        Ok(text(&auth_key, "key")?.into())
     }
 
     /// Deletes a device.
@@ -105,11 +105,9 @@ fn key(reusable: bool) -> Value {
 
 impl Driver for AuthKeyCreator {
     async fn perform(&mut self, _: u64) -> Result<(), String> {
-        let wanted = key(false);
-        let made = self
-            .tailnet
-            .call(&mut self.connection, Method::POST, KEYS, &wanted);
-        made.await.map(drop)
+        let body = key(false);
+        let creation = self.tailnet.call(&mut self.connection, Method::POST, KEYS, &body);
+        creation.await.map(drop)
     }
 }
 
@@ -149,11 +147,11 @@ impl Joiner {
     }
 
     async fn join(&mut self, number: u64) -> Result<(KeyPair, Value), String> {
-        let made = KeyPair::generate().and_then(|key_pair| {
+        let csr_result = KeyPair::generate().and_then(|key_pair| {
             let request = CertificateParams::default().serialize_request(&key_pair)?.pem()?;
             Ok((key_pair, request))
         });
-        let (key_pair, csr) = made.map_err(|error| error.to_string())?;
+        let (key_pair, csr) = csr_result.map_err(|error| error.to_string())?;
         let name = format!("bench-{}-{number}", self.run);
         let body = json!({ "key": &*self.auth_key, "csr": csr, "name": name, "kind": "linux" });
         let request = Request::post("/conclave/v1/join");
@@ -180,15 +178,15 @@ async fn send_request(
     } else {
         body.to_string()
     };
-    let (status, answer) = connection.send(request, Bytes::from(body)).await?;
+    let (status, response) = connection.send(request, Bytes::from(body)).await?;
     if status != StatusCode::OK {
-        let said = String::from_utf8_lossy(&answer);
-        return Err(format!("{}: {}", status.as_u16(), said.trim()));
+        let message = String::from_utf8_lossy(&response);
+        return Err(format!("{}: {}", status.as_u16(), message.trim()));
     }
-    serde_json::from_slice(&answer).map_err(|error| error.to_string())
+    serde_json::from_slice(&response).map_err(|error| error.to_string())
 }
 
-fn text<'v>(answer: &'v Value, field: &str) -> Result<&'v str, BenchmarkError> {
-    let text = answer[field].as_str();
+fn text<'v>(response: &'v Value, field: &str) -> Result<&'v str, BenchmarkError> {
+    let text = response[field].as_str();
     text.ok_or_else(|| format!("the response has no {field}").into())
 }

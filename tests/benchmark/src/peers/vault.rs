@@ -89,11 +89,11 @@ impl VaultClient {
         if !self.token.is_empty() {
             request = request.header("x-vault-token", self.token.as_str());
         }
-        let (status, answer) = self.connection.send(request, body).await?;
+        let (status, response) = self.connection.send(request, body).await?;
         if status.is_success() {
-            return Ok(answer);
+            return Ok(response);
         }
-        let text = String::from_utf8_lossy(&answer);
+        let text = String::from_utf8_lossy(&response);
         Err(format!("{path}: {}: {}", status.as_u16(), text.trim()))
     }
 }
@@ -108,10 +108,10 @@ impl Application {
     pub async fn create(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
         let policy = json!({ "policy": Self::POLICY }).to_string();
         root.post("sys/policies/acl/bench", policy).await?;
-        let wanted = json!({ "policies": ["bench"], "no_parent": true, "ttl": "24h" });
-        let made = root.post("auth/token/create", wanted.to_string()).await?;
+        let body = json!({ "policies": ["bench"], "no_parent": true, "ttl": "24h" });
+        let response = root.post("auth/token/create", body.to_string()).await?;
         Ok(Self {
-            token: text(&made, "/auth/client_token")?,
+            token: text(&response, "/auth/client_token")?,
             login: None,
         })
     }
@@ -186,10 +186,10 @@ impl Driver for VaultCaller {
 }
 
 /// Extracts a string from a JSON response.
-fn text(answer: &[u8], pointer: &str) -> Result<String, BenchmarkError> {
-    let answer: Value = serde_json::from_slice(answer)?;
-    let found = answer.pointer(pointer).and_then(Value::as_str);
-    Ok(found
+fn text(response: &[u8], pointer: &str) -> Result<String, BenchmarkError> {
+    let response: Value = serde_json::from_slice(response)?;
+    let field = response.pointer(pointer).and_then(Value::as_str);
+    Ok(field
         .ok_or_else(|| format!("the response has no {pointer}"))?
         .to_owned())
 }

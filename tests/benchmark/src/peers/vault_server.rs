@@ -123,9 +123,9 @@ impl VaultServer {
     }
 
     async fn members(&self) -> Result<Vec<Member>, BenchmarkError> {
-        let answer = self.client(0).get("sys/storage/raft/configuration").await?;
-        let answer: ConfigurationResponse = serde_json::from_slice(&answer)?;
-        Ok(answer.data.config.servers)
+        let response = self.client(0).get("sys/storage/raft/configuration").await?;
+        let response: ConfigurationResponse = serde_json::from_slice(&response)?;
+        Ok(response.data.config.servers)
     }
 }
 

@@ -24,12 +24,12 @@ async fn main() -> anyhow::Result<()> {
     // It reads VAULT_ADDR, VAULT_CACERT and VAULT_TOKEN by itself.
     let root = VaultClient::new(VaultClientSettingsBuilder::default().build()?)?;
     let prefix = env::var("CONCLAVE_INTEROP_PREFIX").unwrap_or_default();
-    if let Some(kept) = env::var("CONCLAVE_INTEROP_KEPT")
+    if let Some(secret_name) = env::var("CONCLAVE_INTEROP_KEPT")
         .ok()
         .filter(|name| !name.is_empty())
     {
-        let found: Value = kv2::read(&root, "secret", &kept).await?;
-        assert_eq!(found, json!({ "value": "kept" }));
+        let secret: Value = kv2::read(&root, "secret", &secret_name).await?;
+        assert_eq!(secret, json!({ "value": "kept" }));
     }
     check_versions(&root, &prefix).await?;
     check_tokens_and_policies(&root, &prefix).await?;
@@ -78,19 +78,19 @@ async fn check_tokens_and_policies(root: &VaultClient, prefix: &str) -> anyhow::
     assert_eq!(&sys::policy::read(root, name).await?.rules, rules);
     assert!(sys::policy::list(root).await?.policies.contains(name));
 
-    let mut wanted = CreateTokenRequest::builder();
-    wanted.policies(vec![name.clone()]).ttl("1h");
-    wanted.meta(HashMap::from([("team".to_owned(), "a".to_owned())]));
-    let made = token::new(root, Some(&mut wanted)).await?;
-    assert_eq!(made.policies, ["default", name]);
-    let app = client_with_token(&made.client_token)?;
+    let mut request = CreateTokenRequest::builder();
+    request.policies(vec![name.clone()]).ttl("1h");
+    request.meta(HashMap::from([("team".to_owned(), "a".to_owned())]));
+    let auth = token::new(root, Some(&mut request)).await?;
+    assert_eq!(auth.policies, ["default", name]);
+    let app = client_with_token(&auth.client_token)?;
     assert_eq!(
         kv2::read::<Value>(&app, "secret", path).await?,
         json!({ "a": "b" })
     );
     let denied = kv2::set(&app, "secret", path, &json!({})).await;
     assert_rejected(403, "permission denied", denied);
-    assert_eq!(app.lookup().await?.accessor, made.accessor);
+    assert_eq!(app.lookup().await?.accessor, auth.accessor);
     assert_eq!(app.renew(Some("2h")).await?.lease_duration, 7200);
     app.revoke().await?;
     assert_rejected(403, "permission denied", app.lookup().await);
@@ -129,8 +129,11 @@ async fn check_approle(root: &VaultClient, mount: &str) -> anyhow::Result<()> {
         .role_name("app")
         .build()?;
     let wrapped = secret_id.wrap(root).await?;
-    let told = wrapped.lookup(root).await?;
-    assert_eq!(told.creation_path, format!("auth/{mount}/role/app/secret-id"));
+    let wrap_info = wrapped.lookup(root).await?;
+    assert_eq!(
+        wrap_info.creation_path,
+        format!("auth/{mount}/role/app/secret-id")
+    );
     let secret_id = wrapped.unwrap(root).await?.secret_id;
     assert!(wrapped.unwrap(root).await.is_err(), "it was unwrapped twice");
 
@@ -149,13 +152,13 @@ fn client_with_token(token: &str) -> anyhow::Result<VaultClient> {
     )?)
 }
 
-fn assert_rejected<T>(status: u16, words: &str, answer: Result<T, ClientError>) {
-    match answer {
+fn assert_rejected<T>(status: u16, words: &str, response: Result<T, ClientError>) {
+    match response {
         Err(ClientError::APIError { code, errors }) => {
-            let said =
+            let has_message =
                 errors.is_empty() && words.is_empty() || errors.iter().any(|error| error.contains(words));
             assert!(
-                code == status && said,
+                code == status && has_message,
                 "{code} {errors:?} instead of {status} {words:?}"
             );
         }

@@ -14,7 +14,7 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
     let versions = versions_of(&secret);
     scaleway.add(id(&secret), b"kept").await;
     for revision in ["0", "-1", "4294967296", "LATEST", "1.0", "one", "%20", "%FF"] {
-        for answer in [
+        for response in [
             scaleway.get(&format!("{versions}/{revision}")).await,
             scaleway.get(&format!("{versions}/{revision}/access")).await,
             scaleway
@@ -22,7 +22,7 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
                 .await,
             scaleway.delete(&format!("{versions}/{revision}")).await,
         ] {
-            assert_argument_error(&answer, "revision", revision);
+            assert_argument_error(&response, "revision", revision);
         }
     }
     for (method, path) in [
@@ -31,11 +31,11 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
         ("DELETE", "/2"),
         ("POST", "/2/disable"),
     ] {
-        let answer = send(scaleway.request(method, &format!("{versions}{path}")))
+        let response = send(scaleway.request(method, &format!("{versions}{path}")))
             .await
             .expect(404)
             .json();
-        assert_eq!(answer["resource"], "secret_version", "{method} {path}");
+        assert_eq!(response["resource"], "secret_version", "{method} {path}");
     }
 
     let too_large = STANDARD.encode(vec![0; 65_537]);
@@ -59,8 +59,8 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
             "disable_previous",
         ),
     ] {
-        let answer = scaleway.post(&versions, body).await;
-        assert_argument_error(&answer, argument, argument);
+        let response = scaleway.post(&versions, body).await;
+        assert_argument_error(&response, argument, argument);
     }
     // The field name from Scaleway's own quickstart.
     let copied = scaleway.post(&versions, json!({ "your-data": "aGk=" })).await;
@@ -71,16 +71,16 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
         copied.text()
     );
     for body in [&b"[]"[..], b"{\"data\":", b"data=aGk%3D", b"{\"data\":\"\xff\"}"] {
-        let answer = send(scaleway.request("POST", &versions).body(body)).await;
-        assert_argument_error(&answer, "body", &String::from_utf8_lossy(body));
+        let response = send(scaleway.request("POST", &versions).body(body)).await;
+        assert_argument_error(&response, "body", &String::from_utf8_lossy(body));
     }
     let largest = STANDARD.encode(vec![0; 65_536]);
-    let made = scaleway
+    let version = scaleway
         .post(&versions, json!({ "data": largest }))
         .await
         .expect(200)
         .json();
-    assert_eq!(made["revision"], 2, "nothing else was stored");
+    assert_eq!(version["revision"], 2, "nothing else was stored");
 
     for (properties, argument) in [
         (json!([]), "ephemeral_properties"),
@@ -98,18 +98,18 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
         ),
     ] {
         let body = json!({ "description": "half", "ephemeral_properties": properties });
-        let answer = scaleway.patch(&format!("{versions}/1"), body).await;
-        assert_argument_error(&answer, argument, argument);
+        let response = scaleway.patch(&format!("{versions}/1"), body).await;
+        assert_argument_error(&response, argument, argument);
     }
     for ttl in ["0s", "0.5s", "31708800s", "-1s", "1h"] {
         let policy = json!({ "time_to_live": ttl, "action": "delete" });
-        let answer = scaleway
+        let response = scaleway
             .patch(
                 &format!("secrets/{}", id(&secret)),
                 json!({ "ephemeral_policy": policy }),
             )
             .await;
-        assert_argument_error(&answer, "ephemeral_policy.time_to_live", ttl);
+        assert_argument_error(&response, "ephemeral_policy.time_to_live", ttl);
     }
     let first = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
     assert_eq!(
@@ -128,9 +128,9 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
 
 /// Asserts an error about this argument.
 #[track_caller]
-pub fn assert_argument_error(answer: &TestResponse, argument: &str, of: &str) {
-    assert_eq!(answer.status, 400, "{of}: {}", answer.text());
-    let json = answer.json();
+pub fn assert_argument_error(response: &TestResponse, argument: &str, of: &str) {
+    assert_eq!(response.status, 400, "{of}: {}", response.text());
+    let json = response.json();
     let detail = &json["details"][0];
     assert_eq!(
         (&json["type"], &detail["argument_name"]),

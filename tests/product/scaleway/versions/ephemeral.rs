@@ -22,9 +22,9 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
         |action: &str| json!({ "ephemeral_policy": { "expires_once_accessed": true, "action": action } });
     let secret = scaleway.create("once", once("disable")).await;
     let versions = versions_of(&secret);
-    let made = scaleway.add(id(&secret), br#"{"n":1}"#).await;
+    let version = scaleway.add(id(&secret), br#"{"n":1}"#).await;
     let properties = json!({ "expires_at": null, "expires_once_accessed": true, "action": "disable" });
-    assert_eq!(made["ephemeral_properties"], properties);
+    assert_eq!(version["ephemeral_properties"], properties);
     let used_up = async || {
         let refused = scaleway
             .get(&format!("{versions}/1/access"))
@@ -32,9 +32,9 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
             .expect(412)
             .json();
         assert_eq!(refused["precondition"], "version_already_accessed");
-        let shown = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
+        let version_view = scaleway.get(&format!("{versions}/1")).await.expect(200).json();
         assert_eq!(
-            (&shown["status"], &shown["ephemeral_properties"]),
+            (&version_view["status"], &version_view["ephemeral_properties"]),
             (&json!("disabled"), &properties)
         );
     };
@@ -75,25 +75,28 @@ async fn a_read_through_any_api_uses_up_a_single_access_version() {
     let secret = scaleway.create("burnt", once("delete")).await;
     scaleway.add(id(&secret), b"x").await;
     scaleway.data(id(&secret), "latest").await;
-    let shown = scaleway
+    let version_view = scaleway
         .get(&format!("{}/latest", versions_of(&secret)))
         .await
         .expect(200)
         .json();
-    assert_eq!(shown["status"], "scheduled_for_deletion");
+    assert_eq!(version_view["status"], "scheduled_for_deletion");
 
     // Exactly one of a hundred concurrent readers gets the value.
     let secret = scaleway.create("contended", once("delete")).await;
     scaleway.add(id(&secret), b"x").await;
-    let answers = race(scaleway, id(&secret), &[0, 1, 2], &Notify::new()).await;
-    let won = answers.iter().flatten().filter(|answer| answer.status == 200);
+    let responses = race(scaleway, id(&secret), &[0, 1, 2], &Notify::new()).await;
+    let won = responses
+        .iter()
+        .flatten()
+        .filter(|response| response.status == 200);
     assert_eq!(won.count(), 1);
-    for answer in answers
+    for response in responses
         .into_iter()
         .flatten()
-        .filter(|answer| answer.status != 200)
+        .filter(|response| response.status != 200)
     {
-        answer.expect(412);
+        response.expect(412);
     }
 }
 
@@ -112,13 +115,13 @@ async fn assert_expires(scaleway: &Scaleway, action: &str, status: &str) {
     let secret = scaleway
         .create(action, json!({ "ephemeral_policy": policy, "path": "/brief" }))
         .await;
-    let made = scaleway.add(id(&secret), b"x").await;
-    let expires_at = &made["ephemeral_properties"]["expires_at"];
+    let version = scaleway.add(id(&secret), b"x").await;
+    let expires_at = &version["ephemeral_properties"]["expires_at"];
     let path = format!("{}/1", versions_of(&secret));
     eventually("the version has expired", TIMEOUT, async || {
         match scaleway.get(&format!("{path}/access")).await {
-            answer if answer.status == 200 => Err("it still exists".to_owned()),
-            answer => Ok(answer),
+            response if response.status == 200 => Err("it still exists".to_owned()),
+            response => Ok(response),
         }
     })
     .await
@@ -138,14 +141,14 @@ async fn a_version_can_have_its_own_expiry() {
     let scaleway = &Scaleway::full(&cluster).await;
 
     let secret = scaleway.create("own", json!({})).await;
-    let made = scaleway.add(id(&secret), b"x").await;
-    assert_eq!(made["ephemeral_properties"], Value::Null);
+    let version = scaleway.add(id(&secret), b"x").await;
+    assert_eq!(version["ephemeral_properties"], Value::Null);
     let path = format!("{}/1", versions_of(&secret));
     let changed = async |properties: Value| {
         let body = json!({ "ephemeral_properties": properties });
         scaleway.patch(&path, body).await.expect(200).json()["ephemeral_properties"].clone()
     };
-    for (sent, answered) in [
+    for (sent, expected) in [
         ("2040-01-31T13:00:00.250+01:00", "2040-01-31T13:00:00.250+01:00"),
         ("2040-01-31T12:00:00.123456", "2040-01-31T12:00:00.123456Z"),
         ("2040-01-31T12:00:00.123456789Z", "2040-01-31T12:00:00.123456789Z"),
@@ -153,7 +156,7 @@ async fn a_version_can_have_its_own_expiry() {
         let properties = changed(json!({ "expires_at": sent, "action": "disable" })).await;
         assert_eq!(
             properties,
-            json!({ "expires_at": answered, "expires_once_accessed": false, "action": "disable" })
+            json!({ "expires_at": expected, "expires_once_accessed": false, "action": "disable" })
         );
         assert_eq!(
             scaleway.get(&path).await.expect(200).json()["ephemeral_properties"],
@@ -183,25 +186,25 @@ async fn a_single_access_version_is_returned_once_during_a_failover() {
     }
     let leader = cluster.leader().await;
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
-    let answered = Notify::new();
+    let first_response = Notify::new();
     let races = secrets
         .iter()
-        .map(|secret| race(&scaleway, secret, &others, &answered));
+        .map(|secret| race(&scaleway, secret, &others, &first_response));
     let dying = async {
-        answered.notified().await;
+        first_response.notified().await;
         cluster.kill(leader).await;
     };
-    let ((), answers) = futures::join!(dying, join_all(races));
+    let ((), responses) = futures::join!(dying, join_all(races));
     cluster.wait_for_new_leader(leader).await;
 
-    for (secret, answers) in secrets.iter().zip(answers) {
-        let won = answers
+    for (secret, responses) in secrets.iter().zip(responses) {
+        let won = responses
             .iter()
             .flatten()
-            .filter(|answer| answer.status == 200)
+            .filter(|response| response.status == 200)
             .count();
-        for answer in answers.iter().flatten() {
-            assert!([200, 412, 503].contains(&answer.status), "{}", answer.text());
+        for response in responses.iter().flatten() {
+            assert!([200, 412, 503].contains(&response.status), "{}", response.text());
         }
         let path = format!("secrets/{secret}/versions/latest/access");
         let late = scaleway.at(others[0]).get(&path).await;
@@ -219,14 +222,14 @@ async fn race(
     scaleway: &Scaleway,
     secret: &str,
     nodes: &[usize],
-    answered: &Notify,
+    first_response: &Notify,
 ) -> Vec<Option<TestResponse>> {
     let racing = (0..100).map(|racer| {
         let at = scaleway.at(nodes[racer % nodes.len()]);
         let request = at.request("GET", &format!("secrets/{secret}/versions/latest/access"));
         async move {
             let response = request.send().await.ok()?;
-            answered.notify_one();
+            first_response.notify_one();
             let (status, headers) = (response.status().as_u16(), response.headers().clone());
             let body = response.bytes().await.ok()?.to_vec();
             Some(TestResponse {

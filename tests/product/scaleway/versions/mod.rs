@@ -33,8 +33,8 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
     let secret = scaleway.create("life", json!({})).await;
     let versions = versions_of(&secret);
     scaleway.get(&format!("{versions}/latest")).await.expect(404);
-    let said = json!({ "data": "aGk=", "description": "first", "data_crc32": 3_633_523_372_u32, "other": 1 });
-    let first = scaleway.post(&versions, said).await.expect(200);
+    let body = json!({ "data": "aGk=", "description": "first", "data_crc32": 3_633_523_372_u32, "other": 1 });
+    let first = scaleway.post(&versions, body).await.expect(200);
     let created_at = first.json()["created_at"].as_str().expect("a time").to_owned();
     assert_eq!(created_at.len(), "2026-01-01T00:00:00.000000Z".len());
     // The fields, their order and their empty values match recorded responses of the real service.
@@ -125,8 +125,8 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
     assert_eq!(&same["updated_at"], updated_at);
 
     // A deleted version keeps its number and can be restored.
-    let answer = scaleway.delete(&format!("{versions}/2")).await.expect(204);
-    assert!(answer.body.is_empty());
+    let response = scaleway.delete(&format!("{versions}/2")).await.expect(204);
+    assert!(response.body.is_empty());
     let deleted = scaleway
         .get(&format!("{versions}/latest"))
         .await
@@ -145,21 +145,21 @@ async fn a_version_is_created_disabled_deleted_and_restored() {
         deleted["deletion_requested_at"].is_string() && deleted["deleted_at"].is_null(),
         "{deleted}"
     );
-    for answer in [
+    for response in [
         scaleway.get(&format!("{versions}/2/access")).await,
         scaleway.post(&format!("{versions}/2/enable"), json!({})).await,
         scaleway
             .patch(&format!("{versions}/2"), json!({ "description": "x" }))
             .await,
     ] {
-        assert_eq!(answer.expect(412).json()["type"], "precondition_failed");
+        assert_eq!(response.expect(412).json()["type"], "precondition_failed");
     }
-    let shown = scaleway
+    let secret_view = scaleway
         .get(&format!("secrets/{secret_id}"))
         .await
         .expect(200)
         .json();
-    assert_eq!(shown["version_count"], 2);
+    assert_eq!(secret_view["version_count"], 2);
     assert_eq!(scaleway.data(secret_id, "latest_enabled").await, b"hi");
     assert_eq!(scaleway.add(secret_id, b"third").await["revision"], 3);
     let restored = scaleway
@@ -183,17 +183,17 @@ async fn versions_are_listed_by_status_in_pages() {
     let secret = scaleway.create("listed", json!({})).await;
     let versions = versions_of(&secret);
     let listed = async |query: &str| {
-        let answer = scaleway
+        let response = scaleway
             .get(&format!("{versions}{query}"))
             .await
             .expect(200)
             .json();
-        let versions = answer["versions"].as_array().expect("a list");
+        let versions = response["versions"].as_array().expect("a list");
         let revisions: Vec<u64> = versions
             .iter()
             .filter_map(|version| version["revision"].as_u64())
             .collect();
-        (revisions, answer["total_count"].as_u64().expect("a number"))
+        (revisions, response["total_count"].as_u64().expect("a number"))
     };
     assert_eq!(listed("").await, (vec![], 0));
     for _ in 0..5 {
@@ -234,9 +234,9 @@ async fn a_version_is_accessed_by_path() {
         format!("secret_path=%2Fby%2Fpath&secret_name=named&project_id={project}"),
         "secret_path=/by/path/&secret_name=named".to_owned(),
     ] {
-        let found = access(&query).await.expect(200).json();
+        let response = access(&query).await.expect(200).json();
         assert_eq!(
-            (&found["data"], &found["secret_id"]),
+            (&response["data"], &response["secret_id"]),
             (&json!("Zm91bmQ="), &secret["id"])
         );
     }
@@ -403,10 +403,10 @@ async fn versions_written_by_other_apis_are_served() {
     // A secret from another API has an ID too.
     setec.put("of/setec", b"theirs").await;
     let path = "secrets-by-path/versions/latest/access?secret_path=/of&secret_name=setec";
-    let found = scaleway.get(path).await.expect(200).json();
+    let response = scaleway.get(path).await.expect(200).json();
     assert_eq!(
         scaleway
-            .data(found["secret_id"].as_str().expect("an id"), "1")
+            .data(response["secret_id"].as_str().expect("an id"), "1")
             .await,
         b"theirs"
     );
@@ -428,8 +428,8 @@ async fn no_node_serves_a_version_after_it_was_disabled() {
     });
     let (disabled, accessed) = futures::join!(disabling, join_all(accesses));
     assert_eq!(disabled.expect(200).json()["status"], "disabled");
-    for answer in accessed {
-        assert!([200, 412].contains(&answer.status), "{}", answer.text());
+    for response in accessed {
+        assert!([200, 412].contains(&response.status), "{}", response.text());
     }
     for node in 0..3 {
         scaleway

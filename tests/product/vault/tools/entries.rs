@@ -127,8 +127,8 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
     root.put("app", json!({"password": "hunter2"})).await;
     root.write_policy("app", "path \"secret/data/app\" { capabilities = [\"read\"] }")
         .await;
-    let wanted = json!({"policies": ["app"], "display_name": "ci"});
-    let (app, accessor) = root.create_token(wanted).await;
+    let body = json!({"policies": ["app"], "display_name": "ci"});
+    let (app, accessor) = root.create_token(body).await;
     app.get("secret/data/app").await.expect(200);
     app.get("secret/data/other").await.expect(403);
     let userpass = json!({"type": "userpass"});
@@ -171,7 +171,7 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
         "{accessor}"
     );
     let of_app = entries.iter().filter(|entry| entry.auth.accessor == accessor);
-    let said = of_app.map(|entry| {
+    let summaries = of_app.map(|entry| {
         let request = &entry.request;
         assert_eq!(request.client_token_accessor, accessor);
         assert_eq!(entry.auth.display_name, "token-ci");
@@ -183,10 +183,10 @@ async fn the_vault_audit_format_parses_with_openbao_structures() {
         );
         (&*entry.r#type, &*request.operation, &*request.path, &*entry.error)
     });
-    let said: Vec<_> = said.collect();
+    let summaries: Vec<_> = summaries.collect();
     let denied = "1 error occurred:\n\t* permission denied\n\n";
     assert_eq!(
-        said,
+        summaries,
         [
             ("request", "read", "secret/data/app", ""),
             ("response", "read", "secret/data/app", ""),

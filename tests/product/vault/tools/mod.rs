@@ -21,7 +21,7 @@ const POLICY: &str = r#"
 async fn random_bytes_hashes_and_passwords_match_openbao() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
-    let data = |answer: TestResponse| answer.expect(200).json()["data"].clone();
+    let data = |response: TestResponse| response.expect(200).json()["data"].clone();
 
     for (path, body, length) in [
         ("random", json!({}), 32),
@@ -37,14 +37,14 @@ async fn random_bytes_hashes_and_passwords_match_openbao() {
     }
     let hexadecimal = root.post("sys/tools/random/2", json!({"format": "hex"})).await;
     assert_eq!(data(hexadecimal)["random_bytes"].as_str().map(str::len), Some(4));
-    for (path, said) in [
+    for (path, expected) in [
         ("random/0", "'bytes' cannot be less than 1"),
         ("random/131073", "'bytes' should be less than 131072"),
         ("random/dice/1", "unsupported entropy source"),
         ("hash/md5", "unsupported algorithm md5"),
     ] {
         let refused = root.post(&format!("sys/tools/{path}"), json!({})).await;
-        assert_error(&refused, said);
+        assert_error(&refused, expected);
     }
     let abc = "ungWv48Bz+pBQUDeXa4iI7ADYaOWF3qctBD/YfIAFa0=";
     let body = json!({"input": "YWJj", "format": "base64"});
@@ -134,9 +134,9 @@ async fn the_only_audit_device_cannot_be_disabled() {
 }
 
 #[track_caller]
-fn assert_error(answer: &TestResponse, words: &str) {
-    assert_eq!(answer.status, 400, "{}", answer.text());
-    let errors: Value = answer.json()["errors"].clone();
-    let said = errors[0].as_str().unwrap_or_default();
-    assert!(said.contains(words), "{said}");
+fn assert_error(response: &TestResponse, words: &str) {
+    assert_eq!(response.status, 400, "{}", response.text());
+    let errors: Value = response.json()["errors"].clone();
+    let message = errors[0].as_str().unwrap_or_default();
+    assert!(message.contains(words), "{message}");
 }

@@ -33,19 +33,19 @@ async fn each_node_rejects_requests_over_a_quota() {
         let here = root.at(node);
         // After this read, the node knows the quota.
         assert_eq!(data(here.get("sys/quotas/config").await), settings);
-        let shown = data(here.get(&format!("{QUOTAS}/app")).await);
+        let quota = data(here.get(&format!("{QUOTAS}/app")).await);
         let expected = json!({
             "type": "rate-limit", "name": "app", "path": "secret/data/app/*", "role": "", "rate": 2, "interval": 3600,
             "block_interval": 0, "inheritable": false, "group_by": "ip",
         });
-        assert_eq!(shown, expected);
+        assert_eq!(quota, expected);
         for left in ["1", "0"] {
             let served = here.get("secret/data/app/a").await.expect(200);
             assert_eq!(served.header("x-ratelimit-remaining"), left);
         }
         let refused = here.get("secret/data/app/a").await.expect(429);
-        let said = "request path \"secret/data/app/a\": rate limit quota exceeded";
-        assert_eq!(refused.json(), json!({ "errors": [said] }));
+        let message = "request path \"secret/data/app/a\": rate limit quota exceeded";
+        assert_eq!(refused.json(), json!({ "errors": [message] }));
         assert_eq!(refused.header("x-ratelimit-limit"), "2");
         let retry_after: u64 = refused.header("retry-after").parse().expect("seconds");
         assert!((3_000..=3_600).contains(&retry_after), "{retry_after}");
@@ -145,7 +145,7 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
     root.get("ns/sys/mounts").await.expect(200);
     root.get("ns/sys/policies/acl/default").await.expect(429);
 
-    for (wanted, said) in [
+    for (body, expected) in [
         (
             json!({"path": "ns", "rate": 3}),
             "similar properties exists under the name \"ns\"",
@@ -166,7 +166,7 @@ async fn quotas_are_for_namespaces_mounts_paths_and_roles() {
             "both a path suffix and a role",
         ),
     ] {
-        assert_error(&root.post(&format!("{QUOTAS}/new"), wanted).await, said);
+        assert_error(&root.post(&format!("{QUOTAS}/new"), body).await, expected);
     }
     assert_eq!(list_quotas(&root).await, json!(["ns", "team", "web"]));
 }
@@ -179,6 +179,6 @@ async fn list_quotas(vault: &Vault) -> Value {
     data(send(vault.request("LIST", QUOTAS)).await)["keys"].clone()
 }
 
-fn data(answer: TestResponse) -> Value {
-    answer.expect(200).json()["data"].clone()
+fn data(response: TestResponse) -> Value {
+    response.expect(200).json()["data"].clone()
 }

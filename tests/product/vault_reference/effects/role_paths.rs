@@ -127,14 +127,14 @@ async fn a_secret_id_is_looked_up_and_destroyed_by_its_value() {
             json!({"secret_id": name}),
         )
         .await;
-        let found = write(
+        let lookup = write(
             &root,
             &format!("{ROLE}/secret-id/lookup"),
             json!({"secret_id": name}),
         )
         .await;
         assert_eq!(
-            found["data"]["secret_id_accessor"],
+            lookup["data"]["secret_id_accessor"],
             created["data"]["secret_id_accessor"]
         );
     }
