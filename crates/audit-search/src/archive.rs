@@ -70,7 +70,7 @@ impl ArchiveReader {
         let mut next_leaf = 0;
         for bundle in self.bundles(live, &mut plan) {
             // After a restore, an earlier log's entries belong to this one only up to the backup.
-            let shared = match log.continues.iter().find(|earlier| earlier.log == bundle.log) {
+            let shared_records = match log.continues.iter().find(|earlier| earlier.log == bundle.log) {
                 Some(earlier) => earlier.records,
                 None if bundle.log == log.name => u64::MAX,
                 None => {
@@ -78,7 +78,7 @@ impl ArchiveReader {
                     continue;
                 }
             };
-            let end = bundle.leaves.end.min(shared).min(live.leaf);
+            let end = bundle.leaves.end.min(shared_records).min(live.leaf);
             if bundle.leaves.start < next_leaf || bundle.leaves.start >= end {
                 continue;
             }
@@ -112,35 +112,37 @@ impl ArchiveReader {
     }
 
     fn bundles(&self, live: LiveStart, plan: &mut ArchivePlan) -> Vec<Arc<Bundle>> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut listed = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bundle_cache = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listed_at = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
         let is_bucket = self.archive.storage().is_bucket();
-        let is_recent = is_bucket && listed.is_some_and(|listed| listed.elapsed() < BUCKET_LISTING_TTL);
-        let last = known.last_key_value();
+        let is_recent =
+            is_bucket && listed_at.is_some_and(|listed_at| listed_at.elapsed() < BUCKET_LISTING_TTL);
+        let last = bundle_cache.last_key_value();
         if is_recent && last.is_some_and(|(_, last)| last.leaves.end >= live.leaf) {
-            return known.values().cloned().collect();
+            return bundle_cache.values().cloned().collect();
         }
         let mut files = match self.archive.bundle_files() {
             Ok(files) => files,
             Err(error) => {
-                let place = if is_bucket { "bucket" } else { "directory" };
-                plan.notices
-                    .push(format!("this node cannot read the archive {place}: {error}"));
+                let storage_kind = if is_bucket { "bucket" } else { "directory" };
+                plan.notices.push(format!(
+                    "this node cannot read the archive {storage_kind}: {error}"
+                ));
                 return Vec::new();
             }
         };
         let paths: Vec<PathBuf> = files.iter().map(|file| file.address().to_path()).collect();
-        known.retain(|path, _| paths.binary_search(path).is_ok());
-        files.retain(|file| !known.contains_key(&file.address().to_path()));
+        bundle_cache.retain(|path, _| paths.binary_search(path).is_ok());
+        files.retain(|file| !bundle_cache.contains_key(&file.address().to_path()));
         let readers = if is_bucket { BUCKET_READERS } else { 1 };
-        for (file, peeked) in files.iter().zip(peek_all(&files, readers)) {
-            match peeked {
-                Ok(bundle) => drop(known.insert(bundle.path.clone(), Arc::new(bundle))),
+        for (file, peek_result) in files.iter().zip(peek_all(&files, readers)) {
+            match peek_result {
+                Ok(bundle) => drop(bundle_cache.insert(bundle.path.clone(), Arc::new(bundle))),
                 Err(error) => plan.add_unreadable(&file.address().to_path(), &error),
             }
         }
-        *listed = (known.len() == paths.len()).then(Instant::now);
-        known.values().cloned().collect()
+        *listed_at = (bundle_cache.len() == paths.len()).then(Instant::now);
+        bundle_cache.values().cloned().collect()
     }
 }
 
@@ -168,8 +170,8 @@ impl ArchivePlan {
     /// Adds the gap between the last part and `until_ms`.
     fn add_gap(&mut self, keys: &[String], until_ms: u64) {
         let since_ms = self.parts.last().map(|ArchivePart { bundle, end, .. }| {
-            let whole = (*end == bundle.leaves.end).then(|| bundle.open(keys).ok());
-            whole
+            let whole_bundle = (*end == bundle.leaves.end).then(|| bundle.open(keys).ok());
+            whole_bundle
                 .flatten()
                 .map_or(bundle.first.time_ms, |(_, index)| index.last_ms)
         });

@@ -67,13 +67,13 @@ const LINE_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 impl Bundle {
     /// Reads the start of a bundle, without verifying it.
-    pub(crate) fn peek(stored: &Storage) -> io::Result<Self> {
-        let mut file = BufReader::new(stored.open()?);
+    pub(crate) fn peek(storage: &Storage) -> io::Result<Self> {
+        let mut file = BufReader::new(storage.open()?);
         let header: BundleHeader = serde_json::from_str(&read_line(&mut file)?)?;
         let checkpoint = Checkpoint::read_unverified(&header.checkpoint).map_err(io::Error::other)?;
         Ok(Self {
-            path: stored.address().to_path(),
-            file: stored.clone(),
+            path: storage.address().to_path(),
+            file: storage.clone(),
             log: checkpoint.origin,
             leaves: header
                 .leaves
@@ -89,12 +89,12 @@ impl Bundle {
         let stamp = file.stamp()?;
         let mut file = BufReader::with_capacity(1 << 16, file);
         // Concurrent scans wait for one verification.
-        let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
-        let index = match verified.take().filter(|index| index.stamp == stamp) {
+        let mut verified_index = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let index = match verified_index.take().filter(|index| index.stamp == stamp) {
             Some(index) => index,
             None => Arc::new(self.verify(&mut file, stamp, keys)?),
         };
-        *verified = Some(index.clone());
+        *verified_index = Some(index.clone());
         Ok((file, index))
     }
 

@@ -60,9 +60,9 @@ impl PrincipalFilter {
     }
 
     pub(crate) fn one_of(principals: impl IntoIterator<Item = Principal>) -> Self {
-        let named = principals.into_iter();
+        let principals = principals.into_iter();
         Self::OneOf(
-            named
+            principals
                 .map(|principal| (principal.to_string(), principal))
                 .collect(),
         )
@@ -137,8 +137,9 @@ impl IdentityFilter {
                     || index_keys().any(|key| keys.contains(&key))
             }
             Self::Accessor(accessor) => {
-                let issued = identity.and_then(AuditIdentity::issued_accessor);
-                [AuditIdentity::accessor_of(&details.principal), issued].contains(&Some(accessor.as_str()))
+                let issued_accessor = identity.and_then(AuditIdentity::issued_accessor);
+                [AuditIdentity::accessor_of(&details.principal), issued_accessor]
+                    .contains(&Some(accessor.as_str()))
             }
             Self::Pattern(pattern) => {
                 let entities = identity.into_iter().flat_map(AuditIdentity::chain);
@@ -171,8 +172,8 @@ pub(crate) fn principal_of_accessor(log: &LogSnapshot, accessor: &str) -> io::Re
     let page = log.view.audit(&creation_filter(log, accessor), None, 64, true)?;
     Ok(log.decrypt(&page.records)?.iter().find_map(|entry| {
         let identity = entry.plain.as_ref().ok()?.as_ref()?.identity.as_ref()?;
-        let issued = identity.issued.as_ref()?;
-        (identity.issued_accessor() == Some(accessor)).then(|| issued.parse().ok())?
+        let issued_principal = identity.issued.as_ref()?;
+        (identity.issued_accessor() == Some(accessor)).then(|| issued_principal.parse().ok())?
     }))
 }
 
@@ -185,10 +186,10 @@ pub(crate) fn moved_auth_mounts(
     if directory.iter().any(|mount| mount.accessor == text) {
         return Vec::new();
     }
-    let unselected = directory.iter().filter(|mount| {
+    let other_mounts = directory.iter().filter(|mount| {
         !mount.has_all_paths && mount.path.starts_with("auth/") && !names.contains(&mount.accessor)
     });
-    unselected
+    other_mounts
         .map(KnownMount::unknown_paths_gap)
         .take(MOUNT_NOTICES_MAX)
         .collect()
@@ -201,11 +202,12 @@ pub(crate) fn find_auth_mounts(
     directory: &MountDirectory,
 ) -> Result<BTreeSet<String>, OperationError> {
     let name = text.trim_matches('/');
-    let (path, prefixed) = (format!("{name}/"), format!("auth/{name}/"));
+    let (path, auth_path) = (format!("{name}/"), format!("auth/{name}/"));
     let mounts = directory.iter().filter(|mount| {
         let mut paths = mount.paths();
         mount.path.starts_with("auth/")
-            && (paths.any(|known| matches_glob(&path, known) || matches_glob(&prefixed, known))
+            && (paths
+                .any(|mount_path| matches_glob(&path, mount_path) || matches_glob(&auth_path, mount_path))
                 || mount.full_path() == path
                 || mount.accessor == name)
     });

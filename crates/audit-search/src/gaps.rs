@@ -31,10 +31,14 @@ const AGGREGATION_DELAY_MS: u64 = 310_000;
 /// The gaps of the log itself, whatever is selected.
 fn of_log(log: &LogSnapshot) -> io::Result<Vec<AuditGap>> {
     let restores = log.view.restore_points()?;
-    let omitted = restores.len().saturating_sub(RESTORES_MAX);
+    let omitted_count = restores.len().saturating_sub(RESTORES_MAX);
     let mut gaps: Vec<AuditGap> = lost_ranges(&log.view)?.iter().map(lost_gap).collect();
-    for (position, restore) in restores.iter().enumerate().skip(omitted) {
-        gaps.push(restore_gap(log, restore, omitted > 0 && position == omitted)?);
+    for (position, restore) in restores.iter().enumerate().skip(omitted_count) {
+        gaps.push(restore_gap(
+            log,
+            restore,
+            omitted_count > 0 && position == omitted_count,
+        )?);
     }
     Ok(gaps)
 }
@@ -144,11 +148,11 @@ fn late_denials(log: &LogSnapshot, selector: &Selector) -> io::Result<Option<Aud
     );
     let filter = denials(&later, later.actions.clone());
     let is_match = |entry: &AuditEntry, _: &PlainRecord| {
-        let known = KeyMatch {
+        let key_match = KeyMatch {
             location: later.location.may_be_hidden_in(entry),
             ..KeyMatch::default()
         };
-        later.matches_given(entry, known)
+        later.matches_given(entry, key_match)
     };
     if !may_exist(log, &filter, &|record| record.attempts > 1, &is_match)? {
         return Ok(None);
@@ -189,12 +193,13 @@ fn restore_gap(log: &LogSnapshot, restore: &RestorePoint, has_earlier: bool) -> 
         Some("restore") => (GapKind::Restore, "restored from a backup"),
         _ => (GapKind::Restore, "restored or recovered"),
     };
-    let lost = since_ms.map_or_else(
+    let lost_period = since_ms.map_or_else(
         || "before that".to_owned(),
         |since_ms| format!("between {} and then", format_time_ms(since_ms)),
     );
     let time = format_time_ms(until_ms);
-    let text = format!("the cluster was {event} at {time}, so entries that were logged {lost} may be lost");
+    let text =
+        format!("the cluster was {event} at {time}, so entries that were logged {lost_period} may be lost");
     Ok(AuditGap::new(kind, text).during(since_ms, Some(until_ms)))
 }
 
@@ -225,12 +230,12 @@ fn may_have_created_credentials(log: &LogSnapshot, selector: &Selector) -> io::R
         ..AuditFilter::default()
     };
     may_exist(log, &filter, &|_| true, &|entry, details| {
-        let issued = details
+        let issued_principal = details
             .identity
             .as_ref()
             .and_then(|identity| identity.issued.as_deref());
-        match issued {
-            Some(issued) => issued != principal.as_str(),
+        match issued_principal {
+            Some(issued_principal) => issued_principal != principal.as_str(),
             // Secret IDs and wrapping tokens have no principal.
             None => entry.action != Action::Operate && !entry.is_internal(),
         }

@@ -65,8 +65,8 @@ impl AuditSearch {
             time_limit: PAGE_TIME_LIMIT.min(deadline.saturating_duration_since(Instant::now()) / 4),
         };
         let log = self.snapshot(caller, deadline).await?;
-        let counting = tokio::task::spawn_blocking(in_current_span(move || page.count(&log)));
-        match timeout_at(deadline, counting).await {
+        let count_task = tokio::task::spawn_blocking(in_current_span(move || page.count(&log)));
+        match timeout_at(deadline, count_task).await {
             Err(_) => Err(OperationError::Overloaded),
             Ok(Err(_)) => Err(OperationError::Damaged(
                 "the histogram was interrupted".to_owned(),
@@ -109,8 +109,8 @@ impl HistogramPage {
             time_limit: Some(self.time_limit),
         };
         let result = if self.needs_details {
-            let mut visit = |found: FoundEntry| {
-                add(found.entry.time_ms, found.entry.outcome);
+            let mut visit = |hit: FoundEntry| {
+                add(hit.entry.time_ms, hit.entry.outcome);
                 ControlFlow::Continue(())
             };
             log.scan(&self.selector, options, &mut visit, &mut |_| {

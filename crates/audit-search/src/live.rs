@@ -67,7 +67,7 @@ impl<'v> LiveCandidates<'v> {
             view,
             newest_first,
             order: (0..filters.len())
-                .map(|at| Reverse((rank(start, newest_first), at)))
+                .map(|query_index| Reverse((rank(start, newest_first), query_index)))
                 .collect(),
             page_entries: (BUFFERED_ENTRIES / filters.len().max(1)).clamp(4, BATCH_ENTRIES),
             queries: filters.into_iter().map(query).collect(),
@@ -76,25 +76,25 @@ impl<'v> LiveCandidates<'v> {
 
     /// Where the next batch starts. `None` at the end.
     pub(crate) fn position(&self) -> Option<AuditKey> {
-        let Reverse((_, at)) = self.order.peek()?;
-        self.queries[*at].position()
+        let Reverse((_, query_index)) = self.order.peek()?;
+        self.queries[*query_index].position()
     }
 
     /// The next entries. The batch can be empty, but it always advances the position.
     pub(crate) fn next_batch(&mut self) -> io::Result<Vec<(AuditKey, AuditRecord)>> {
         let mut batch = Vec::<(AuditKey, AuditRecord)>::new();
         let (mut previous, mut pages) = (None, 0);
-        while let Some(&Reverse((position, at))) = self.order.peek() {
+        while let Some(&Reverse((position, query_index))) = self.order.peek() {
             // A batch ends only between two keys, so that no entry is in two batches.
             if previous != Some(position) && (batch.len() >= BATCH_ENTRIES || pages > 0 && batch.is_empty()) {
                 break;
             }
             previous = Some(position);
             self.order.pop();
-            let query = &mut self.queries[at];
+            let query = &mut self.queries[query_index];
             match query.buffered.pop_front() {
                 Some((key, _)) if batch.last().is_some_and(|(last, _)| *last == key) => {}
-                Some(found) => batch.push(found),
+                Some(candidate) => batch.push(candidate),
                 None => {
                     let page =
                         self.view
@@ -104,7 +104,8 @@ impl<'v> LiveCandidates<'v> {
                 }
             }
             if let Some(key) = query.position() {
-                self.order.push(Reverse((rank(key, self.newest_first), at)));
+                self.order
+                    .push(Reverse((rank(key, self.newest_first), query_index)));
             }
         }
         Ok(batch)
@@ -120,6 +121,6 @@ impl Query {
 
 /// A number that increases in the direction of the scan.
 fn rank(key: AuditKey, newest_first: bool) -> u128 {
-    let packed = (u128::from(key.index) << 48) | (u128::from(key.position) << 16) | u128::from(key.step);
-    if newest_first { !packed } else { packed }
+    let key_bits = (u128::from(key.index) << 48) | (u128::from(key.position) << 16) | u128::from(key.step);
+    if newest_first { !key_bits } else { key_bits }
 }

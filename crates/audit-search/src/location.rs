@@ -100,14 +100,14 @@ impl LocationFilter {
                         .paths
                         .extend(mount.paths().map(|path| join(&mount.namespace, path)));
                 }
-                let unselected = directory.iter().filter(|mount| {
+                let other_mounts = directory.iter().filter(|mount| {
                     may_have_had_path(mount, text, &namespaces)
                         && (mount.has_secrets || filter.secret.is_none())
-                        && mounts
-                            .iter()
-                            .all(|selected| selected.store != mount.store && !selected.is_named_by_id(text))
+                        && mounts.iter().all(|selected_mount| {
+                            selected_mount.store != mount.store && !selected_mount.is_named_by_id(text)
+                        })
                 });
-                let gaps = unselected
+                let gaps = other_mounts
                     .map(KnownMount::unknown_paths_gap)
                     .take(MOUNT_NOTICES_MAX);
                 filter.moved_mounts = gaps.collect();
@@ -220,21 +220,23 @@ fn find_namespaces(
         "root" => "",
         pattern => pattern,
     };
-    let below = join(pattern, "*");
+    let descendant_pattern = join(pattern, "*");
     // Every namespace has built-in mounts, so the directory names them all.
-    let found: BTreeSet<String> = directory
+    let namespaces: BTreeSet<String> = directory
         .iter()
         .map(|mount| &mount.namespace)
-        .filter(|path| matches_glob(pattern, path) || with_descendants && matches_glob(&below, path))
+        .filter(|path| {
+            matches_glob(pattern, path) || with_descendants && matches_glob(&descendant_pattern, path)
+        })
         .cloned()
         .collect();
-    if found.is_empty() {
+    if namespaces.is_empty() {
         return Err(invalid(
             "namespace",
             format!("no current or deleted namespace matches {text:?}"),
         ));
     }
-    Ok(found)
+    Ok(namespaces)
 }
 
 /// The mounts that `text` names. As in a Vault request, a path may start with child namespaces. A pattern does not reach
@@ -260,9 +262,9 @@ fn find_mounts(
             .any(|path| full_paths.contains(&join(&mount.namespace, path.trim_end_matches('/'))))
             || mount.accessor == name && (namespaces.contains("") || namespaces.contains(&mount.namespace))
     };
-    let found: Vec<KnownMount> = directory.iter().filter(is_named).cloned().collect();
-    if !found.is_empty() {
-        return found;
+    let mounts: Vec<KnownMount> = directory.iter().filter(is_named).cloned().collect();
+    if !mounts.is_empty() {
+        return mounts;
     }
     // The `store` field of an entry also names a mount of which no record is left.
     let store = StorePath::from_store_field(name).ok();
@@ -296,13 +298,13 @@ fn history_notice(mount: &KnownMount) -> Option<String> {
     if mount.is_deleted {
         return Some(format!("the deleted mount {path} ({accessor}) is included"));
     }
-    let former: Vec<String> = mount
+    let former_paths: Vec<String> = mount
         .former_paths()
         .map(|path| join(&mount.namespace, path))
         .collect();
-    let former = Some(former.join(", ")).filter(|former| !former.is_empty())?;
+    let former_paths = Some(former_paths.join(", ")).filter(|paths| !paths.is_empty())?;
     Some(format!(
-        "the mount {former} ({accessor}) was moved to {path}; entries from before and after the move are included, under \
+        "the mount {former_paths} ({accessor}) was moved to {path}; entries from before and after the move are included, under \
          the new path"
     ))
 }
@@ -360,8 +362,12 @@ mod tests {
             (json!({"namespace": "eu", "all_mounts": true}), "kv_4 kv_5", 0),
             (json!({"namespace": "root"}), "kv_1 kv_2 kv_3 secret", 0),
         ] {
-            let (found, said) = resolve(selection.clone()).unwrap();
-            assert_eq!((found.join(" ").as_str(), said), (stores, notices), "{selection}");
+            let (actual_stores, notice_count) = resolve(selection.clone()).unwrap();
+            assert_eq!(
+                (actual_stores.join(" ").as_str(), notice_count),
+                (stores, notices),
+                "{selection}"
+            );
         }
     }
 

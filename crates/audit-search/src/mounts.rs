@@ -110,34 +110,36 @@ impl MountDirectory {
         let mut namespaces = mounts.namespaces(&root, deadline).await?;
         namespaces.push(root);
         for namespace in &namespaces {
-            for mounted in mounts.all(namespace, deadline).await? {
-                let moved = mounted.mount.moved.clone();
+            for located_mount in mounts.all(namespace, deadline).await? {
+                let last_move = located_mount.mount.moved.clone();
                 directory.insert(KnownMount {
-                    store: mounted.store(),
+                    store: located_mount.store(),
                     namespace: namespace.path.as_str().to_owned(),
-                    path: mounted.path.clone(),
-                    former_path: moved.as_ref().map(|moved| moved.from.clone()),
-                    has_all_paths: moved.as_ref().is_none_or(|moved| moved.has_all_paths),
-                    earlier_paths: moved.map(|moved| moved.earlier_paths).unwrap_or_default(),
-                    accessor: mounted.mount.accessor.clone(),
-                    has_secrets: matches!(mounted.mount.engine, Engine::KvV1 | Engine::KvV2),
+                    path: located_mount.path.clone(),
+                    former_path: last_move.as_ref().map(|last_move| last_move.from.clone()),
+                    has_all_paths: last_move.as_ref().is_none_or(|last_move| last_move.has_all_paths),
+                    earlier_paths: last_move
+                        .map(|last_move| last_move.earlier_paths)
+                        .unwrap_or_default(),
+                    accessor: located_mount.mount.accessor.clone(),
+                    has_secrets: matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2),
                     is_deleted: false,
-                    live: Some(mounted),
+                    live: Some(located_mount),
                 });
             }
         }
         // Read these last, so that a mount that is deleted concurrently is in one of the two lists.
-        for deleted in mounts.deleted(deadline).await? {
-            let store = deleted.store()?;
+        for deleted_mount in mounts.deleted(deadline).await? {
+            let store = deleted_mount.store()?;
             directory.insert(KnownMount {
                 namespace: namespace_path(&store.namespace).to_owned(),
                 store,
-                path: deleted.path,
-                has_all_paths: deleted.has_all_paths || deleted.former_path.is_none(),
-                former_path: deleted.former_path,
-                earlier_paths: deleted.earlier_paths,
-                accessor: deleted.accessor,
-                has_secrets: deleted.has_secrets,
+                path: deleted_mount.path,
+                has_all_paths: deleted_mount.has_all_paths || deleted_mount.former_path.is_none(),
+                former_path: deleted_mount.former_path,
+                earlier_paths: deleted_mount.earlier_paths,
+                accessor: deleted_mount.accessor,
+                has_secrets: deleted_mount.has_secrets,
                 is_deleted: true,
                 live: None,
             });
@@ -175,9 +177,9 @@ impl MountDirectory {
     /// The name of a store's mount in canonical URIs. Only KV version 2 mounts in the root namespace whose path has one
     /// segment have one.
     pub fn uri_mount(&self, store: &StorePath) -> Option<String> {
-        let mounted = self.get(store)?.live.as_ref()?;
-        let path = mounted.path.strip_suffix('/')?;
-        let has_uri = mounted.namespace.is_root() && mounted.mount.engine == Engine::KvV2;
+        let located_mount = self.get(store)?.live.as_ref()?;
+        let path = located_mount.path.strip_suffix('/')?;
+        let has_uri = located_mount.namespace.is_root() && located_mount.mount.engine == Engine::KvV2;
         (has_uri && !path.contains('/')).then(|| path.to_owned())
     }
 }

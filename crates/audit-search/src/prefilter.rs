@@ -44,14 +44,17 @@ impl<'a> Prefilter<'a> {
             keyring,
             names: names.map(|names| names.iter().map(|name| keyring.name_key(name)).collect()),
             principals: match &selector.principal {
-                Some(PrincipalFilter::OneOf(all)) => {
-                    Some(all.values().map(|one| keyring.principal(one)).collect())
-                }
+                Some(PrincipalFilter::OneOf(principals)) => Some(
+                    principals
+                        .values()
+                        .map(|principal| keyring.principal(principal))
+                        .collect(),
+                ),
                 Some(PrincipalFilter::Pattern(_)) | None => None,
             },
             identity_principal: match &selector.identity {
                 Some(IdentityFilter::Indexed { principal, .. }) => {
-                    principal.as_ref().map(|one| keyring.principal(one))
+                    principal.as_ref().map(|principal| keyring.principal(principal))
                 }
                 _ => None,
             },
@@ -68,11 +71,11 @@ impl<'a> Prefilter<'a> {
         };
         // Any caller may have created the selected token.
         let may_create_token = matches!(record.action, Action::Grant | Action::Login);
-        let known = self.key_match(record);
+        let key_match = self.key_match(record);
         self.selector
             .matches_plaintext(record.time_ms, record.action, record.outcome)
-            && (self.names.is_none() || known.location || may_be_aggregated(record))
-            && (self.principals.is_none() || known.principal)
+            && (self.names.is_none() || key_match.location || may_be_aggregated(record))
+            && (self.principals.is_none() || key_match.principal)
             && !record.place.is_some_and(is_elsewhere)
             && (may_create_token || !self.other_principals.contains(&record.principal))
     }
@@ -110,11 +113,11 @@ impl<'a> Prefilter<'a> {
     /// Whether an entry matches all other filters, and stands for requests that may have been about the selected location.
     pub(crate) fn may_hide_match(&self, record: &AuditRecord, entry: &AuditEntry) -> bool {
         self.selector.location.may_be_hidden_in(entry) && {
-            let known = KeyMatch {
+            let key_match = KeyMatch {
                 location: true,
                 ..self.key_match(record)
             };
-            self.selector.matches_given(entry, known)
+            self.selector.matches_given(entry, key_match)
         }
     }
 
@@ -125,7 +128,7 @@ impl<'a> Prefilter<'a> {
             principal: self
                 .principals
                 .as_ref()
-                .is_some_and(|all| all.contains(&record.principal)),
+                .is_some_and(|principals| principals.contains(&record.principal)),
             identity: self.identity_principal == Some(record.principal),
         }
     }

@@ -227,14 +227,14 @@ impl Scan<'_> {
     fn run(&mut self) -> io::Result<Flow> {
         let (parts, keys) = self.plan()?;
         if self.newest_first
-            && let stopped @ Flow::Break(_) = self.scan_live()?
+            && let flow @ Flow::Break(_) = self.scan_live()?
         {
-            return Ok(stopped);
+            return Ok(flow);
         }
         for part in in_order(parts, self.newest_first) {
             match self.scan_bundle(&part, &keys) {
                 Ok(Flow::Continue(())) => {}
-                Ok(stopped) => return Ok(stopped),
+                Ok(flow) => return Ok(flow),
                 Err(error) => self.skip_bundle(&part, &error),
             }
         }
@@ -303,13 +303,13 @@ impl Scan<'_> {
         parts.retain(|part| self.overlaps(part.bundle.first.time_ms, part.until_ms));
         self.coverage.is_archive_used = !parts.is_empty();
         // The parts that start at or before the cursor.
-        let begun = parts.partition_point(|part| part.bundle.first.key <= self.start);
+        let started_parts = parts.partition_point(|part| part.bundle.first.key <= self.start);
         if self.newest_first {
-            parts.truncate(begun);
+            parts.truncate(started_parts);
         } else if Some(self.start) > log.view.meta().audit.pruned_through {
             parts.clear();
         } else {
-            parts.drain(..begun.saturating_sub(1));
+            parts.drain(..started_parts.saturating_sub(1));
         }
         Ok((parts, keys))
     }
@@ -359,13 +359,14 @@ impl Scan<'_> {
             if chunk.leaves.end <= part.end && self.should_stop_at(from.key) {
                 return Ok(Flow::Break(from.key));
             }
-            for archived in in_order(chunk.read(&mut file, part.end)?, self.newest_first) {
-                if self.precedes_start(archived.key) || !self.count_candidate(&archived.record) {
+            for archived_entry in in_order(chunk.read(&mut file, part.end)?, self.newest_first) {
+                if self.precedes_start(archived_entry.key) || !self.count_candidate(&archived_entry.record) {
                     continue;
                 }
-                let entry = AuditEntry::from_bundle(&archived.line).ok_or(io::ErrorKind::InvalidData)?;
-                if self.offer(&archived.record, entry).is_break() {
-                    return Ok(Flow::Break(archived.key));
+                let entry =
+                    AuditEntry::from_bundle(&archived_entry.line).ok_or(io::ErrorKind::InvalidData)?;
+                if self.offer(&archived_entry.record, entry).is_break() {
+                    return Ok(Flow::Break(archived_entry.key));
                 }
             }
         }
@@ -397,7 +398,7 @@ impl Scan<'_> {
     /// The index queries whose union contains all matching entries of the live log.
     fn index_filters(&mut self) -> io::Result<Vec<AuditFilter>> {
         let (actions, outcome) = (&self.selector.actions, self.selector.outcome);
-        let any = AuditFilter {
+        let base_filter = AuditFilter {
             since_ms: self.selector.since_ms,
             until_ms: self.selector.until_ms,
             actions: actions.clone(),
@@ -405,15 +406,18 @@ impl Scan<'_> {
             outcome: outcome.filter(|outcome| *outcome != OutcomeKind::Done || !actions.is_empty()),
             ..AuditFilter::default()
         };
-        let mut filters = vec![any.clone()];
+        let mut filters = vec![base_filter.clone()];
         if let Some((principals, identities)) = self.indexed_callers()? {
-            let by_principal = |principal| AuditFilter {
+            let principal_filter = |principal| AuditFilter {
                 principal: Some(principal),
-                ..any.clone()
+                ..base_filter.clone()
             };
-            filters = principals.into_iter().map(by_principal).collect();
+            filters = principals.into_iter().map(principal_filter).collect();
             if !identities.is_empty() {
-                filters.push(AuditFilter { identities, ..any });
+                filters.push(AuditFilter {
+                    identities,
+                    ..base_filter
+                });
             }
         }
         let names = self.prefilter.names.as_ref();
@@ -442,7 +446,7 @@ impl Scan<'_> {
             .prefilter
             .principals
             .as_ref()
-            .filter(|all| all.len() <= FILTERS_MAX)
+            .filter(|principals| principals.len() <= FILTERS_MAX)
         {
             return Ok(Some((principals.iter().copied().collect(), Vec::new())));
         }

@@ -75,14 +75,19 @@ impl AuditSearch {
         }
     }
 
-    /// Checks `audit` and audits its use as `what`. Call it before [`Self::resolve`], whose errors reveal what exists.
+    /// Checks `audit` and audits its use as `audit_detail`. Call it before [`Self::resolve`], whose errors
+    /// reveal what exists.
     pub async fn authorize(
         &self,
         caller: &Caller,
-        what: &str,
+        audit_detail: &str,
         deadline: Instant,
     ) -> Result<(), OperationError> {
-        Box::pin(self.operations.authorize_audit_read(caller, what, deadline)).await
+        Box::pin(
+            self.operations
+                .authorize_audit_read(caller, audit_detail, deadline),
+        )
+        .await
     }
 
     /// The current and deleted mounts, from this node's applied state.
@@ -143,17 +148,17 @@ impl AuditSearch {
         let homes = BTreeSet::from_iter(mounts.iter().map(|mount| mount.store.namespace.clone()));
         let (mut ids, mut entities) = (Vec::new(), 0);
         for home in homes {
-            let found = (self.entities)(home, entity.to_owned(), deadline).await?;
-            if let [id, merged @ ..] = &found[..] {
+            let entity_ids = (self.entities)(home, entity.to_owned(), deadline).await?;
+            if let [id, merged_ids @ ..] = &entity_ids[..] {
                 entities += 1;
-                if !merged.is_empty() {
-                    let merged = merged.join(", ");
+                if !merged_ids.is_empty() {
+                    let merged_ids = merged_ids.join(", ");
                     notices.push(format!(
-                        "the entity {id} was merged with {merged}; the entries of all are included"
+                        "the entity {id} was merged with {merged_ids}; the entries of all are included"
                     ));
                 }
             }
-            ids.extend(found);
+            ids.extend(entity_ids);
         }
         match entities {
             0 if Uuid::is_valid(entity.as_bytes()) => {
@@ -195,11 +200,12 @@ impl AuditSearch {
         })
     }
 
-    /// Returns one page of a search. Requires `audit`. The request is audited as `what`, and may find its own entry.
+    /// Returns one page of a search. Requires `audit`. The request is audited as `audit_detail`, and may
+    /// find its own entry.
     pub async fn page(
         &self,
         caller: &Caller,
-        what: &str,
+        audit_detail: &str,
         request: &AuditSearchRequest,
         deadline: Instant,
     ) -> Result<AuditSearchPage, OperationError> {
@@ -217,7 +223,7 @@ impl AuditSearch {
             time_limit: Some(PAGE_TIME_LIMIT.min(deadline.saturating_duration_since(Instant::now()) / 4)),
         };
         Selector::check(&request.selection)?;
-        self.authorize(caller, what, deadline).await?;
+        self.authorize(caller, audit_detail, deadline).await?;
         let selector = self.resolve(&request.selection, deadline).await?;
         let log = self.snapshot(caller, deadline).await?;
         let read = move || read_page(&log, &selector, options, limit);
@@ -263,11 +269,11 @@ fn read_page(
     limit: usize,
 ) -> Result<AuditSearchPage, OperationError> {
     let mut page = AuditSearchPage::default();
-    let mut add = |found: FoundEntry| {
+    let mut add = |hit: FoundEntry| {
         if page.records.len() == limit {
             return ControlFlow::Break(());
         }
-        page.records.push(found.to_wire(selector.mounts()));
+        page.records.push(hit.to_wire(selector.mounts()));
         ControlFlow::Continue(())
     };
     let result = log.scan(selector, options, &mut add, &mut |_| ControlFlow::Continue(()))?;

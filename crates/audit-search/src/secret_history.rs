@@ -18,13 +18,13 @@ const NAMES_MAX: usize = 16;
 /// The notices about the secret that a selector names exactly.
 pub(crate) fn notices(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<String>> {
     let names = selector.exact_secrets().unwrap_or_default();
-    let (mut notices, mut used) = (Vec::new(), 0);
+    let (mut notices, mut used_names) = (Vec::new(), 0);
     for name in &names {
         let row = log.view.name_key_secrets(&log.keyring.name_key(name))?;
-        let Some(row) = row.filter(|_| used < NAMES_MAX) else {
+        let Some(row) = row.filter(|_| used_names < NAMES_MAX) else {
             continue;
         };
-        used += 1;
+        used_names += 1;
         let path = selector.mounts.path_of(name);
         notices.extend(later_names(log, selector, name)?);
         match row.secret {
@@ -35,7 +35,7 @@ pub(crate) fn notices(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<
     let Some(name) = names.first() else {
         return Ok(notices);
     };
-    if used == 0 {
+    if used_names == 0 {
         notices.push(format!(
             "no secret named {:?} has ever been used in the selected mounts",
             name.name.as_str()
@@ -86,7 +86,8 @@ fn later_names(log: &LogSnapshot, selector: &Selector, name: &FullName) -> io::R
     for (_, record) in log.view.audit(&filter, None, NAMES_MAX, true)?.records {
         let Some(secret) = record.secret else { continue };
         let description = log.view.secret_description(&secret)?;
-        let now = description.and_then(|found| log.keyring.decrypt_name(secret, &found.name).ok());
+        let now =
+            description.and_then(|description| log.keyring.decrypt_name(secret, &description.name).ok());
         let now = now.map_or_else(|| "deleted".to_owned(), |now| selector.mounts.path_of(&now));
         let (path, time) = (selector.mounts.path_of(name), format_time_ms(record.time_ms));
         notices.push(format!(
@@ -104,7 +105,10 @@ fn earlier_names(
     secret: SecretId,
 ) -> io::Result<Vec<String>> {
     let filter = AuditFilter {
-        since_ms: log.view.secret_description(&secret)?.map(|found| found.made_ms),
+        since_ms: log
+            .view
+            .secret_description(&secret)?
+            .map(|description| description.made_ms),
         ..renames()
     };
     let mut records = log.view.audit(&filter, None, RENAMES_MAX, true)?.records;

@@ -110,16 +110,16 @@ impl Selector {
 
     /// Like [`Self::matches`], if the entry's keyed hashes already show that some filters match. An entry whose details are
     /// forged or cannot be decrypted is found only that way.
-    pub(crate) fn matches_given(&self, entry: &AuditEntry, known: KeyMatch) -> bool {
+    pub(crate) fn matches_given(&self, entry: &AuditEntry, key_match: KeyMatch) -> bool {
         let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
         let has_principal = |filter: &PrincipalFilter| {
-            known.principal || details.is_some_and(|details| filter.matches(&details.principal))
+            key_match.principal || details.is_some_and(|details| filter.matches(&details.principal))
         };
         let has_identity = |filter: &IdentityFilter| {
-            known.identity || details.is_some_and(|details| filter.matches(details))
+            key_match.identity || details.is_some_and(|details| filter.matches(details))
         };
         self.matches_plaintext(entry.time_ms, entry.action, entry.outcome)
-            && (known.location
+            && (key_match.location
                 || self.location.matches_all()
                 || details.is_some_and(|details| self.location.matches(details)))
             && self.principal.as_ref().is_none_or(has_principal)
@@ -141,7 +141,9 @@ impl Selector {
     /// Whether the filters on action and outcome match.
     pub(crate) fn selects_kind(&self, action: Action, outcome: OutcomeKind) -> bool {
         (self.actions.is_empty() || self.actions.contains(&action))
-            && self.outcome.is_none_or(|selected| outcome == selected)
+            && self
+                .outcome
+                .is_none_or(|selected_outcome| outcome == selected_outcome)
     }
 
     fn matches_auth_mount(&self, details: Option<&PlainRecord>) -> bool {
@@ -151,10 +153,10 @@ impl Selector {
         let identity = details.and_then(|details| details.identity.as_deref());
         identity.is_some_and(|identity| {
             // Root tokens and those from version 0.1.0 have only the path.
-            let mut used = identity
+            let mut auth_mounts = identity
                 .chain()
                 .filter_map(|link| link.auth_accessor.as_ref().or(link.auth_mount.as_ref()));
-            used.any(|name| names.contains(name))
+            auth_mounts.any(|name| names.contains(name))
         })
     }
 
@@ -173,12 +175,12 @@ impl Selector {
         let Some(SecretFilter::Exact(name)) = &self.location.secret else {
             return None;
         };
-        let in_store = |store: &StorePath| store.secret(name.clone());
+        let full_name = |store: &StorePath| store.secret(name.clone());
         Some(match self.stores() {
-            Some(stores) => stores.iter().map(in_store).collect(),
+            Some(stores) => stores.iter().map(full_name).collect(),
             None => {
                 let mounts = self.mounts.iter().filter(|mount| mount.has_secrets);
-                mounts.map(|mount| in_store(&mount.store)).collect()
+                mounts.map(|mount| full_name(&mount.store)).collect()
             }
         })
     }
@@ -254,10 +256,10 @@ fn parse_word<T>(
     word: &Option<String>,
     parse: fn(&str) -> Option<T>,
 ) -> Result<Option<T>, OperationError> {
-    let parsed = word
+    let parse_result = word
         .as_deref()
         .map(|word| parse(word).ok_or_else(|| unknown_value(field)));
-    parsed.transpose()
+    parse_result.transpose()
 }
 
 fn unknown_value(field: &str) -> OperationError {

@@ -32,12 +32,12 @@ impl AuditSearch {
         if selection == AuditSelection::default() {
             return Ok(None);
         }
-        let mut resolved = self.resolve(&selection, deadline).await;
+        let mut selector = self.resolve(&selection, deadline).await;
         // Without `audit`, a mount in which the caller has no permission looks like one that does not exist.
         let location = selection.mount.as_deref().or(selection.namespace.as_deref());
         if let Some(text) = location.filter(|_| !caller.grants.allows_cluster(Right::Audit)) {
             let is_visible = |store: &StorePath| caller.grants.reach_into(store);
-            resolved = match resolved {
+            selector = match selector {
                 Ok(selector) if selector.stores().into_iter().flatten().any(is_visible) => Ok(selector),
                 Ok(_) | Err(OperationError::Invalid(_)) => Err(unknown_mount(text)),
                 Err(error) => Err(error),
@@ -45,7 +45,7 @@ impl AuditSearch {
         }
         Ok(Some(Arc::new(StreamSelector {
             search: self.clone(),
-            selector: resolved?,
+            selector: selector?,
             selection,
         })))
     }
@@ -88,14 +88,14 @@ impl EntrySelector for StreamSelector {
             let selector = match self.search.resolve(&self.selection, deadline).await {
                 // For example, the entity was deleted. Its remaining entries still match.
                 Err(OperationError::Invalid(_)) => self.selector.clone(),
-                resolved => resolved?,
+                selector => selector?,
             };
-            let resolved: Arc<dyn EntrySelector> = Arc::new(Self {
+            let selector: Arc<dyn EntrySelector> = Arc::new(Self {
                 search: self.search.clone(),
                 selection: self.selection.clone(),
                 selector,
             });
-            Ok(resolved)
+            Ok(selector)
         })
     }
 }

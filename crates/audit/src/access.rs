@@ -62,19 +62,22 @@ const PURPOSES: [(Action, &str); Action::ALL.len()] = [
 impl AuditEntry {
     /// Returns the entry's access, or `None` if the entry has no caller or cannot be decrypted.
     pub fn access(&self) -> Option<Access> {
-        let plain = self.details()?;
-        if let Some(decision) = &plain.decision {
+        let details = self.details()?;
+        if let Some(decision) = &details.decision {
             return Some(Access {
                 subject: decision.subject.clone(),
                 purpose: decision.purpose.clone(),
                 effect: self.effect_of(decision),
             });
         }
-        let (_, subject) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
+        let (_, subject) = details
+            .principal
+            .split_once(':')
+            .unwrap_or(("", &details.principal));
         let purpose = match self.action {
-            Action::Delete | Action::DeleteVersion if is_soft_delete(plain) => DELETE,
+            Action::Delete | Action::DeleteVersion if is_soft_delete(details) => DELETE,
             action => {
-                let purpose = PURPOSES.iter().find(|(known, _)| *known == action);
+                let purpose = PURPOSES.iter().find(|(candidate, _)| *candidate == action);
                 purpose.map_or("operate", |(_, purpose)| purpose)
             }
         };
@@ -88,14 +91,14 @@ impl AuditEntry {
     /// Returns the canonical URI of the entry's resource, if it has one.
     ///
     /// A recorded decision has the URI that was requested. Otherwise the URI is built from the store's
-    /// current mount path, which `mount_of` supplies, because entries record only the store.
-    pub fn resource_ref(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> Option<String> {
-        let plain = self.details()?;
-        if let Some(decision) = &plain.decision {
+    /// current mount path, which `mount_lookup` supplies, because entries record only the store.
+    pub fn resource_ref(&self, mount_lookup: impl Fn(&StorePath) -> Option<String>) -> Option<String> {
+        let details = self.details()?;
+        if let Some(decision) = &details.decision {
             return Some(decision.resource_ref.clone());
         }
-        let mount = mount_of(&plain.store_path()?)?;
-        Some(match &plain.name {
+        let mount = mount_lookup(&details.store_path()?)?;
+        Some(match &details.name {
             Some(name) => format!("openbao+kv2://{mount}/{name}"),
             None => format!("openbao+kv2://{mount}"),
         })
@@ -121,8 +124,8 @@ impl AuditEntry {
 
 /// Whether the entry records a soft delete of a secret. Only the text before the first colon is checked, and
 /// only in entries about a secret, because users can choose the rest of a `detail`.
-fn is_soft_delete(plain: &PlainRecord) -> bool {
-    let detail = plain.detail.as_deref().filter(|_| plain.name.is_some());
+fn is_soft_delete(details: &PlainRecord) -> bool {
+    let detail = details.detail.as_deref().filter(|_| details.name.is_some());
     let verb = detail.and_then(|detail| detail.split(':').next());
     verb.is_some_and(|verb| verb.strip_prefix(DELETED).unwrap_or(verb) == SOFT_DELETE_DETAIL)
 }
@@ -138,10 +141,12 @@ impl AccessFilter {
         if self.matches_all() {
             return true;
         }
-        let is = |wanted: &Option<String>, said: &str| wanted.as_deref().is_none_or(|wanted| wanted == said);
+        let field_matches = |filter: &Option<String>, actual: &str| {
+            filter.as_deref().is_none_or(|expected| expected == actual)
+        };
         entry.access().is_some_and(|access| {
-            is(&self.subject, &access.subject)
-                && is(&self.purpose, &access.purpose)
+            field_matches(&self.subject, &access.subject)
+                && field_matches(&self.purpose, &access.purpose)
                 && self.effect.is_none_or(|effect| effect == access.effect)
         })
     }
@@ -171,8 +176,8 @@ mod tests {
             "api": "vault", "format": 2, "name": "app", "namespace": "", "node": "n1", "principal": "cn:ann",
             "remote": "192.0.2.7:4711", "request_id": "r-1", "store": "secret",
         });
-        let said = fields.as_object().expect("an object").clone();
-        plain.as_object_mut().expect("an object").extend(said);
+        let extra_fields = fields.as_object().expect("an object").clone();
+        plain.as_object_mut().expect("an object").extend(extra_fields);
         AuditEntry {
             key: AuditKey {
                 index: 1,
@@ -239,11 +244,11 @@ mod tests {
             let record = audit_entry(action, json!({ "name": name, "detail": detail }));
             let access = record.access().expect("the entry has a caller");
             assert_eq!(access.purpose, purpose, "{action:?} {detail}");
-            let wanted = AccessFilter {
+            let filter = AccessFilter {
                 purpose: Some(DELETE.to_owned()),
                 ..AccessFilter::default()
             };
-            assert_eq!(wanted.matches(&record), purpose == DELETE, "{action:?} {detail}");
+            assert_eq!(filter.matches(&record), purpose == DELETE, "{action:?} {detail}");
         }
     }
 
@@ -277,8 +282,8 @@ mod tests {
             (json!({ "namespace": "team~1" }), None),
             (json!({ "namespace": null, "store": null, "name": null }), None),
         ] {
-            let found = audit_entry(Action::Get, fields.clone()).resource_ref(mounts);
-            assert_eq!(found.as_deref(), expected, "{fields}");
+            let uri = audit_entry(Action::Get, fields.clone()).resource_ref(mounts);
+            assert_eq!(uri.as_deref(), expected, "{fields}");
         }
     }
 }

@@ -55,13 +55,13 @@ pub fn parse_outcome(word: &str) -> Option<OutcomeKind> {
 }
 
 fn find_by_name<T: Copy>(words: &[(T, &'static str)], word: &str) -> Option<T> {
-    let found = words.iter().find(|(_, known)| *known == word);
-    found.map(|(value, _)| *value)
+    let pair = words.iter().find(|(_, candidate)| *candidate == word);
+    pair.map(|(value, _)| *value)
 }
 
 fn name_of<T: Copy + PartialEq>(words: &[(T, &'static str)], value: T) -> &'static str {
-    let found = words.iter().find(|(known, _)| *known == value);
-    found.map_or("unknown", |(_, word)| word)
+    let pair = words.iter().find(|(candidate, _)| *candidate == value);
+    pair.map_or("unknown", |(_, word)| word)
 }
 
 #[cfg(test)]

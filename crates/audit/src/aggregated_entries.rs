@@ -70,10 +70,10 @@ impl EntryAggregator {
     /// bounded only by the per-caller limits.
     pub(super) const TRACKED_MAX: usize = 16_384;
 
-    /// `own_records` is the burst of individual entries per caller and action.
-    pub fn new(own_records: u32) -> Self {
+    /// `individual_burst` is the burst of individual entries per caller and action.
+    pub fn new(individual_burst: u32) -> Self {
         Self {
-            own_records,
+            own_records: individual_burst,
             callers: BTreeMap::new(),
         }
     }
@@ -86,62 +86,62 @@ impl EntryAggregator {
         subject: Subject<'_>,
         now: Instant,
     ) -> AggregationDecision {
-        let Some(counted) = self.counter(caller, action, now) else {
+        let Some(counter) = self.counter(caller, action, now) else {
             return AggregationDecision::Record;
         };
-        if counted.own.take(now) {
+        if counter.own.take(now) {
             return AggregationDecision::Record;
         }
-        counted.aggregate(caller, action, subject, now);
+        counter.aggregate(caller, action, subject, now);
         AggregationDecision::Counted
     }
 
     /// Counts a request without ever giving it its own entry. Returns false if too many callers are tracked.
     #[must_use]
     pub fn share(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) -> bool {
-        let counted = self.counter(caller, action, now);
-        let is_counted = counted.is_some();
-        if let Some(counted) = counted {
-            counted.aggregate(caller, action, subject, now);
+        let counter = self.counter(caller, action, now);
+        let is_counted = counter.is_some();
+        if let Some(counter) = counter {
+            counter.aggregate(caller, action, subject, now);
         }
         is_counted
     }
 
     /// Whether an aggregated entry for this caller and action is waiting to be written.
     pub(super) fn is_pending(&self, caller: &Caller, action: Action) -> bool {
-        let counted = self.callers.get(&(caller.principal.clone(), action));
-        counted.is_some_and(|counted| counted.pending.is_some())
+        let counter = self.callers.get(&(caller.principal.clone(), action));
+        counter.is_some_and(|counter| counter.pending.is_some())
     }
 
     /// Removes and returns the entries whose windows have ended.
     pub fn take_ended(&mut self, now: Instant) -> Vec<AggregatedEntry> {
-        let mut taken = Vec::new();
-        self.callers.retain(|_, counted| {
-            taken.extend(counted.take_ended(now));
-            !counted.is_idle(now)
+        let mut entries = Vec::new();
+        self.callers.retain(|_, counter| {
+            entries.extend(counter.take_ended(now));
+            !counter.is_idle(now)
         });
-        taken
+        entries
     }
 
     /// Removes and returns all pending entries, at shutdown.
     pub fn take_all(&mut self) -> Vec<AggregatedEntry> {
         let callers = std::mem::take(&mut self.callers);
-        let pending = callers.into_values().filter_map(|counted| counted.pending);
-        pending.map(|(_, shared)| shared).collect()
+        let pending = callers.into_values().filter_map(|counter| counter.pending);
+        pending.map(|(_, entry)| entry).collect()
     }
 
     /// Requeues an entry that could not be written.
-    pub fn put_back(&mut self, unwritten: AggregatedEntry, now: Instant) {
-        let key = (unwritten.caller.principal.clone(), unwritten.action);
-        let own_records = self.own_records;
-        let counted = self
+    pub fn put_back(&mut self, entry: AggregatedEntry, now: Instant) {
+        let key = (entry.caller.principal.clone(), entry.action);
+        let individual_burst = self.own_records;
+        let counter = self
             .callers
             .entry(key)
-            .or_insert_with(|| RequestCounter::new(own_records, now));
-        counted.shared.refund();
-        match &mut counted.pending {
-            Some((_, shared)) => shared.merge(unwritten),
-            none => *none = Some((now, unwritten)),
+            .or_insert_with(|| RequestCounter::new(individual_burst, now));
+        counter.shared.refund();
+        match &mut counter.pending {
+            Some((_, pending_entry)) => pending_entry.merge(entry),
+            none => *none = Some((now, entry)),
         }
     }
 
@@ -150,8 +150,8 @@ impl EntryAggregator {
         let pending = self
             .callers
             .values()
-            .filter_map(|counted| counted.pending.as_ref());
-        pending.map(|(_, shared)| u64::from(shared.attempts)).sum()
+            .filter_map(|counter| counter.pending.as_ref());
+        pending.map(|(_, entry)| u64::from(entry.attempts)).sum()
     }
 
     /// Returns the actions of the requests that are counted but not yet logged.
@@ -159,7 +159,7 @@ impl EntryAggregator {
         let pending = self
             .callers
             .iter()
-            .filter(|(_, counted)| counted.pending.is_some());
+            .filter(|(_, counter)| counter.pending.is_some());
         pending.map(|((_, action), _)| *action).collect()
     }
 
@@ -175,9 +175,9 @@ impl EntryAggregator {
 }
 
 impl RequestCounter {
-    fn new(own_records: u32, now: Instant) -> Self {
+    fn new(individual_burst: u32, now: Instant) -> Self {
         Self {
-            own: Budget::full(own_records, now),
+            own: Budget::full(individual_burst, now),
             shared: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
             pending: None,
         }
@@ -185,16 +185,16 @@ impl RequestCounter {
 
     fn aggregate(&mut self, caller: &Caller, action: Action, subject: Subject<'_>, now: Instant) {
         match &mut self.pending {
-            Some((_, shared)) => shared.add(1, subject),
+            Some((_, entry)) => entry.add(1, subject),
             none => *none = Some((now, AggregatedEntry::of(caller, action, subject))),
         }
     }
 
     fn take_ended(&mut self, now: Instant) -> Option<AggregatedEntry> {
-        let (began, _) = self.pending.as_ref()?;
-        let has_ended = now.saturating_duration_since(*began) >= EntryAggregator::WINDOW;
+        let (window_start, _) = self.pending.as_ref()?;
+        let has_ended = now.saturating_duration_since(*window_start) >= EntryAggregator::WINDOW;
         if has_ended && self.shared.take(now) {
-            self.pending.take().map(|(_, shared)| shared)
+            self.pending.take().map(|(_, entry)| entry)
         } else {
             None
         }
@@ -207,10 +207,10 @@ impl RequestCounter {
 }
 
 impl Budget {
-    pub(super) fn full(most: u32, now: Instant) -> Self {
+    pub(super) fn full(capacity: u32, now: Instant) -> Self {
         Self {
-            most,
-            left: most,
+            most: capacity,
+            left: capacity,
             filled: now,
         }
     }
@@ -341,14 +341,14 @@ mod tests {
         for pause_windows in [1, 2] {
             let mut refusals = EntryAggregator::new(10);
             let (began, mut records, mut attempts) = (Instant::now(), 0_u64, 0_u64);
-            let mut asked = 0;
+            let mut request_count = 0;
             for window in (0..DAYS * 8_640).step_by(pause_windows) {
                 let now = began + EntryAggregator::WINDOW * u32::try_from(window).unwrap();
                 for shared in refusals.take_ended(now) {
                     (records, attempts) = (records + 1, attempts + u64::from(shared.attempts));
                 }
                 for _ in 0..20 {
-                    asked += 1;
+                    request_count += 1;
                     if refusals.count(&mallory, Action::Get, Subject::Several, now)
                         == AggregationDecision::Record
                     {
@@ -356,10 +356,13 @@ mod tests {
                     }
                 }
             }
-            assert_eq!(attempts + refusals.attempts(), asked);
+            assert_eq!(attempts + refusals.attempts(), request_count);
             let refilled = DAYS * 86_400 / EntryAggregator::REFILL_INTERVAL.as_secs();
             let most = 10 + u64::from(EntryAggregator::AGGREGATED_BURST) + 2 * refilled;
-            assert!(records <= most && most < asked / 100, "{records} of {asked}");
+            assert!(
+                records <= most && most < request_count / 100,
+                "{records} of {request_count}"
+            );
             // An idle caller is dropped and regains the full budget.
             let rested = began + Duration::from_secs((DAYS + 1) * 86_400);
             refusals.take_ended(rested);

@@ -62,7 +62,7 @@ impl ReadAggregator {
         &mut self,
         caller: &Caller,
         action: Action,
-        (subject, place): (Subject<'_>, NameKey),
+        (subject, name_key): (Subject<'_>, NameKey),
         now: Instant,
     ) -> AggregationDecision {
         // An external decision point must be able to find each of its decisions in the log.
@@ -71,48 +71,51 @@ impl ReadAggregator {
             return AggregationDecision::Record;
         }
         let has_room = self.0.len() < EntryAggregator::TRACKED_MAX;
-        let looked = match self.0.entry((ReaderIdentity::of(caller), place)) {
+        let counter = match self.0.entry((ReaderIdentity::of(caller), name_key)) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) if has_room => entry.insert(ReadCounter::new(now)),
             Entry::Vacant(_) => return AggregationDecision::Record,
         };
-        if looked.own.take(now) || !looked.is_recorded(now) {
+        if counter.own.take(now) || !counter.is_recorded(now) {
             return AggregationDecision::Record;
         }
-        match &mut looked.pending {
+        match &mut counter.pending {
             Some((_, record)) => record.add(1, subject),
             none => *none = Some((now, AggregatedEntry::of(caller, action, subject))),
         }
         AggregationDecision::Counted
     }
 
-    /// Notes that the cluster has logged this caller's read of `place`.
-    pub fn note_recorded(&mut self, caller: &Caller, place: NameKey, now: Instant) {
-        if let Some(looked) = self.0.get_mut(&(ReaderIdentity::of(caller), place)) {
-            looked.recorded = Some(now);
+    /// Notes that the cluster has logged this caller's read of `name_key`.
+    pub fn note_recorded(&mut self, caller: &Caller, name_key: NameKey, now: Instant) {
+        if let Some(counter) = self.0.get_mut(&(ReaderIdentity::of(caller), name_key)) {
+            counter.recorded = Some(now);
         }
     }
 
     /// Removes and returns the entries whose windows have ended.
     pub fn take_ended(&mut self, now: Instant) -> Vec<AggregatedRead> {
-        let mut taken = Vec::new();
-        self.0.retain(|(_, place), looked| {
-            let record = looked.take_ended(now);
-            taken.extend(record.map(|record| AggregatedRead {
-                place: *place,
+        let mut reads = Vec::new();
+        self.0.retain(|(_, name_key), counter| {
+            let record = counter.take_ended(now);
+            reads.extend(record.map(|record| AggregatedRead {
+                place: *name_key,
                 record,
             }));
-            !looked.is_idle(now)
+            !counter.is_idle(now)
         });
-        taken
+        reads
     }
 
     /// Removes and returns all pending entries, at shutdown.
     pub fn take_all(&mut self) -> Vec<AggregatedRead> {
-        let looks = std::mem::take(&mut self.0).into_iter();
-        let pending = looks.filter_map(|((_, place), looked)| {
-            let (_, record) = looked.pending?;
-            Some(AggregatedRead { place, record })
+        let counters = std::mem::take(&mut self.0).into_iter();
+        let pending = counters.filter_map(|((_, name_key), counter)| {
+            let (_, record) = counter.pending?;
+            Some(AggregatedRead {
+                place: name_key,
+                record,
+            })
         });
         pending.collect()
     }
@@ -121,10 +124,10 @@ impl ReadAggregator {
     /// fails without one.
     pub fn put_back(&mut self, AggregatedRead { place, record }: AggregatedRead, now: Instant) {
         let key = (ReaderIdentity::of(&record.caller), place);
-        let looked = self.0.entry(key).or_insert_with(|| ReadCounter::new(now));
-        looked.shared.refund();
-        looked.recorded = None;
-        match &mut looked.pending {
+        let counter = self.0.entry(key).or_insert_with(|| ReadCounter::new(now));
+        counter.shared.refund();
+        counter.recorded = None;
+        match &mut counter.pending {
             Some((_, pending)) => pending.add(record.attempts, record.subject.subject()),
             none => *none = Some((now, record)),
         }
@@ -132,7 +135,7 @@ impl ReadAggregator {
 
     /// Returns the number of reads that are counted but not yet logged.
     pub fn attempts(&self) -> u64 {
-        let pending = self.0.values().filter_map(|looked| looked.pending.as_ref());
+        let pending = self.0.values().filter_map(|counter| counter.pending.as_ref());
         pending.map(|(_, record)| u64::from(record.attempts)).sum()
     }
 }
@@ -160,14 +163,14 @@ impl ReadCounter {
 
     /// Whether an identical read was logged within the window. The window stays open while reads are pending.
     fn is_recorded(&self, now: Instant) -> bool {
-        self.recorded.is_some_and(|recorded| {
-            self.pending.is_some() || now.saturating_duration_since(recorded) < ReadAggregator::WINDOW
+        self.recorded.is_some_and(|logged_at| {
+            self.pending.is_some() || now.saturating_duration_since(logged_at) < ReadAggregator::WINDOW
         })
     }
 
     fn take_ended(&mut self, now: Instant) -> Option<AggregatedEntry> {
-        let (began, _) = self.pending.as_ref()?;
-        let has_ended = now.saturating_duration_since(*began) >= ReadAggregator::WINDOW;
+        let (window_start, _) = self.pending.as_ref()?;
+        let has_ended = now.saturating_duration_since(*window_start) >= ReadAggregator::WINDOW;
         if !has_ended || !self.shared.take(now) {
             return None;
         }

@@ -78,8 +78,8 @@ impl AggregatedSubjects {
     }
 
     fn add_named(&mut self, subject: NamedSubject) {
-        if let Some(listed) = self.named.iter_mut().find(|listed| listed.is_same(&subject)) {
-            listed.attempts = listed.attempts.saturating_add(subject.attempts);
+        if let Some(existing) = self.named.iter_mut().find(|existing| existing.is_same(&subject)) {
+            existing.attempts = existing.attempts.saturating_add(subject.attempts);
             return;
         }
         let bytes: usize = self.named.iter().chain([&subject]).map(NamedSubject::bytes).sum();

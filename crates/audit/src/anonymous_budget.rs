@@ -88,12 +88,12 @@ impl AnonymousBudget {
     fn take(&mut self, entries: u32, reserve: u32, now: Instant) -> bool {
         let intervals =
             now.saturating_duration_since(self.refilled).as_secs() / Self::REFILL_INTERVAL.as_secs();
-        let gained = u32::try_from(intervals).unwrap_or(u32::MAX);
-        if gained >= self.burst - self.left {
+        let refill_entries = u32::try_from(intervals).unwrap_or(u32::MAX);
+        if refill_entries >= self.burst - self.left {
             (self.left, self.refilled) = (self.burst, now);
         } else {
-            self.left += gained;
-            self.refilled += Self::REFILL_INTERVAL * gained;
+            self.left += refill_entries;
+            self.refilled += Self::REFILL_INTERVAL * refill_entries;
         }
         let is_affordable = self.left >= entries.saturating_add(reserve);
         if is_affordable {

@@ -143,8 +143,8 @@ struct LastBundle {
 impl Archive {
     /// Uses an existing directory. With `may_begin`, archiving continues even if another archive holds more
     /// entries.
-    pub fn new(folder: PathBuf, may_begin: bool) -> Self {
-        Self::in_storage(Storage::directory(folder), may_begin)
+    pub fn new(directory: PathBuf, may_begin: bool) -> Self {
+        Self::in_storage(Storage::directory(directory), may_begin)
     }
 
     /// Like [`Self::new`], for a directory or a bucket.
@@ -204,28 +204,28 @@ impl Archive {
         &self,
         source: &S,
         keys: &VerifierKeys,
-        known: &mut Option<LastBundle>,
+        cached_last: &mut Option<LastBundle>,
     ) -> Result<Option<Step>, ArchiveError<S::Error>> {
         // Query the cluster before reading the directory, because other writers report a bundle only after
         // they have written it.
-        let noted = source.archived().map_err(ArchiveError::Source)?;
-        *known = self.last(keys, known.take())?;
-        let last = known.as_ref();
-        let present = last.map_or(0, |last| last.leaves.end);
-        if noted > present && !self.may_begin {
+        let reported_end = source.archived().map_err(ArchiveError::Source)?;
+        *cached_last = self.last(keys, cached_last.take())?;
+        let last = cached_last.as_ref();
+        let stored_end = last.map_or(0, |last| last.leaves.end);
+        if reported_end > stored_end && !self.may_begin {
             return Err(ArchiveError::Elsewhere {
                 folder: self.path(),
-                present,
-                archived: noted,
+                present: stored_end,
+                archived: reported_end,
             });
         }
         let previous = last.map(|last| &last.checkpoint);
         let previous_size = previous.map(|previous| previous.roots.size);
-        let made = source.checkpoint(previous_size).map_err(ArchiveError::Source)?;
+        let signed_checkpoint = source.checkpoint(previous_size).map_err(ArchiveError::Source)?;
         let all_keys = keys.all();
         let Checkpoint {
             origin, roots, lost, ..
-        } = Checkpoint::open(&made.note, &all_keys)?;
+        } = Checkpoint::open(&signed_checkpoint.note, &all_keys)?;
         // A copy that was restored for a rehearsal has the original's configuration. If it appended to the original's
         // archive, the original could not.
         if let Some(last) = last.filter(|last| last.checkpoint.origin != origin)
@@ -243,9 +243,9 @@ impl Archive {
             return Err(ArchiveError::Unsound(Fault::NotContinued));
         }
         // A bundle's entries are consecutive, so lost ranges lie between bundles. Progress is reported only with a bundle.
-        let unpruned = present.max(roots.first);
-        let first = Some(LostRange::skip(&lost, unpruned)).filter(|first| *first < roots.size);
-        let first = first.unwrap_or(unpruned);
+        let first_unpruned = stored_end.max(roots.first);
+        let first = Some(LostRange::skip(&lost, first_unpruned)).filter(|first| *first < roots.size);
+        let first = first.unwrap_or(first_unpruned);
         let next_lost = lost.iter().find(|range| range.end_leaf > first);
         let available = next_lost.map_or(roots.size, |range| range.first_leaf.min(roots.size));
         let entries_max = match self.storage.is_bucket() {
@@ -254,9 +254,9 @@ impl Archive {
         };
         let end = end_of_bundle(first, available, entries_max);
         if first < end {
-            let beginning = BundleHeader {
+            let header = BundleHeader {
                 conclave_audit_bundle: FORMAT,
-                checkpoint: made.note,
+                checkpoint: signed_checkpoint.note,
                 secret: None,
                 since_ms: None,
                 until_ms: None,
@@ -264,22 +264,22 @@ impl Archive {
                 place_proof: Vec::new(),
                 pruned: None,
                 continues: previous_size
-                    .zip(made.consistency)
+                    .zip(signed_checkpoint.consistency)
                     .map(|(size, proof)| ConsistencyProof { size, proof }),
                 scope: Default::default(),
             };
-            let name = format!("{present:0NAME_DIGITS$}{EXTENSION}");
-            let draft = self.write(source, &name, &beginning, first..end, roots.size)?;
-            let mut written = draft.read_back().map_err(self.file_error())?;
-            let report = verify_bundle(&mut written, &all_keys, previous)?;
-            drop(written);
+            let name = format!("{stored_end:0NAME_DIGITS$}{EXTENSION}");
+            let draft = self.write(source, &name, &header, first..end, roots.size)?;
+            let mut reader = draft.read_back().map_err(self.file_error())?;
+            let report = verify_bundle(&mut reader, &all_keys, previous)?;
+            drop(reader);
             if let Some(fault) = disqualifying_fault(&report) {
                 return Err(ArchiveError::Unsound(fault.clone()));
             }
             if !draft.create_if_absent().map_err(self.file_error())? {
                 return Ok(None);
             }
-            *known = Some(LastBundle {
+            *cached_last = Some(LastBundle {
                 name,
                 leaves: first..end,
                 checkpoint: report.checkpoint,
@@ -288,16 +288,16 @@ impl Archive {
         // The cluster may prune these entries next, so the bundle must survive a power cut, whichever process
         // wrote it.
         self.storage.sync().map_err(self.file_error())?;
-        let archived = first.max(end);
-        if archived > noted {
-            source.note_archived(archived).map_err(ArchiveError::Source)?;
+        let archived_end = first.max(end);
+        if archived_end > reported_end {
+            source.note_archived(archived_end).map_err(ArchiveError::Source)?;
         }
         Ok(Some(Step {
             archived: ArchiveProgress {
-                records: archived,
-                missing: (present < unpruned).then_some(present..unpruned),
+                records: archived_end,
+                missing: (stored_end < first_unpruned).then_some(stored_end..first_unpruned),
             },
-            is_all: LostRange::skip(&lost, archived) >= roots.size,
+            is_all: LostRange::skip(&lost, archived_end) >= roots.size,
         }))
     }
 
@@ -306,12 +306,12 @@ impl Archive {
         &self,
         source: &S,
         name: &str,
-        beginning: &BundleHeader,
+        header: &BundleHeader,
         leaves: Range<u64>,
         size: u64,
     ) -> Result<Draft, ArchiveError<S::Error>> {
         let file = self.storage.draft(name).map_err(self.file_error())?;
-        let mut bundle = BundleWriter::begin(file, beginning).map_err(self.file_error())?;
+        let mut bundle = BundleWriter::begin(file, header).map_err(self.file_error())?;
         let mut next = leaves.start;
         while next < leaves.end {
             let records = source.records(next, size).map_err(ArchiveError::Source)?;
@@ -327,17 +327,17 @@ impl Archive {
         Ok(draft)
     }
 
-    /// Returns the last bundle. It is verified unless it is `known`.
+    /// Returns the last bundle. It is verified unless it is `cached_last`.
     fn last<E>(
         &self,
         keys: &VerifierKeys,
-        known: Option<LastBundle>,
+        cached_last: Option<LastBundle>,
     ) -> Result<Option<LastBundle>, ArchiveError<E>> {
         let Some(name) = self.bundle_names().map_err(self.file_error())?.pop() else {
             return Ok(None);
         };
-        if known.as_ref().is_some_and(|known| known.name == name) {
-            return Ok(known);
+        if cached_last.as_ref().is_some_and(|bundle| bundle.name == name) {
+            return Ok(cached_last);
         }
         // Use the log's keys, because the nodes' keys may have changed. The next bundle must still continue
         // this one.

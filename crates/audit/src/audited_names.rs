@@ -26,21 +26,21 @@ pub struct AuditedNames<'a> {
 
 impl AuditedNames<'_> {
     /// Calls `visit` for each name key in a store, or in all stores, until it breaks. It gets the secret's name if
-    /// that is `wanted` and has an entry in the time range.
+    /// that passes `filter` and has an entry in the time range.
     pub fn visit(
         &self,
         store: Option<&StorePath>,
-        wanted: &dyn Fn(&FullName) -> bool,
+        filter: &dyn Fn(&FullName) -> bool,
         visit: &mut dyn FnMut(Option<FullName>) -> ControlFlow<()>,
     ) -> io::Result<()> {
         let store = store.map(|store| self.keyring.store_name_key(store));
-        self.view.visit_name_keys(store, &mut |place| {
-            let name = match self.name_of_secret(place)? {
+        self.view.visit_name_keys(store, &mut |name_key| {
+            let name = match self.name_of_secret(name_key)? {
                 Some(name) => Some(name),
-                None => self.name_in_entries(place)?,
+                None => self.name_in_entries(name_key)?,
             };
-            let name = match name.filter(wanted) {
-                Some(name) if self.has_entry_in_period(place)? => Some(name),
+            let name = match name.filter(filter) {
+                Some(name) if self.has_entry_in_period(name_key)? => Some(name),
                 _ => None,
             };
             Ok(visit(name))
@@ -48,31 +48,32 @@ impl AuditedNames<'_> {
     }
 
     /// Reads a name from the secret that currently has it.
-    fn name_of_secret(&self, place: NameKey) -> io::Result<Option<FullName>> {
-        let Some(secret) = self.view.secret_at(&place)? else {
+    fn name_of_secret(&self, name_key: NameKey) -> io::Result<Option<FullName>> {
+        let Some(secret) = self.view.secret_at(&name_key)? else {
             return Ok(None);
         };
         let description = self.view.secret_description(&secret)?;
-        let name = description.and_then(|found| self.keyring.decrypt_name(secret, &found.name).ok());
-        Ok(name.filter(|name| self.keyring.name_key(name) == place))
+        let name =
+            description.and_then(|description| self.keyring.decrypt_name(secret, &description.name).ok());
+        Ok(name.filter(|name| self.keyring.name_key(name) == name_key))
     }
 
     /// Reads a name from the newest entry that has it. An entry that an attacker wrote may have none, or another.
-    fn name_in_entries(&self, place: NameKey) -> io::Result<Option<FullName>> {
-        if place.name == NameHmac::NONE {
+    fn name_in_entries(&self, name_key: NameKey) -> io::Result<Option<FullName>> {
+        if name_key.name == NameHmac::NONE {
             return Ok(None);
         }
         let filter = AuditFilter {
-            place: Some(place),
+            place: Some(name_key),
             ..AuditFilter::default()
         };
         let (mut cursor, mut limit) = (None, 1);
         loop {
             let page = self.view.audit(&filter, cursor, limit, true)?;
             for (_, record) in &page.records {
-                let plain = PlainRecord::open(self.keyring, &record.sealed, &record.commitment);
-                let name = plain.ok().and_then(|plain| plain.full_name());
-                if let Some(name) = name.filter(|name| self.keyring.name_key(name) == place) {
+                let details = PlainRecord::open(self.keyring, &record.sealed, &record.commitment);
+                let name = details.ok().and_then(|details| details.full_name());
+                if let Some(name) = name.filter(|name| self.keyring.name_key(name) == name_key) {
                     return Ok(Some(name));
                 }
             }
@@ -83,9 +84,9 @@ impl AuditedNames<'_> {
         }
     }
 
-    fn has_entry_in_period(&self, place: NameKey) -> io::Result<bool> {
+    fn has_entry_in_period(&self, name_key: NameKey) -> io::Result<bool> {
         let filter = AuditFilter {
-            place: Some(place),
+            place: Some(name_key),
             since_ms: self.since_ms,
             until_ms: self.until_ms,
             ..AuditFilter::default()

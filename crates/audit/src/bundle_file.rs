@@ -28,9 +28,9 @@ pub struct BundleWriter<W: Write> {
 
 impl<W: Write> BundleWriter<W> {
     /// Writes the header line.
-    pub fn begin(file: W, beginning: &BundleHeader) -> io::Result<Self> {
+    pub fn begin(file: W, header: &BundleHeader) -> io::Result<Self> {
         let mut file = BufWriter::new(file);
-        write_line(&mut file, beginning)?;
+        write_line(&mut file, header)?;
         Ok(Self { file, records: 0 })
     }
 
@@ -120,11 +120,11 @@ impl BundleReader {
             return Ok(None);
         };
         self.line_number += 1;
-        let parsed = serde_json::from_str(&line)
+        let bundle_line = serde_json::from_str(&line)
             .map(BundleLine::Entry)
             .or_else(|_| serde_json::from_str(&line).map(BundleLine::Header))
             .or_else(|_| serde_json::from_str(&line).map(|_: BundleTrailer| BundleLine::Trailer));
-        match parsed {
+        match bundle_line {
             Ok(BundleLine::Header(header)) if header.conclave_audit_bundle != FORMAT => {
                 Err(VerifyError::Format(header.conclave_audit_bundle))
             }

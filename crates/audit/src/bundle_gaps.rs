@@ -28,8 +28,8 @@ const AGGREGATED_TEXT: &str = "a burst of denied requests for different secrets 
 impl BundleGaps {
     /// Starts with the restores and recoveries that a checkpoint lists.
     pub fn new(checkpoint: &Checkpoint) -> Self {
-        let restores = checkpoint.continues.iter().map(|continued| RestoreBounds {
-            records: continued.records,
+        let restores = checkpoint.continues.iter().map(|earlier_log| RestoreBounds {
+            records: earlier_log.records,
             since_ms: None,
             until_ms: None,
         });

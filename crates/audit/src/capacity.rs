@@ -41,29 +41,29 @@ impl AuditCapacity {
     pub fn of(view: &StateView) -> io::Result<Self> {
         let (audit, retention) = (view.meta().audit, view.meta().retention);
         let records = view.audit_tree()?.size();
-        let keeping = view.audit_retention_state()?.unwrap_or_default();
-        let archived = keeping.archived;
+        let retention_state = view.audit_retention_state()?.unwrap_or_default();
+        let archived_records = retention_state.archived;
         let oldest = view.audit(&AuditFilter::default(), None, 1, false)?.records;
         let since_ms = oldest.first().map_or(0, |(_, oldest)| oldest.time_ms);
         let bytes_per_ms = audit.bytes as f64 / view.time_ms().saturating_sub(since_ms).max(1) as f64;
         // The fraction that may not be pruned. Archived entries are pruned when space is needed.
-        let staying = match retention.at_limit {
+        let unprunable_fraction = match retention.at_limit {
             AuditLimitAction::PruneOldest => None,
             AuditLimitAction::RefuseDisclosures => Some(1.0),
             AuditLimitAction::PruneArchived => {
-                let unarchived = records.saturating_sub(archived).min(audit.records);
-                Some(unarchived as f64 / audit.records.max(1) as f64)
+                let unarchived_records = records.saturating_sub(archived_records).min(audit.records);
+                Some(unarchived_records as f64 / audit.records.max(1) as f64)
             }
         };
-        let full_in_ms = staying.map(|part| {
-            let left_bytes = retention.limit_bytes as f64 - part * audit.bytes as f64;
-            (left_bytes.max(0.0) / bytes_per_ms) as u64
+        let full_in_ms = unprunable_fraction.map(|part| {
+            let free_bytes = retention.limit_bytes as f64 - part * audit.bytes as f64;
+            (free_bytes.max(0.0) / bytes_per_ms) as u64
         });
-        let staying_bytes = staying.map_or(0, |part| (part * audit.bytes as f64) as u64);
+        let staying_bytes = unprunable_fraction.map_or(0, |part| (part * audit.bytes as f64) as u64);
         let is_never_full = match retention.at_limit {
             AuditLimitAction::PruneOldest => true,
             // The age limit prunes entries before the size limit is reached.
-            AuditLimitAction::RefuseDisclosures => keeping
+            AuditLimitAction::RefuseDisclosures => retention_state
                 .keep_ms
                 .is_some_and(|keep_ms| bytes_per_ms * (keep_ms as f64) < retention.limit_bytes as f64),
             // The archive keeps up.
@@ -73,24 +73,28 @@ impl AuditCapacity {
         };
         let full_in_ms = full_in_ms.filter(|_| !is_never_full);
         let unarchived_bytes = {
-            let unarchived = records.saturating_sub(archived).min(audit.records);
-            unarchived as f64 / audit.records.max(1) as f64 * audit.bytes as f64
+            let unarchived_records = records.saturating_sub(archived_records).min(audit.records);
+            unarchived_records as f64 / audit.records.max(1) as f64 * audit.bytes as f64
         };
-        let goes_unarchived = retention.at_limit == AuditLimitAction::PruneOldest
-            && (archived == 0
+        let prunes_unarchived = retention.at_limit == AuditLimitAction::PruneOldest
+            && (archived_records == 0
                 || unarchived_bytes >= (retention.limit_bytes / ARCHIVE_BACKLOG_DIVISOR) as f64);
-        let kept_ms = if goes_unarchived {
-            let kept_ms = (retention.limit_bytes as f64 / recent_bytes_per_ms(view)?) as u64;
-            Some(kept_ms).filter(|kept_ms| keeping.keep_ms.is_none_or(|keep_ms| *kept_ms < keep_ms))
+        let retained_ms = if prunes_unarchived {
+            let retained_ms = (retention.limit_bytes as f64 / recent_bytes_per_ms(view)?) as u64;
+            Some(retained_ms).filter(|retained_ms| {
+                retention_state
+                    .keep_ms
+                    .is_none_or(|keep_ms| *retained_ms < keep_ms)
+            })
         } else {
             None
         };
         Ok(Self {
             records,
-            archived,
+            archived: archived_records,
             staying_bytes,
             full_in_ms,
-            kept_ms,
+            kept_ms: retained_ms,
         })
     }
 }

@@ -111,7 +111,7 @@ impl Checkpoint {
         // Key lists from files and commands often end with an empty line.
         let keys: BTreeSet<&str> = keys.iter().map(|key| key.trim()).collect();
         let keys = keys.into_iter().filter(|key| !key.is_empty());
-        let (mut known, mut other) = (BTreeSet::new(), None);
+        let (mut key_names, mut other) = (BTreeSet::new(), None);
         let mut verifiers: Vec<Box<dyn Verifier>> = Vec::new();
         for key in keys {
             let verifier = StandardVerifier::new(key).map_err(|_| CheckpointError::Key(key.to_owned()))?;
@@ -120,29 +120,32 @@ impl Checkpoint {
                 other = Some(verifier.name().to_owned());
                 continue;
             }
-            known.insert(verifier.name().to_owned());
+            key_names.insert(verifier.name().to_owned());
             verifiers.push(Box::new(verifier));
         }
-        if let Some(key) = other.filter(|_| known.is_empty()) {
+        if let Some(key) = other.filter(|_| key_names.is_empty()) {
             let origin = checkpoint.origin;
             return Err(CheckpointError::OtherLog { origin, key });
         }
-        if known.len() > 1 {
-            known.remove(&checkpoint.origin);
+        if key_names.len() > 1 {
+            key_names.remove(&checkpoint.origin);
         }
         let signatures = match note.verify(&VerifierList::new(verifiers)) {
-            Ok((verified, _)) => verified,
+            Ok((signatures, _)) => signatures,
             Err(NoteError::UnverifiedNote) => Vec::new(),
             Err(error) => return Err(CheckpointError::Forged(error.to_string())),
         };
         let signers: BTreeSet<&str> = signatures.iter().map(Signature::name).collect();
-        let signed = known
+        let signer_count = key_names
             .iter()
             .filter(|name| signers.contains(name.as_str()))
             .count();
-        if signed * 2 <= known.len() {
-            let known = known.len();
-            return Err(CheckpointError::Unsigned { signed, known });
+        if signer_count * 2 <= key_names.len() {
+            let key_count = key_names.len();
+            return Err(CheckpointError::Unsigned {
+                signed: signer_count,
+                known: key_count,
+            });
         }
         Ok(checkpoint)
     }
@@ -157,27 +160,27 @@ impl Checkpoint {
         let head = TreeHead::from_bytes(text).ok()?;
         let mut lines = head.extension().lines();
         let mut value = |name: &str| lines.next()?.strip_prefix(name)?.strip_prefix(' ');
-        let (entry, time_ms, places) = (value("entry")?, value("time_ms")?, value("places")?);
+        let (entry, time_ms, name_key_root) = (value("entry")?, value("time_ms")?, value("places")?);
         let (first, gone_until_ms) = (value("first")?, value("gone_until_ms")?);
-        let (mut backup, mut continues, mut lost) = (None, Vec::new(), Vec::new());
+        let (mut backup, mut earlier_logs, mut lost_ranges) = (None, Vec::new(), Vec::new());
         for line in lines {
             match line.split_once(' ') {
                 Some(("backup", hash)) => backup = BASE64_STANDARD.decode(hash).ok(),
-                Some(("continues", continued)) => {
-                    let (log, records) = continued.rsplit_once(':')?;
-                    continues.push(ContinuedLog {
+                Some(("continues", earlier_log)) => {
+                    let (log, records) = earlier_log.rsplit_once(':')?;
+                    earlier_logs.push(ContinuedLog {
                         log: log.to_owned(),
                         records: records.parse().ok()?,
                     });
                 }
-                Some(("lost", range)) => lost.push(parse_range(range)?),
+                Some(("lost", range)) => lost_ranges.push(parse_range(range)?),
                 _ => {}
             }
         }
         Some(Self {
             backup: backup.and_then(|hash| hash.try_into().ok()),
-            continues,
-            lost,
+            continues: earlier_logs,
+            lost: lost_ranges,
             origin: head.origin().to_owned(),
             entry: entry.parse().ok()?,
             roots: SavedRoots {
@@ -186,7 +189,7 @@ impl Checkpoint {
                 first: first.parse().ok()?,
                 gone_until_ms: gone_until_ms.parse().ok()?,
                 tree: head.hash().0,
-                places: BASE64_STANDARD.decode(places).ok()?.try_into().ok()?,
+                places: BASE64_STANDARD.decode(name_key_root).ok()?.try_into().ok()?,
             },
         })
     }
@@ -212,9 +215,9 @@ impl Checkpoint {
             tree,
             places,
         } = self.roots;
-        let places = BASE64_STANDARD.encode::<[u8; HASH_BYTES]>(places);
+        let name_key_root = BASE64_STANDARD.encode::<[u8; HASH_BYTES]>(places);
         let mut extension = format!(
-            "entry {}\ntime_ms {time_ms}\nplaces {places}\nfirst {first}\ngone_until_ms {gone_until_ms}\n",
+            "entry {}\ntime_ms {time_ms}\nplaces {name_key_root}\nfirst {first}\ngone_until_ms {gone_until_ms}\n",
             self.entry
         );
         if let Some(backup) = self.backup {

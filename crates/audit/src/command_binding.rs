@@ -50,13 +50,13 @@ impl CommandBinding {
             version,
             attempts,
         } = operation.target();
-        let place = match at {
+        let name_key = match at {
             None => None,
-            Some(SecretRef::At(place)) => Some(place),
+            Some(SecretRef::At(name_key)) => Some(name_key),
             Some(SecretRef::Id(_)) => return None,
         };
         Some(Self {
-            place,
+            place: name_key,
             version,
             node,
             principal,
@@ -67,7 +67,7 @@ impl CommandBinding {
     /// Returns the digest that goes into the committed details.
     pub(super) fn digest(&self) -> String {
         let hash = Sha256::new()
-            .chain_update(self.place.map_or([0; 48], |place| place.to_key()))
+            .chain_update(self.place.map_or([0; 48], |name_key| name_key.to_key()))
             .chain_update(self.version.map_or(0, Version::get).to_be_bytes())
             .chain_update(self.node.0.to_be_bytes())
             .chain_update(self.principal.0)
@@ -79,18 +79,18 @@ impl CommandBinding {
 
     /// Whether `record` can have resulted from the command with this digest.
     pub(super) fn matches(record: &AuditRecord, digest: &str) -> bool {
-        let named = Self {
+        let with_version = Self {
             place: record.place,
             version: record.version,
             node: record.node,
             principal: record.principal,
             attempts: record.attempts,
         };
-        let unnamed = Self {
+        let without_version = Self {
             version: None,
-            ..named
+            ..with_version
         };
-        named.digest() == digest || unnamed.digest() == digest
+        with_version.digest() == digest || without_version.digest() == digest
     }
 }
 

@@ -87,34 +87,34 @@ const FRAGMENTS: &[(&str, Suffix)] = &[
 
 /// Encodes JSON in place, which leaves no second copy of the plaintext, and returns the new length.
 pub(super) fn encode(json: &mut [u8]) -> usize {
-    // No code is longer than its text, so `written` never passes `read`.
-    let (mut read, mut written) = (0, 0);
+    // No code is longer than its text, so `write` never passes `read`.
+    let (mut read, mut write) = (0, 0);
     while let Some(&first) = json.get(read) {
         let (code, text_bytes, suffix) = match fragment_at(&json[read..]) {
-            Some(found) => found,
+            Some(fragment) => fragment,
             None if first == b'"' => (first, 1, Text),
             None => (first, 1, Nothing),
         };
-        json[written] = code;
-        (read, written) = (read + text_bytes, written + 1);
+        json[write] = code;
+        (read, write) = (read + text_bytes, write + 1);
         match suffix {
             Nothing => {}
             Text => {
                 let string_bytes = rest_of_string(&json[read..]).len();
-                json.copy_within(read..read + string_bytes, written);
-                (read, written) = (read + string_bytes, written + string_bytes);
+                json.copy_within(read..read + string_bytes, write);
+                (read, write) = (read + string_bytes, write + string_bytes);
             }
             Hex => {
                 for _ in 0..HEX_BYTES {
-                    json[written] = (hex_value(json[read]) << 4) | hex_value(json[read + 1]);
-                    (read, written) = (read + 2, written + 1);
+                    json[write] = (hex_value(json[read]) << 4) | hex_value(json[read + 1]);
+                    (read, write) = (read + 2, write + 1);
                 }
                 // The closing quote.
                 read += 1;
             }
         }
     }
-    written
+    write
 }
 
 /// Returns the JSON of encoded details, or `None` if they are malformed. Each byte yields at most one fragment.
@@ -141,8 +141,8 @@ pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
                 &after[string.len()..]
             }
             Hex => {
-                let (packed, after) = after.split_first_chunk::<HEX_BYTES>()?;
-                for byte in packed {
+                let (hex_bytes, after) = after.split_first_chunk::<HEX_BYTES>()?;
+                for byte in hex_bytes {
                     json.push(HEX_DIGITS[usize::from(byte >> 4)]);
                     json.push(HEX_DIGITS[usize::from(byte & 0xf)]);
                 }
@@ -170,12 +170,12 @@ fn fragment_at(json: &[u8]) -> Option<(u8, usize, Suffix)> {
 
 /// Returns the start of `bytes` up to and including the first unescaped quote, or all of them.
 fn rest_of_string(bytes: &[u8]) -> &[u8] {
-    let mut at = 0;
-    while let Some(byte) = bytes.get(at) {
+    let mut offset = 0;
+    while let Some(byte) = bytes.get(offset) {
         match byte {
-            b'"' => return &bytes[..=at],
-            b'\\' => at += 2,
-            _ => at += 1,
+            b'"' => return &bytes[..=offset],
+            b'\\' => offset += 2,
+            _ => offset += 1,
         }
     }
     bytes

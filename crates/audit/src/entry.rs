@@ -47,12 +47,15 @@ impl AuditEntry {
         commitments: &CommitmentCache,
         records: &[(AuditKey, AuditRecord)],
     ) -> io::Result<Vec<Self>> {
-        let doubts = ForgeryDetector::for_entries(view, keyring, commitments, records)?;
+        let detector = ForgeryDetector::for_entries(view, keyring, commitments, records)?;
         let entries = records.iter().map(|(key, record)| {
             let entry = Self::decrypt(keyring, *key, record);
-            let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
-            let doubt = plain.and_then(|plain| doubts.check(*key, record, plain));
-            Self { doubt, ..entry }
+            let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
+            let evidence = details.and_then(|details| detector.check(*key, record, details));
+            Self {
+                doubt: evidence,
+                ..entry
+            }
         });
         Ok(entries.collect())
     }
@@ -60,32 +63,35 @@ impl AuditEntry {
     /// Reads an entry from a bundle, without checking its proof. Returns `None` if its preimage is malformed.
     pub fn from_bundle(line: &ProvenRecord) -> Option<Self> {
         let (key, record) = parse_preimage(&line.preimage)?;
-        let plain = match &line.opening {
+        let details = match &line.opening {
             Some(opening) => serde_json::from_str(&opening.plain)
                 .map(Some)
                 .map_err(|_| "the details are malformed".to_owned()),
             None if record.commitment == [0; 32] => Ok(None),
             None => Err("the bundle does not have the details".to_owned()),
         };
-        let mut entry = Self::new(key, &record, plain);
-        let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
-        entry.doubt = plain.and_then(|plain| plain.forgery_evidence(&record));
+        let mut entry = Self::new(key, &record, details);
+        let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
+        entry.doubt = details.and_then(|details| details.forgery_evidence(&record));
         Some(entry)
     }
 
     fn decrypt(keyring: &Keyring, key: AuditKey, record: &AuditRecord) -> Self {
-        let plain = if record.sealed.ciphertext.is_empty() {
+        let details = if record.sealed.ciphertext.is_empty() {
             Ok(None)
         } else {
             PlainRecord::open(keyring, &record.sealed, &record.commitment)
                 .map(Some)
                 .map_err(|error| error.to_string())
         };
-        Self::new(key, record, plain)
+        Self::new(key, record, details)
     }
 
-    fn new(key: AuditKey, record: &AuditRecord, plain: Result<Option<PlainRecord>, String>) -> Self {
-        let sealed_attempts = plain.as_ref().ok().and_then(|plain| plain.as_ref()?.attempts);
+    fn new(key: AuditKey, record: &AuditRecord, details: Result<Option<PlainRecord>, String>) -> Self {
+        let sealed_attempts = details
+            .as_ref()
+            .ok()
+            .and_then(|details| details.as_ref()?.attempts);
         Self {
             key,
             time_ms: record.time_ms,
@@ -95,7 +101,7 @@ impl AuditEntry {
             lease: record.lease(),
             node_id: record.node.0,
             attempts: sealed_attempts.unwrap_or(record.attempts),
-            plain,
+            plain: details,
             doubt: None,
         }
     }

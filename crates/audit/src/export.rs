@@ -49,11 +49,16 @@ impl AuditExport {
     /// Reads one page from the local state, decrypts the entries and adds their proofs.
     pub fn run(&self, view: &StateView, keyring: &Keyring) -> io::Result<ExportPage> {
         let tree = view.audit_tree()?;
-        let pruned = self.place.map(|place| view.last_pruned(&place)).transpose()?;
-        let pruned = pruned.flatten().map(|pruned| Preimage(pruned.0.to_vec()));
+        let pruned_preimage = self
+            .place
+            .map(|name_key| view.last_pruned(&name_key))
+            .transpose()?;
+        let pruned_preimage = pruned_preimage
+            .flatten()
+            .map(|preimage| Preimage(preimage.0.to_vec()));
         let mut records = Vec::new();
         // In the export of one secret, the neighbours are decrypted too, to prove that they have its name.
-        let of_neighbours = self.place.map(|_| keyring);
+        let neighbour_keyring = self.place.map(|_| keyring);
         let filter = AuditFilter {
             place: self.place,
             ..AuditFilter::default()
@@ -64,9 +69,9 @@ impl AuditExport {
                 ..filter.clone()
             };
             let before = view.audit(&before, None, 1, true)?.records;
-            records.extend(self.prove((view, &tree), of_neighbours, &before)?);
+            records.extend(self.prove((view, &tree), neighbour_keyring, &before)?);
         }
-        let wanted = AuditFilter {
+        let period_filter = AuditFilter {
             since_ms: self.since_ms,
             until_ms: self.until_ms,
             ..filter.clone()
@@ -79,14 +84,14 @@ impl AuditExport {
                     return Ok(ExportPage {
                         records,
                         next: None,
-                        pruned,
+                        pruned: pruned_preimage,
                     });
                 }
             },
             (cursor, _) => cursor,
         };
-        let page = view.audit(&wanted, start, Self::PAGE_ENTRIES, false)?;
-        let found = self.prove((view, &tree), Some(keyring), &page.records)?;
+        let page = view.audit(&period_filter, start, Self::PAGE_ENTRIES, false)?;
+        let proven_records = self.prove((view, &tree), Some(keyring), &page.records)?;
         let last = page.records.last();
         // Stop at the end of the tree. Later entries, such as those for reading the earlier pages, are not in
         // it.
@@ -95,19 +100,19 @@ impl AuditExport {
             None => true,
         };
         let next = page.next.filter(|_| !is_after);
-        records.extend(found);
+        records.extend(proven_records);
         if let Some(until_ms) = self.until_ms.filter(|_| next.is_none()) {
             let after = AuditFilter {
                 since_ms: Some(until_ms),
                 ..filter
             };
             let after = view.audit(&after, None, 1, false)?.records;
-            records.extend(self.prove((view, &tree), of_neighbours, &after)?);
+            records.extend(self.prove((view, &tree), neighbour_keyring, &after)?);
         }
         Ok(ExportPage {
             records,
             next,
-            pruned,
+            pruned: pruned_preimage,
         })
     }
 
@@ -172,9 +177,9 @@ impl AuditExport {
 /// write such entries, and they must not block the export.
 fn decrypt(view: &StateView, keyring: &Keyring, record: &AuditRecord) -> io::Result<Option<Opening>> {
     match PlainRecord::open_text(keyring, &record.sealed, &record.commitment) {
-        Ok((salt, plain)) => Ok(Some(Opening {
+        Ok((salt, json)) => Ok(Some(Opening {
             salt: Hash(salt),
-            plain,
+            plain: json,
         })),
         // Other nodes may have newer keys.
         Err(error @ DecryptError::UnknownTerm(_)) if !keyring.is_stored(view)? => {

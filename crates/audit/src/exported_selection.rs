@@ -28,14 +28,14 @@ impl ExportedSelection {
                 groups.entry(key).or_default().push(position);
             }
         }
-        let selections = groups.into_iter().map(|((matched, ..), bundles)| {
+        let selections = groups.into_iter().map(|((selection, ..), bundles)| {
             let members = || bundles.iter().map(|position| &reports[*position]);
             let secrets: BTreeSet<_> = members().map(|report| (&report.store, &report.secret)).collect();
             let gone_ms = members().map(|report| report.checkpoint.roots.gone_until_ms);
-            let is_in_period = |until_ms: &u64| *until_ms > 0 && matched.since_ms.unwrap_or(0) <= *until_ms;
-            let pruned_until_ms = gone_ms.max().filter(is_in_period).filter(|_| matched.scanned);
+            let is_in_period = |until_ms: &u64| *until_ms > 0 && selection.since_ms.unwrap_or(0) <= *until_ms;
+            let pruned_until_ms = gone_ms.max().filter(is_in_period).filter(|_| selection.scanned);
             Self {
-                matched: matched.clone(),
+                matched: selection.clone(),
                 found: secrets.len() as u64,
                 pruned_until_ms,
                 bundles,
@@ -47,17 +47,17 @@ impl ExportedSelection {
 
 /// Adds the faults of each selection to the report of its first bundle.
 pub(super) fn add_selection_faults(reports: &mut [Report], allow_pruned: bool) {
-    for exported in ExportedSelection::all_in(reports) {
-        let faults = &mut reports[exported.bundles[0]].faults;
-        let selection = exported.matched.description;
-        if exported.found != exported.matched.secrets {
+    for export in ExportedSelection::all_in(reports) {
+        let faults = &mut reports[export.bundles[0]].faults;
+        let selection = export.matched.description;
+        if export.found != export.matched.secrets {
             faults.push(Fault::SecretsMissing {
                 selection: selection.clone(),
-                matched: exported.matched.secrets,
-                found: exported.found,
+                matched: export.matched.secrets,
+                found: export.found,
             });
         }
-        if let Some(until_ms) = exported.pruned_until_ms.filter(|_| !allow_pruned) {
+        if let Some(until_ms) = export.pruned_until_ms.filter(|_| !allow_pruned) {
             faults.push(Fault::SecretsPruned { selection, until_ms });
         }
     }

@@ -63,22 +63,22 @@ impl<'a> ForgeryDetector<'a> {
         &self,
         key: AuditKey,
         record: &AuditRecord,
-        plain: &PlainRecord,
+        details: &PlainRecord,
     ) -> Option<ForgeryEvidence> {
         let RaftId(node) = record.node;
-        let is_other_node = |name: &String| *name != plain.node;
+        let is_other_node = |name: &String| *name != details.node;
         if self.nodes.get(&node).is_some_and(is_other_node) {
-            return Some(ForgeryEvidence::OtherNode(plain.node.clone()));
+            return Some(ForgeryEvidence::OtherNode(details.node.clone()));
         }
-        if let Some(doubt) = plain.forgery_evidence(record) {
-            return Some(doubt);
+        if let Some(evidence) = details.forgery_evidence(record) {
+            return Some(evidence);
         }
         // If the entry has a digest, that already covers the caller and the secret.
-        if plain.operation.is_none() {
-            if self.caller_hmac(plain) != Some(record.principal) {
+        if details.operation.is_none() {
+            if self.caller_hmac(details) != Some(record.principal) {
                 return Some(ForgeryEvidence::OtherCaller);
             }
-            if let Some(name) = plain.full_name()
+            if let Some(name) = details.full_name()
                 && record.place != Some(self.keyring.name_key(&name))
             {
                 return Some(ForgeryEvidence::OtherSecret);
@@ -88,8 +88,8 @@ impl<'a> ForgeryDetector<'a> {
         first.filter(|first| *first < key).map(ForgeryEvidence::Repeated)
     }
 
-    fn caller_hmac(&self, plain: &PlainRecord) -> Option<NameHmac> {
-        let principal: Principal = plain.principal.parse().ok()?;
+    fn caller_hmac(&self, details: &PlainRecord) -> Option<NameHmac> {
+        let principal: Principal = details.principal.parse().ok()?;
         Some(self.keyring.principal(&principal))
     }
 }
@@ -114,8 +114,8 @@ impl CommitmentCache {
 
 impl Generations {
     fn first(&self, commitment: &[u8; 32]) -> Option<AuditKey> {
-        let found = [&self.young, &self.old].map(|known| known.get(commitment).copied());
-        found.into_iter().flatten().min()
+        let keys = [&self.young, &self.old].map(|generation| generation.get(commitment).copied());
+        keys.into_iter().flatten().min()
     }
 
     fn insert(&mut self, commitment: [u8; 32], key: AuditKey) {

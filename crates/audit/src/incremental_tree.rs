@@ -21,8 +21,8 @@ impl IncrementalTree {
     /// Adds the next leaf.
     pub(super) fn add(&mut self, leaf: [u8; HASH_BYTES]) {
         // Subtrees of equal size merge, like the carry in binary addition.
-        let carried = self.size.trailing_ones() as usize;
-        let left = self.subtrees.split_off(self.subtrees.len() - carried);
+        let carry_count = self.size.trailing_ones() as usize;
+        let left = self.subtrees.split_off(self.subtrees.len() - carry_count);
         self.subtrees.push(root(left.into_iter().chain([Hash(leaf)])));
         self.size += 1;
     }
@@ -35,8 +35,8 @@ impl IncrementalTree {
 
 /// Combines the roots of adjacent subtrees, each at most as large as its predecessor.
 fn root(subtrees: impl DoubleEndedIterator<Item = Hash>) -> Hash {
-    let joined = subtrees.rev().reduce(|right, left| node_hash(left, right));
-    joined.expect("there is always one subtree")
+    let root_hash = subtrees.rev().reduce(|right, left| node_hash(left, right));
+    root_hash.expect("there is always one subtree")
 }
 
 #[cfg(test)]

@@ -23,10 +23,10 @@ impl AuditEntry {
     /// Whether the entry is routine bookkeeping, which tables hide by default. An entry without a caller never is, because
     /// it can reveal a stolen node certificate. Nor is one that failed, is forged or concerns a secret.
     pub fn is_internal(&self) -> bool {
-        let (Ok(Some(plain)), None, OutcomeKind::Done) = (&self.plain, &self.doubt, self.outcome) else {
+        let (Ok(Some(details)), None, OutcomeKind::Done) = (&self.plain, &self.doubt, self.outcome) else {
             return false;
         };
-        let Some(detail) = plain.detail.as_deref().filter(|_| plain.store.is_none()) else {
+        let Some(detail) = details.detail.as_deref().filter(|_| details.store.is_none()) else {
             return false;
         };
         match self.action {
@@ -38,7 +38,7 @@ impl AuditEntry {
             }
             // Archive progress permits pruning, so it is routine only if a node reports it.
             Action::AuditRead => {
-                detail.starts_with(ARCHIVED_DETAIL_PREFIX) && plain.principal.starts_with("uri:conclave://")
+                detail.starts_with(ARCHIVED_DETAIL_PREFIX) && details.principal.starts_with("uri:conclave://")
             }
             _ => false,
         }

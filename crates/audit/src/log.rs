@@ -48,12 +48,12 @@ impl Log {
     /// Reads the log's identity from the state.
     pub fn of(view: &StateView, keyring: &Keyring) -> io::Result<Self> {
         let mut log = Self::first(keyring);
-        for founded in view.renamed_logs()? {
+        for rename in view.renamed_logs()? {
             log.continues.push(ContinuedLog {
                 log: log.name,
-                records: founded.records,
+                records: rename.records,
             });
-            log.name = format!("conclave/{}", founded.cluster);
+            log.name = format!("conclave/{}", rename.cluster);
         }
         let excess = log.continues.len().saturating_sub(Self::CONTINUED_MAX);
         log.continues.drain(..excess);

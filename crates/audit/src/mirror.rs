@@ -88,8 +88,8 @@ const UNFINISHED: &str = ".unfinished";
 
 impl Mirror {
     /// Uses this directory as a mirror.
-    pub fn new(folder: PathBuf) -> Self {
-        Self { folder }
+    pub fn new(directory: PathBuf) -> Self {
+        Self { folder: directory }
     }
 
     /// Updates the mirror to the log's current checkpoint, which a majority of the nodes in `keys` must have
@@ -108,23 +108,23 @@ impl Mirror {
         for tile in edge_tiles(old_size, size) {
             tiles.insert(tile, fetch(tile_path(&tile)).await?);
         }
-        let ends = EdgeTiles::check(&now.says.roots, tiles)?;
-        check_continuation(before, &now, &ends)?;
+        let edge_tiles = EdgeTiles::check(&now.says.roots, tiles)?;
+        check_continuation(before, &now, &edge_tiles)?;
         let mut new_tiles = 0;
-        for (tile, hashes) in &ends.tiles {
+        for (tile, hashes) in &edge_tiles.tiles {
             new_tiles += u64::from(self.write(tile, hashes)?);
         }
         // Go top down, so that each tile's parent exists.
         for level in (0..LEVELS).rev() {
-            let gone = if level == 0 { now.says.roots.first } else { 0 };
-            let first = full_tiles(old_size.max(gone), level);
+            let first_unpruned = if level == 0 { now.says.roots.first } else { 0 };
+            let first = full_tiles(old_size.max(first_unpruned), level);
             let missing = stream::iter(first..full_tiles(size, level)).map(|number| {
                 let tile = Tile::new(TILE_HEIGHT, level, number, FULL_WIDTH, false);
                 self.fetch_missing(tile, size, &fetch)
             });
             let mut missing = missing.buffered(CONCURRENT_FETCHES);
-            while let Some(found) = missing.try_next().await? {
-                if let Some((tile, hashes)) = found {
+            while let Some(download) = missing.try_next().await? {
+                if let Some((tile, hashes)) = download {
                     new_tiles += u64::from(self.write(&tile, &hashes)?);
                 }
             }
@@ -136,10 +136,10 @@ impl Mirror {
     /// Computes the root of the log's first `size` entries. A majority of `keys` must have signed the
     /// mirror's checkpoint.
     pub fn root(&self, size: u64, keys: &[String]) -> Result<[u8; HASH_BYTES], MirrorError> {
-        let signed = self.checkpoint()?.ok_or(MirrorError::Empty)?;
-        let mirrored = Checkpoint::open(&signed.note, keys)?.roots;
-        if size > mirrored.size {
-            let size = mirrored.size;
+        let signed_note = self.checkpoint()?.ok_or(MirrorError::Empty)?;
+        let roots = Checkpoint::open(&signed_note.note, keys)?.roots;
+        if size > roots.size {
+            let size = roots.size;
             return Err(MirrorError::Behind { size });
         }
         let read = |tile: Tile| {
@@ -150,8 +150,8 @@ impl Mirror {
                 Err(error) => Err(error.into()),
             }
         };
-        let tiles: Result<_, MirrorError> = edge_tiles(size, mirrored.size).map(read).collect();
-        EdgeTiles::check(&mirrored, tiles?)?.root(size)
+        let tiles: Result<_, MirrorError> = edge_tiles(size, roots.size).map(read).collect();
+        EdgeTiles::check(&roots, tiles?)?.root(size)
     }
 
     /// Fetches a full tile unless a correct copy exists. An interrupted run can leave a partial file.
@@ -179,8 +179,8 @@ impl Mirror {
 
     /// Reads a full tile's hash from its parent tile.
     fn read_hash_from_parent(&self, tile: &Tile, size: u64) -> Result<Vec<u8>, MirrorError> {
-        let above = tile.parent(1, size).ok_or(MirrorError::WrongTiles)?;
-        let hashes = fs::read(self.folder.join(tile_path(&above)))?;
+        let parent = tile.parent(1, size).ok_or(MirrorError::WrongTiles)?;
+        let hashes = fs::read(self.folder.join(tile_path(&parent)))?;
         let hash = hash_of(tile, &hashes).ok_or(MirrorError::WrongTiles)?;
         Ok(hash.to_vec())
     }
@@ -209,26 +209,26 @@ impl Mirror {
     /// never touched. Returns whether it wrote the tile.
     fn write(&self, tile: &Tile, hashes: &[u8]) -> Result<bool, MirrorError> {
         let path = self.folder.join(tile_path(tile));
-        if fs::read(&path).is_ok_and(|present| present == hashes) {
+        if fs::read(&path).is_ok_and(|existing| existing == hashes) {
             return Ok(false);
         }
-        if let Some(folder) = path.parent() {
-            fs::create_dir_all(folder)?;
+        if let Some(directory) = path.parent() {
+            fs::create_dir_all(directory)?;
         }
-        let unfinished = self.folder.join(UNFINISHED);
-        fs::write(&unfinished, hashes)?;
-        fs::rename(unfinished, path)?;
+        let temp_path = self.folder.join(UNFINISHED);
+        fs::write(&temp_path, hashes)?;
+        fs::rename(temp_path, path)?;
         Ok(true)
     }
 
     /// Syncs all tiles, then replaces the checkpoint atomically.
     fn replace_checkpoint(&self, note: &str) -> Result<(), MirrorError> {
-        let (folder, unfinished) = (File::open(&self.folder)?, self.folder.join(UNFINISHED));
-        fs::write(&unfinished, note)?;
+        let (directory, temp_path) = (File::open(&self.folder)?, self.folder.join(UNFINISHED));
+        fs::write(&temp_path, note)?;
         // Sync the whole file system, because there can be a million tiles and their directories.
-        rustix::fs::syncfs(&folder).map_err(io::Error::from)?;
-        fs::rename(unfinished, self.folder.join(CHECKPOINT))?;
-        Ok(folder.sync_all()?)
+        rustix::fs::syncfs(&directory).map_err(io::Error::from)?;
+        fs::rename(temp_path, self.folder.join(CHECKPOINT))?;
+        Ok(directory.sync_all()?)
     }
 }
 
@@ -237,14 +237,14 @@ impl EdgeTiles {
     /// library's `TileHashReader` leaves some full tiles unchecked, as Go's did (CVE-2026-56865).
     fn check(roots: &SavedRoots, tiles: HashMap<Tile, Vec<u8>>) -> Result<Self, MirrorError> {
         let size = roots.size;
-        let ends = Self { size, tiles };
+        let edge_tiles = Self { size, tiles };
         let is_right = |(tile, hashes): (&Tile, &Vec<u8>)| {
             hashes.len() == tile.width() as usize * HASH_BYTES
                 && (tile.width() < FULL_WIDTH
-                    || ends.hash_from_parent(tile) == Some(&Tile::subtree_hash(hashes).0[..]))
+                    || edge_tiles.hash_from_parent(tile) == Some(&Tile::subtree_hash(hashes).0[..]))
         };
-        if ends.tiles.iter().all(is_right) && ends.root(size)? == roots.tree {
-            Ok(ends)
+        if edge_tiles.tiles.iter().all(is_right) && edge_tiles.root(size)? == roots.tree {
+            Ok(edge_tiles)
         } else {
             Err(MirrorError::WrongTiles)
         }
@@ -265,8 +265,8 @@ impl HashReader for EdgeTiles {
     fn read_hashes(&self, indexes: &[u64]) -> Result<Vec<Hash>, tlog_tiles::Error> {
         let read = |&index: &u64| {
             let tile = Tile::from_index(TILE_HEIGHT, index).parent(0, self.size);
-            let found = tile.and_then(|tile| self.tiles.get_key_value(&tile));
-            let (tile, hashes) = found.ok_or(tlog_tiles::Error::IndexesNotInTree)?;
+            let entry = tile.and_then(|tile| self.tiles.get_key_value(&tile));
+            let (tile, hashes) = entry.ok_or(tlog_tiles::Error::IndexesNotInTree)?;
             tile.hash_at_index(hashes, index)
         };
         indexes.iter().map(read).collect()
@@ -277,8 +277,11 @@ impl SignedNote {
     /// Parses a note. The caller checks its signatures where that is needed.
     fn parse(note: Vec<u8>) -> Result<Self, MirrorError> {
         let note = String::from_utf8(note).map_err(|_| CheckpointError::Malformed)?;
-        let says = Checkpoint::read_unverified(&note)?;
-        Ok(Self { note, says })
+        let checkpoint = Checkpoint::read_unverified(&note)?;
+        Ok(Self {
+            note,
+            says: checkpoint,
+        })
     }
 
     fn size(&self) -> u64 {
@@ -290,13 +293,13 @@ impl SignedNote {
 fn check_continuation(
     before: Option<SignedNote>,
     now: &SignedNote,
-    ends: &EdgeTiles,
+    edge_tiles: &EdgeTiles,
 ) -> Result<(), MirrorError> {
     let Some(before) = before else {
         return Ok(());
     };
     let is_continued = continuation_fault(&now.says, &before.says).is_none()
-        && ends.root(before.size())? == before.says.roots.tree;
+        && edge_tiles.root(before.size())? == before.says.roots.tree;
     if is_continued {
         Ok(())
     } else {
@@ -308,9 +311,9 @@ fn check_continuation(
 }
 
 /// Finds a full tile's hash among the hashes of its parent tile.
-fn hash_of<'h>(tile: &Tile, above: &'h [u8]) -> Option<&'h [u8]> {
+fn hash_of<'h>(tile: &Tile, parent_hashes: &'h [u8]) -> Option<&'h [u8]> {
     let from = (tile.level_index() % TILE_HASHES) as usize * HASH_BYTES;
-    above.get(from..from + HASH_BYTES)
+    parent_hashes.get(from..from + HASH_BYTES)
 }
 
 /// Returns the number of full tiles at a level.
@@ -321,7 +324,7 @@ fn full_tiles(size: u64, level: u8) -> u64 {
 /// Selects the tiles needed to compute two roots: those at the right edge of the tree for `size`, and those
 /// in which the tree ended at `old_size`, with their ancestors.
 fn edge_tiles(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
-    let tile_of = move |record: u64, level: u8| {
+    let tile_containing = move |record: u64, level: u8| {
         let number = full_tiles(record, level);
         let hashes = (size >> (level * TILE_HEIGHT)).saturating_sub(number * TILE_HASHES);
         let width = hashes.min(TILE_HASHES) as u32;
@@ -329,8 +332,8 @@ fn edge_tiles(old_size: u64, size: u64) -> impl Iterator<Item = Tile> {
     };
     (0..LEVELS).flat_map(move |level| {
         let ended_within = old_size.trailing_zeros() < u32::from((level + 1) * TILE_HEIGHT);
-        let now = tile_of(size, level);
-        let then = tile_of(old_size, level).filter(|tile| ended_within && Some(*tile) != now);
+        let now = tile_containing(size, level);
+        let then = tile_containing(old_size, level).filter(|tile| ended_within && Some(*tile) != now);
         now.into_iter().chain(then)
     })
 }
@@ -416,8 +419,8 @@ mod tests {
             let (size, keys) = (self.leaves.len(), [self.verifier_key()]);
             let mirror = Mirror::new(folder.to_owned());
             for size in [1, size / 3 + 1, size / 2 + 1, size] {
-                let found = mirror.root(size as u64, &keys).expect("a root");
-                assert_eq!(found, root(&self.leaves[..size]), "{size}");
+                let mirror_root = mirror.root(size as u64, &keys).expect("a root");
+                assert_eq!(mirror_root, root(&self.leaves[..size]), "{size}");
             }
             let tiles = (0..size).step_by(FULL_WIDTH as usize).flat_map(|first| {
                 let (number, width) = (first as u64 / TILE_HASHES, FULL_WIDTH.min((size - first) as u32));
@@ -462,8 +465,8 @@ mod tests {
         log.asked.take();
         let mirrored = log.mirror(folder.path()).await.expect("it grows");
         assert_eq!(mirrored.new_tiles, 1);
-        let asked = log.asked.take();
-        assert_eq!(asked, [CHECKPOINT, "tile/0/002.p/189", "tile/1/000.p/2"]);
+        let requests = log.asked.take();
+        assert_eq!(requests, [CHECKPOINT, "tile/0/002.p/189", "tile/1/000.p/2"]);
         // Of the pruned entries, only the tile in which the mirrored log ended is fetched. It proves the
         // continuation.
         log.grow(3_000, "record");
@@ -472,8 +475,8 @@ mod tests {
         let mut leaves = log.asked.take();
         leaves.retain(|path| path.starts_with("tile/0/"));
         leaves.sort();
-        let wanted = ["002", "007", "008", "009", "010", "011.p/184"].map(|tile| format!("tile/0/{tile}"));
-        assert_eq!(leaves, wanted);
+        let expected = ["002", "007", "008", "009", "010", "011.p/184"].map(|tile| format!("tile/0/{tile}"));
+        assert_eq!(leaves, expected);
     }
 
     #[tokio::test]
@@ -487,13 +490,13 @@ mod tests {
             for tile in 1.. {
                 log.asked.take();
                 let spoiled = async |path: String| -> Result<Vec<u8>, MirrorError> {
-                    let mut answer = log.serve(path).await?;
+                    let mut response = log.serve(path).await?;
                     let is_it = log.asked.borrow().len() == tile + 1;
                     if is_it && cut_off {
                         return Err(io::Error::from(ErrorKind::TimedOut).into());
                     }
-                    answer[0] ^= u8::from(is_it);
-                    Ok(answer)
+                    response[0] ^= u8::from(is_it);
+                    Ok(response)
                 };
                 let mirror = Mirror::new(folder.path().to_owned());
                 if mirror.update(&[log.verifier_key()], spoiled).await.is_ok() {
@@ -544,12 +547,17 @@ mod tests {
         let mirrored = std::mem::take(&mut log.leaves);
         log.grow(350, "another record");
         let forged = async |path: String| -> Result<Vec<u8>, MirrorError> {
-            let mut answer = log.serve(path.clone()).await?;
-            let asked = log.asked.borrow().iter().filter(|asked| **asked == path).count();
-            if path == "tile/0/000" && asked == 1 {
-                answer[..200 * HASH_BYTES].copy_from_slice(mirrored.as_flattened());
+            let mut response = log.serve(path.clone()).await?;
+            let request_count = log
+                .asked
+                .borrow()
+                .iter()
+                .filter(|request| **request == path)
+                .count();
+            if path == "tile/0/000" && request_count == 1 {
+                response[..200 * HASH_BYTES].copy_from_slice(mirrored.as_flattened());
             }
-            Ok(answer)
+            Ok(response)
         };
         let mirror = Mirror::new(folder.path().to_owned());
         let refused = mirror.update(&[log.verifier_key()], forged).await;

@@ -144,9 +144,9 @@ impl NodeKey {
             root: [0; HASH_BYTES],
         });
         let size = last.size.to_be_bytes();
-        let plain = Zeroizing::new([&self.seed.as_bytes()[..], &size, &last.root].concat());
-        let sealed = codec::encode(&keyring.encrypt(&BINDING, &plain));
-        replace_file(&self.data_dir, Self::FILE, &sealed)
+        let plaintext = Zeroizing::new([&self.seed.as_bytes()[..], &size, &last.root].concat());
+        let ciphertext = codec::encode(&keyring.encrypt(&BINDING, &plaintext));
+        replace_file(&self.data_dir, Self::FILE, &ciphertext)
     }
 }
 
@@ -187,10 +187,10 @@ impl SignedTree {
 /// Decrypts the key file: a seed, then the size and root of the last signed tree. Size 0 means that nothing
 /// was signed.
 fn decrypt_key_file(keyring: &Keyring, bytes: &[u8]) -> Result<(Key, Option<SignedTree>), DecryptError> {
-    let sealed: Ciphertext = codec::decode(bytes).map_err(|_| DecryptError::Malformed)?;
-    let plain = keyring.decrypt(&BINDING, &sealed)?;
+    let ciphertext: Ciphertext = codec::decode(bytes).map_err(|_| DecryptError::Malformed)?;
+    let plaintext = keyring.decrypt(&BINDING, &ciphertext)?;
     let parts = || {
-        let (seed, rest) = plain.split_at_checked(32)?;
+        let (seed, rest) = plaintext.split_at_checked(32)?;
         let (size, root) = rest.split_first_chunk()?;
         let (size, root) = (u64::from_be_bytes(*size), root.try_into().ok()?);
         let last = Some(SignedTree { size, root }).filter(|_| size > 0);
@@ -264,14 +264,14 @@ mod tests {
         let sign = |roots: &Log, proofs: Option<&Log>, size, sizes: &[u64]| {
             let mut key = open();
             assert_eq!(key.verifier_key(), verifier_key);
-            let wanted: Vec<Checkpoint> = sizes
+            let checkpoints: Vec<Checkpoint> = sizes
                 .iter()
                 .map(|&size| roots.checkpoint(&keyring, size))
                 .collect();
             let prove = |old_size, size| Ok(proofs.map(|log| log.prove(old_size, size)));
-            match key.sign(&keyring, &wanted, size, prove) {
+            match key.sign(&keyring, &checkpoints, size, prove) {
                 Ok(signatures) => {
-                    for (signature, checkpoint) in signatures.into_iter().zip(&wanted) {
+                    for (signature, checkpoint) in signatures.into_iter().zip(&checkpoints) {
                         let note = checkpoint.note(&[signature]);
                         assert!(Checkpoint::open(&note, std::slice::from_ref(&verifier_key)).is_ok());
                     }

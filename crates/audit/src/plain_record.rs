@@ -247,26 +247,27 @@ impl<'a> NewRecord<'a> {
         action: Action,
         principal: NameHmac,
     ) -> AuditStub {
-        let mut committed = [0; 32];
-        let sealed = keyring.encrypt_salted(&BINDING, |salt| {
-            let mut salted = Zeroizing::new(Vec::with_capacity(SALTED_BYTES));
-            salted.extend_from_slice(salt);
-            serde_json::to_writer(&mut *salted, self).expect("strings and a number always have a JSON form");
-            committed = commitment(*salt, &salted[SALT_BYTES..]);
+        let mut details_commitment = [0; 32];
+        let ciphertext = keyring.encrypt_salted(&BINDING, |salt| {
+            let mut plaintext = Zeroizing::new(Vec::with_capacity(SALTED_BYTES));
+            plaintext.extend_from_slice(salt);
+            serde_json::to_writer(&mut *plaintext, self)
+                .expect("strings and a number always have a JSON form");
+            details_commitment = commitment(*salt, &plaintext[SALT_BYTES..]);
             if encoding == DetailsEncoding::Compact {
-                let details_bytes = compact_details::encode(&mut salted[SALT_BYTES..]);
+                let details_bytes = compact_details::encode(&mut plaintext[SALT_BYTES..]);
                 // `Zeroizing` also wipes the spare capacity, which has the rest of the JSON.
-                salted.truncate(SALT_BYTES + details_bytes);
+                plaintext.truncate(SALT_BYTES + details_bytes);
             }
-            salted
+            plaintext
         });
         let index_keys = self.identity.as_deref().map(AuditIdentity::index_keys);
         let index_keys = index_keys.unwrap_or_default();
         AuditStub {
             action,
             principal,
-            commitment: committed,
-            sealed,
+            commitment: details_commitment,
+            sealed: ciphertext,
             identities: keyring.stub_identities(&index_keys),
         }
     }
@@ -280,23 +281,27 @@ impl<'a> NewRecord<'a> {
 
 impl PlainRecord {
     /// Decrypts the details and checks them against their commitment.
-    pub fn open(keyring: &Keyring, sealed: &Ciphertext, committed: &[u8; 32]) -> Result<Self, DecryptError> {
-        let (_, json) = Self::open_text(keyring, sealed, committed)?;
+    pub fn open(
+        keyring: &Keyring,
+        ciphertext: &Ciphertext,
+        expected_commitment: &[u8; 32],
+    ) -> Result<Self, DecryptError> {
+        let (_, json) = Self::open_text(keyring, ciphertext, expected_commitment)?;
         serde_json::from_str(&json).map_err(|_| DecryptError::Malformed)
     }
 
     /// Like [`Self::open`], but returns the salt and the canonical JSON that the commitment covers.
     pub fn open_text(
         keyring: &Keyring,
-        sealed: &Ciphertext,
-        committed: &[u8; 32],
+        ciphertext: &Ciphertext,
+        expected_commitment: &[u8; 32],
     ) -> Result<([u8; SALT_BYTES], String), DecryptError> {
-        let plaintext = keyring.decrypt(&BINDING, sealed)?;
+        let plaintext = keyring.decrypt(&BINDING, ciphertext)?;
         let (salt, details) = plaintext
             .split_first_chunk::<SALT_BYTES>()
             .ok_or(DecryptError::Malformed)?;
         let json = compact_details::decode(details).ok_or(DecryptError::Malformed)?;
-        let equal: bool = commitment(*salt, &json).ct_eq(committed).into();
+        let equal: bool = commitment(*salt, &json).ct_eq(expected_commitment).into();
         if !equal {
             return Err(DecryptError::WrongDigest);
         }
@@ -532,8 +537,8 @@ mod tests {
     /// salt.
     #[test]
     fn the_commitment_is_fixed() {
-        let made = commitment([7; SALT_BYTES], br#"{"format":1}"#);
-        let written = hex::encode(made);
+        let digest = commitment([7; SALT_BYTES], br#"{"format":1}"#);
+        let written = hex::encode(digest);
         assert_eq!(
             written,
             "70725e33cf3bcad3e9cb6cb311df79e1930b4944cf4912633f69e1ffd698ebeb"

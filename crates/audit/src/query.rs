@@ -62,15 +62,15 @@ impl AuditQuery {
             outcome: self.outcome,
         };
         let limit = self.limit.clamp(1, Self::LIMIT);
-        let at_once = if self.access.matches_all() {
+        let batch_size = if self.access.matches_all() {
             limit
         } else {
             Self::LIMIT
         };
-        let (mut entries, mut next, mut looked_at) = (Vec::new(), self.cursor, 0);
+        let (mut entries, mut next, mut scanned_count) = (Vec::new(), self.cursor, 0);
         loop {
-            let page = view.audit(&filter, next, at_once, self.newest_first)?;
-            looked_at += page.records.len();
+            let page = view.audit(&filter, next, batch_size, self.newest_first)?;
+            scanned_count += page.records.len();
             next = page.next;
             for entry in AuditEntry::open_all(view, keyring, commitments, &page.records)? {
                 if !self.access.matches(&entry) {
@@ -83,7 +83,7 @@ impl AuditQuery {
                 }
                 entries.push(entry);
             }
-            if next.is_none() || entries.len() == limit || looked_at >= Self::SCANNED_MAX {
+            if next.is_none() || entries.len() == limit || scanned_count >= Self::SCANNED_MAX {
                 return Ok(AuditPage { entries, next });
             }
         }

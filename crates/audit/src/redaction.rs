@@ -15,32 +15,32 @@ const RANDOM_BYTES: usize = 24;
 
 /// Replaces anything that is shaped like a token, wherever it appears.
 pub fn redact_tokens(text: &str) -> Cow<'_, str> {
-    let (mut redacted, mut copied) = (String::new(), 0);
+    let (mut output, mut copied_bytes) = (String::new(), 0);
     for (position, _) in text.match_indices(['h', 's', 't', 'w']) {
-        if position < copied {
+        if position < copied_bytes {
             continue;
         }
-        let starts_word = position == copied || !text[..position].ends_with(char::is_alphanumeric);
+        let starts_word = position == copied_bytes || !text[..position].ends_with(char::is_alphanumeric);
         if let Some(length_bytes) = token_length(&text[position..], starts_word) {
-            redacted.extend([&text[copied..position], REDACTED]);
-            copied = position + length_bytes;
+            output.extend([&text[copied_bytes..position], REDACTED]);
+            copied_bytes = position + length_bytes;
         }
     }
-    match copied {
+    match copied_bytes {
         0 => Cow::Borrowed(text),
-        _ => Cow::Owned(redacted + &text[copied..]),
+        _ => Cow::Owned(output + &text[copied_bytes..]),
     }
 }
 
 /// The length of the token that `text` starts with.
 fn token_length(text: &str, starts_word: bool) -> Option<usize> {
-    let starting = |prefix: &&str| text.starts_with(*prefix);
-    if let Some(prefix) = LONG_PREFIXES.into_iter().find(starting) {
+    let is_prefix = |prefix: &&str| text.starts_with(*prefix);
+    if let Some(prefix) = LONG_PREFIXES.into_iter().find(is_prefix) {
         let is_in_token = |byte: &u8| byte.is_ascii_alphanumeric() || matches!(*byte, b'-' | b'_');
         let length_bytes = text[prefix.len()..].bytes().take_while(is_in_token).count();
         return (length_bytes >= RANDOM_BYTES).then_some(prefix.len() + length_bytes);
     }
-    let prefix = SHORT_PREFIXES.into_iter().find(starting)?;
+    let prefix = SHORT_PREFIXES.into_iter().find(is_prefix)?;
     let random = text[prefix.len()..].bytes().take_while(u8::is_ascii_alphanumeric);
     // Inside a word, as in `users.5f2b…`, lowercase text is more likely an ID than a token.
     let looks_random = starts_word || random.clone().any(|byte| byte.is_ascii_uppercase());

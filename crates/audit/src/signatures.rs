@@ -85,27 +85,27 @@ impl NodeSignatures {
         };
         let value = view.encrypted_value(&secret, number)?;
         let digest = view.version(&secret, number)?.and_then(|version| version.digest);
-        let opened = value
+        let plaintext = value
             .zip(digest)
             .and_then(|(value, digest)| keyring.decrypt_value(secret, &value, &digest).ok());
-        Ok(opened.and_then(|opened| codec::decode(opened.as_bytes()).ok()))
+        Ok(plaintext.and_then(|plaintext| codec::decode(plaintext.as_bytes()).ok()))
     }
 
     /// Adds the signatures of newer checkpoints.
     pub fn add(&mut self, checkpoints: &[Checkpoint], signatures: &[Signature]) {
-        let added = checkpoints.iter().zip(signatures);
-        let added =
-            added.map(|(checkpoint, signature)| (checkpoint.entry, signature.signature().to_vec().into()));
-        self.signatures.extend(added);
+        let new_signatures = checkpoints.iter().zip(signatures);
+        let new_signatures = new_signatures
+            .map(|(checkpoint, signature)| (checkpoint.entry, signature.signature().to_vec().into()));
+        self.signatures.extend(new_signatures);
         let excess = self.signatures.len().saturating_sub(Self::KEPT);
         self.signatures.drain(..excess);
     }
 
     /// Builds the operation that replaces the node's stored signatures with these.
     pub fn put(&self, view: &StateView, keyring: &Keyring, node: &str) -> io::Result<Operation> {
-        let place = name_key(node);
-        let present = view.secret_at(&place)?;
-        let secret = present.unwrap_or_else(|| SecretId(random_bytes()));
+        let name_key = name_key(node);
+        let existing_id = view.secret_at(&name_key)?;
+        let secret = existing_id.unwrap_or_else(|| SecretId(random_bytes()));
         let (value, digest) = keyring.encrypt_value(secret, &Plaintext::new(codec::encode(self)));
         let create = Create {
             // The name key identifies the record, so it needs no encrypted name.
@@ -117,9 +117,9 @@ impl NodeSignatures {
             },
         };
         Ok(Operation::Put(Put {
-            place,
+            place: name_key,
             secret,
-            create: present.is_none().then_some(create),
+            create: existing_id.is_none().then_some(create),
             number: NumberChoice::Next,
             activation: Activation::Always,
             same_value: SameValue::Store,
@@ -134,14 +134,14 @@ impl NodeSignatures {
     }
 
     fn status(&self, checkpoint: &Checkpoint, node: &str) -> SignatureStatus {
-        let signed = self
+        let stored_signature = self
             .signatures
             .iter()
             .find(|(entry, _)| *entry == checkpoint.entry);
         let name = node_key_name(&checkpoint.origin, node);
         let verifier = StandardVerifier::new(&self.key).ok();
         let verifier = verifier.filter(|verifier| verifier.name() == name);
-        let Some(((_, signature), verifier)) = signed.zip(verifier) else {
+        let Some(((_, signature), verifier)) = stored_signature.zip(verifier) else {
             return SignatureStatus::Missing;
         };
         if !verifier.verify(&checkpoint.text(), signature) {
@@ -159,26 +159,26 @@ impl VerifierKeys {
         let log = Log::of(&view, keyring)?;
         let mut nodes = Vec::new();
         for node in members(cluster) {
-            let stored = NodeSignatures::read(&view, keyring, &node)?;
+            let node_signatures = NodeSignatures::read(&view, keyring, &node)?;
             // Skip keys that were stored before a restore.
             let name = format!("{}+", node_key_name(&log.name, &node));
-            let stored = stored.filter(|stored| stored.key.starts_with(&name));
-            nodes.extend(stored.map(|stored| stored.key));
+            let node_signatures = node_signatures.filter(|signatures| signatures.key.starts_with(&name));
+            nodes.extend(node_signatures.map(|signatures| signatures.key));
         }
         let verifier_key = |key: &CheckpointKey| key.verifier_key();
-        let former = |log: &str| -> Vec<String> {
-            let former = CheckpointKey::former_of_log(keyring, log);
-            former.iter().map(verifier_key).collect()
+        let former_keys = |log: &str| -> Vec<String> {
+            let keys = CheckpointKey::former_of_log(keyring, log);
+            keys.iter().map(verifier_key).collect()
         };
-        let of_log = |log: &str| CheckpointKey::of_log(keyring, log).verifier_key();
+        let log_key = |log: &str| CheckpointKey::of_log(keyring, log).verifier_key();
         let before = log.continues.iter().map(|before| &before.log);
         Ok(Self {
-            log: of_log(&log.name),
+            log: log_key(&log.name),
             former_logs: before
-                .flat_map(|log| [former(log), vec![of_log(log)]].concat())
+                .flat_map(|log| [former_keys(log), vec![log_key(log)]].concat())
                 .collect(),
             nodes,
-            former: former(&log.name),
+            former: former_keys(&log.name),
         })
     }
 
@@ -202,14 +202,14 @@ impl CheckpointSignatures {
         checkpoint: &Checkpoint,
         deadline: Instant,
     ) -> io::Result<Self> {
-        let began = Instant::now();
+        let start = Instant::now();
         loop {
-            let cosigned = Self::read(&cluster.view(), keyring, checkpoint, members(cluster))?;
-            let (signed, unsigned) = (cosigned.signatures.len(), cosigned.unsigned_by.len());
+            let signatures = Self::read(&cluster.view(), keyring, checkpoint, members(cluster))?;
+            let (signer_count, unsigned) = (signatures.signatures.len(), signatures.unsigned_by.len());
             let now = Instant::now();
-            let is_enough = unsigned == 0 || signed > unsigned && now >= began + ALL_SIGNATURES_TIMEOUT;
+            let is_enough = unsigned == 0 || signer_count > unsigned && now >= start + ALL_SIGNATURES_TIMEOUT;
             if is_enough || now >= deadline {
-                return Ok(cosigned);
+                return Ok(signatures);
             }
             sleep_until(deadline.min(now + POLL_INTERVAL)).await;
         }
@@ -217,8 +217,8 @@ impl CheckpointSignatures {
 
     /// Formats the signed note, with the log's signature followed by the nodes'.
     pub fn note(&self, keyring: &Keyring, checkpoint: &Checkpoint) -> String {
-        let of_log = CheckpointKey::of_log(keyring, &checkpoint.origin).sign(checkpoint);
-        checkpoint.note(&[&[of_log][..], &self.signatures].concat())
+        let log_signature = CheckpointKey::of_log(keyring, &checkpoint.origin).sign(checkpoint);
+        checkpoint.note(&[&[log_signature][..], &self.signatures].concat())
     }
 
     fn read(
@@ -227,23 +227,23 @@ impl CheckpointSignatures {
         checkpoint: &Checkpoint,
         members: BTreeSet<String>,
     ) -> io::Result<Self> {
-        let mut cosigned = Self::default();
+        let mut signatures = Self::default();
         for node in members {
-            let stored = NodeSignatures::read(view, keyring, &node)?;
-            let standing = stored.map_or(SignatureStatus::Missing, |stored| {
-                stored.status(checkpoint, &node)
+            let node_signatures = NodeSignatures::read(view, keyring, &node)?;
+            let status = node_signatures.map_or(SignatureStatus::Missing, |node_signatures| {
+                node_signatures.status(checkpoint, &node)
             });
-            match standing {
+            match status {
                 SignatureStatus::Signed(signature) => {
-                    cosigned.signatures.push(signature);
+                    signatures.signatures.push(signature);
                     continue;
                 }
                 SignatureStatus::Missing => {}
-                SignatureStatus::Contradicts => cosigned.contradicted_by.push(node.clone()),
+                SignatureStatus::Contradicts => signatures.contradicted_by.push(node.clone()),
             }
-            cosigned.unsigned_by.push(node);
+            signatures.unsigned_by.push(node);
         }
-        Ok(cosigned)
+        Ok(signatures)
     }
 }
 

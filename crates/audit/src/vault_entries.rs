@@ -127,8 +127,8 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
         response: None,
         error: None,
     };
-    let plain = match (&entry.plain, &entry.doubt) {
-        (Ok(Some(plain)), None) => plain,
+    let details = match (&entry.plain, &entry.doubt) {
+        (Ok(Some(details)), None) => details,
         (Ok(None), _) => return vec![line("response")],
         (Err(error), _) => {
             let error = Some(error.into());
@@ -137,17 +137,17 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
                 ..line("response")
             }];
         }
-        (Ok(Some(_)), Some(doubt)) => {
-            let error = Some(format!("not this caller's: {doubt}").into());
+        (Ok(Some(_)), Some(evidence)) => {
+            let error = Some(format!("not this caller's: {evidence}").into());
             return vec![Entry {
                 error,
                 ..line("response")
             }];
         }
     };
-    let auth = caller_auth(keyring, entry, plain);
-    let request = request_fields(entry, plain, &auth);
-    let [refused, answered] = match entry.outcome {
+    let auth = caller_auth(keyring, entry, details);
+    let request = request_fields(entry, details, &auth);
+    let [request_error, response_error] = match entry.outcome {
         // Vault does not log a missing secret as an error.
         OutcomeKind::Done | OutcomeKind::NotFound => [None; 2],
         // A failed login shows only in the response line.
@@ -156,10 +156,10 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
         OutcomeKind::Refused => [None, Some("refused")],
         OutcomeKind::Abandoned => [None, Some("abandoned")],
     };
-    let new_token = new_token(keyring, entry, plain, &auth);
+    let new_token = new_token(keyring, entry, details, &auth);
     // The response to a login names the new token as the caller.
     let is_login = entry.action == Action::Login;
-    let answered_to = new_token.clone().filter(|_| is_login);
+    let login_auth = new_token.clone().filter(|_| is_login);
     let response = Response {
         auth: new_token,
         mount: request.mount.clone(),
@@ -168,33 +168,36 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
         Entry {
             auth: Some(auth.clone()),
             request: Some(request.clone()),
-            error: refused.map(Cow::from),
+            error: request_error.map(Cow::from),
             ..line("request")
         },
         Entry {
-            auth: Some(answered_to.unwrap_or(auth)),
+            auth: Some(login_auth.unwrap_or(auth)),
             request: Some(request),
             response: Some(response),
-            error: answered.map(Cow::from),
+            error: response_error.map(Cow::from),
             ..line("response")
         },
     ]
 }
 
 /// The caller. A token's principal consists of its display name and accessor.
-fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, plain: &'e PlainRecord) -> Auth<'e> {
-    let (kind, name) = plain.principal.split_once(':').unwrap_or(("", &plain.principal));
+fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, details: &'e PlainRecord) -> Auth<'e> {
+    let (kind, name) = details
+        .principal
+        .split_once(':')
+        .unwrap_or(("", &details.principal));
     // A caller who logs in has no token yet, and can choose any name.
     let has_token = kind == "token" && entry.action != Action::Login;
     let (display_name, accessor) = match name.rsplit_once('/').filter(|_| has_token) {
         Some((display_name, accessor)) => (display_name, Some(accessor)),
         None => (name, None),
     };
-    let asked = plain.asked.as_ref();
-    let token = asked.and_then(|asked| asked.token.as_deref());
+    let request = details.asked.as_ref();
+    let token = request.and_then(|request| request.token.as_deref());
     let token = token.and_then(|id| u128::from_str_radix(id, 16).ok());
-    let identity = plain.identity.as_deref();
-    let policies = asked.map_or(&[][..], |asked| &asked.policies);
+    let identity = details.identity.as_deref();
+    let policies = request.map_or(&[][..], |request| &request.policies);
     Auth {
         client_token: token.map(|id| format_hmac(keyring.audit_hash_of_lease(id.to_be_bytes()))),
         accessor: accessor.map(|accessor| hashed(keyring, accessor)),
@@ -238,19 +241,20 @@ fn login_metadata(identity: &AuditIdentity) -> BTreeMap<&'static str, &str> {
 fn new_token<'e>(
     keyring: &Keyring,
     entry: &AuditEntry,
-    plain: &'e PlainRecord,
+    details: &'e PlainRecord,
     auth: &Auth<'e>,
 ) -> Option<Auth<'e>> {
     let is_given =
         matches!(entry.action, Action::Login | Action::Grant) && entry.outcome == OutcomeKind::Done;
-    let accessor = plain.detail.as_deref()?.strip_prefix("token ")?;
+    let accessor = details.detail.as_deref()?.strip_prefix("token ")?;
     // The entry has the new token's identity only for a login. Otherwise it has the creator's.
     let login = Some(auth).filter(|_| entry.action == Action::Login);
-    let issued = plain
+    let issued_principal = details
         .identity
         .as_ref()
         .and_then(|identity| identity.issued.as_deref());
-    let display_name = issued.and_then(|issued| Some(issued.strip_prefix("token:")?.rsplit_once('/')?.0));
+    let display_name =
+        issued_principal.and_then(|principal| Some(principal.strip_prefix("token:")?.rsplit_once('/')?.0));
     is_given.then(|| Auth {
         client_token: entry
             .lease
@@ -265,25 +269,25 @@ fn new_token<'e>(
 }
 
 /// The request. One made through another API is shown as its Vault equivalent.
-fn request_fields<'e>(entry: &AuditEntry, plain: &'e PlainRecord, auth: &Auth<'e>) -> Request<'e> {
-    let remote = plain.remote.parse::<SocketAddr>().ok();
-    let asked = plain.asked.as_ref();
+fn request_fields<'e>(entry: &AuditEntry, details: &'e PlainRecord, auth: &Auth<'e>) -> Request<'e> {
+    let remote = details.remote.parse::<SocketAddr>().ok();
+    let request = details.asked.as_ref();
     Request {
-        id: &plain.request_id,
-        operation: match asked {
-            Some(asked) => Some(&asked.operation),
+        id: &details.request_id,
+        operation: match request {
+            Some(request) => Some(&request.operation),
             None => operation(entry.action),
         },
-        mount: mount(plain),
+        mount: mount(details),
         client_token: auth.client_token.clone(),
         client_token_accessor: auth.accessor.clone(),
-        namespace: match asked {
-            Some(asked) => Some(Namespace::from_path(asked.namespace.as_deref())),
-            None => plain.namespace.as_deref().map(Namespace::from_storage_path),
+        namespace: match request {
+            Some(request) => Some(Namespace::from_path(request.namespace.as_deref())),
+            None => details.namespace.as_deref().map(Namespace::from_storage_path),
         },
-        path: match asked {
-            Some(asked) => Some(asked.path.as_str().into()),
-            None => path(entry.action, plain).map(Cow::from),
+        path: match request {
+            Some(request) => Some(request.path.as_str().into()),
+            None => path(entry.action, details).map(Cow::from),
         },
         remote_address: remote.map(|remote| remote.ip().to_canonical().to_string()),
         remote_port: remote.map(|remote| remote.port()),
@@ -314,8 +318,8 @@ fn operation(action: Action) -> Option<&'static str> {
 }
 
 /// The Vault path of a secret, whichever API was used. It is known only for the default mount.
-fn path(action: Action, plain: &PlainRecord) -> Option<String> {
-    let name = plain.name.as_ref().filter(|_| is_default_mount(plain))?;
+fn path(action: Action, details: &PlainRecord) -> Option<String> {
+    let name = details.name.as_ref().filter(|_| is_default_mount(details))?;
     let part = match action {
         Action::Get
         | Action::Put
@@ -337,18 +341,20 @@ const BUILT_IN_MOUNTS: [(&str, &str); 4] = [
     ("sys/", "system"),
 ];
 
-fn mount(plain: &PlainRecord) -> Mount<'_> {
-    let asked = plain.asked.as_ref();
-    let fixed = asked.and_then(|asked| {
+fn mount(details: &PlainRecord) -> Mount<'_> {
+    let request = details.asked.as_ref();
+    let built_in_mount = request.and_then(|request| {
         // The request may name the mount itself.
-        let path = format!("{}/", asked.path);
+        let path = format!("{}/", request.path);
         BUILT_IN_MOUNTS.iter().find(|(mount, _)| path.starts_with(mount))
     });
     // The default mount may have been moved.
-    let is_secret =
-        is_default_mount(plain) && asked.is_none_or(|asked| asked.path.starts_with(DEFAULT_MOUNT_PATH));
-    let known = fixed.copied().or(is_secret.then_some((DEFAULT_MOUNT_PATH, "kv")));
-    if let Some((path, kind)) = known {
+    let is_secret = is_default_mount(details)
+        && request.is_none_or(|request| request.path.starts_with(DEFAULT_MOUNT_PATH));
+    let known_mount = built_in_mount
+        .copied()
+        .or(is_secret.then_some((DEFAULT_MOUNT_PATH, "kv")));
+    if let Some((path, kind)) = known_mount {
         return Mount {
             mount_point: Some(path),
             mount_type: Some(kind),
@@ -356,7 +362,7 @@ fn mount(plain: &PlainRecord) -> Mount<'_> {
         };
     }
     // A mount's store is named after its accessor, which starts with its type.
-    let accessor = plain.store.as_deref().filter(|store| store.starts_with("kv_"));
+    let accessor = details.store.as_deref().filter(|store| store.starts_with("kv_"));
     Mount {
         mount_point: None,
         mount_type: accessor.map(|_| "kv"),
@@ -364,8 +370,8 @@ fn mount(plain: &PlainRecord) -> Mount<'_> {
     }
 }
 
-fn is_default_mount(plain: &PlainRecord) -> bool {
-    plain
+fn is_default_mount(details: &PlainRecord) -> bool {
+    details
         .store_path()
         .is_some_and(|store| store == StorePath::setec())
 }
@@ -429,8 +435,8 @@ mod tests {
     #[test]
     fn request_and_response_lines_name_the_caller_and_path() {
         let keyring = Keyring::generate();
-        let asked = request_at("sys/policies/acl/app", &keyring);
-        let lines = render_lines(&keyring, Action::Put, OutcomeKind::Done, asked);
+        let fields = request_at("sys/policies/acl/app", &keyring);
+        let lines = render_lines(&keyring, Action::Put, OutcomeKind::Done, fields);
         let (token, accessor) = (hashed(&keyring, "s.own"), hashed(&keyring, "acc1"));
         let auth = json!({
             "client_token": token, "accessor": accessor, "display_name": "ci", "policies": ["root"],
@@ -467,9 +473,9 @@ mod tests {
             let [request, response] = &lines[..] else {
                 panic!("{lines:?}")
             };
-            let given = &response["response"]["auth"];
+            let new_auth = &response["response"]["auth"];
             assert_eq!(
-                (&given["client_token"], &given["accessor"]),
+                (&new_auth["client_token"], &new_auth["accessor"]),
                 (
                     &json!(hashed(&keyring, "s.new")),
                     &json!(hashed(&keyring, "acc2"))

@@ -209,37 +209,36 @@ struct VerifiedEntry {
 impl Verifier {
     /// Parses the header line and verifies its checkpoint. The log must continue the checkpoint `previous`.
     pub fn begin(line: &str, keys: &[String], previous: Option<&Checkpoint>) -> Result<Self, VerifyError> {
-        let beginning: BundleHeader =
-            serde_json::from_str(line).map_err(|error| not_a_bundle_error(&error))?;
-        if beginning.conclave_audit_bundle != FORMAT {
-            return Err(VerifyError::Format(beginning.conclave_audit_bundle));
+        let header: BundleHeader = serde_json::from_str(line).map_err(|error| not_a_bundle_error(&error))?;
+        if header.conclave_audit_bundle != FORMAT {
+            return Err(VerifyError::Format(header.conclave_audit_bundle));
         }
-        let checkpoint = Checkpoint::open(&beginning.checkpoint, keys)?;
-        Self::of(beginning, checkpoint, previous)
+        let checkpoint = Checkpoint::open(&header.checkpoint, keys)?;
+        Self::of(header, checkpoint, previous)
     }
 
     /// Starts without checking signatures, so that a bundle's writer can check that it is complete.
-    pub fn of_own(beginning: BundleHeader) -> Result<Self, VerifyError> {
-        let checkpoint = Checkpoint::read_unverified(&beginning.checkpoint)?;
-        Self::of(beginning, checkpoint, None)
+    pub fn of_own(header: BundleHeader) -> Result<Self, VerifyError> {
+        let checkpoint = Checkpoint::read_unverified(&header.checkpoint)?;
+        Self::of(header, checkpoint, None)
     }
 
     fn of(
-        beginning: BundleHeader,
+        header: BundleHeader,
         checkpoint: Checkpoint,
         previous: Option<&Checkpoint>,
     ) -> Result<Self, VerifyError> {
-        let secret = claimed_secret(&beginning)?;
-        check_scope(&beginning)?;
-        let is_about_more = secret.is_some() || beginning.since_ms.or(beginning.until_ms).is_some();
-        if beginning.leaves.is_some() && is_about_more {
-            let both = "its header combines a range of records with a secret or a time range";
-            return Err(VerifyError::NoBundle(both.to_owned()));
+        let secret = claimed_secret(&header)?;
+        check_scope(&header)?;
+        let is_about_more = secret.is_some() || header.since_ms.or(header.until_ms).is_some();
+        if header.leaves.is_some() && is_about_more {
+            let reason = "its header combines a range of records with a secret or a time range";
+            return Err(VerifyError::NoBundle(reason.to_owned()));
         }
-        let broken = previous.and_then(|previous| broken_continuation(&beginning, &checkpoint, previous));
+        let fault = previous.and_then(|previous| broken_continuation(&header, &checkpoint, previous));
         Ok(Self {
             gaps: BundleGaps::new(&checkpoint),
-            beginning,
+            beginning: header,
             checkpoint,
             secret,
             positions: BTreeSet::new(),
@@ -251,20 +250,20 @@ impl Verifier {
             unselected: 0,
             is_named: false,
             altered: Vec::new(),
-            faults: broken.into_iter().collect(),
+            faults: fault.into_iter().collect(),
             has_ended: false,
         })
     }
 
     /// Verifies the next line. `number` is its line number.
     pub fn read(&mut self, number: u64, line: &str) {
-        let malformed = |reason: &str| Fault::Malformed {
+        let line_fault = |reason: &str| Fault::Malformed {
             line: number,
             // The reason can quote untrusted input.
             reason: reason.escape_debug().to_string(),
         };
         if self.has_ended {
-            return self.add_fault(malformed("it follows the end"));
+            return self.add_fault(line_fault("it follows the end"));
         }
         if let Ok(BundleTrailer { records }) = serde_json::from_str(line) {
             self.has_ended = records >= self.positions.len() as u64;
@@ -272,7 +271,7 @@ impl Verifier {
         }
         match serde_json::from_str(line) {
             Ok(record) => self.add(&record),
-            Err(error) => self.add_fault(malformed(&error.to_string())),
+            Err(error) => self.add_fault(line_fault(&error.to_string())),
         }
     }
 
@@ -302,7 +301,7 @@ impl Verifier {
                 Fault::Altered { leaf }
             });
         }
-        let allowed = if self.beginning.scope.partial.is_some() {
+        let allowed_gap = if self.beginning.scope.partial.is_some() {
             // Not `add_fault`, so that no number of other faults can displace it.
             self.faults.push(Fault::Partial);
             None
@@ -327,10 +326,10 @@ impl Verifier {
         } else {
             gaps.extend(lost::in_scope(&self.checkpoint.lost, &self.beginning).map(lost_gap));
         }
-        if let Some(gone @ Fault::Gone { until_ms }) = &allowed {
-            gaps.push(AuditGap::new(GapKind::Pruned, gone.to_string()).during(None, Some(*until_ms)));
+        if let Some(fault @ Fault::Gone { until_ms }) = &allowed_gap {
+            gaps.push(AuditGap::new(GapKind::Pruned, fault.to_string()).during(None, Some(*until_ms)));
         }
-        let skipped = self.unselected + self.neighbours.iter().sum::<u64>();
+        let skipped_count = self.unselected + self.neighbours.iter().sum::<u64>();
         Report {
             checkpoint: self.checkpoint,
             secret: self.beginning.secret,
@@ -342,8 +341,8 @@ impl Verifier {
             since_ms: self.beginning.since_ms,
             until_ms: self.beginning.until_ms,
             leaves: self.beginning.leaves,
-            records: (self.positions.len() as u64).saturating_sub(skipped),
-            allowed,
+            records: (self.positions.len() as u64).saturating_sub(skipped_count),
+            allowed: allowed_gap,
             gaps,
             faults: self.faults,
         }
@@ -362,13 +361,13 @@ impl Verifier {
             }
         }
         if self.secret.is_none() {
-            let lost = lost::in_scope(&self.checkpoint.lost, &self.beginning);
-            let unpruned = lost.filter(|range| range.end_leaf > self.checkpoint.roots.first);
-            self.faults.extend(unpruned.map(lost_fault));
+            let lost_ranges = lost::in_scope(&self.checkpoint.lost, &self.beginning);
+            let unpruned_ranges = lost_ranges.filter(|range| range.end_leaf > self.checkpoint.roots.first);
+            self.faults.extend(unpruned_ranges.map(lost_fault));
         }
-        let mut allowed = None;
+        let mut allowed_gap = None;
         match self.first.and_then(|first| self.missing_before(&first)) {
-            gone @ Some(Fault::Gone { .. }) if allow_pruned => allowed = gone,
+            gap @ Some(Fault::Gone { .. }) if allow_pruned => allowed_gap = gap,
             missing => missing.into_iter().for_each(|fault| self.add_fault(fault)),
         }
         let is_the_end = self.last.is_some_and(|last| self.is_the_end(&last));
@@ -381,21 +380,21 @@ impl Verifier {
             (false, Some(end), Some(last)) if last + 1 == end => {}
             (false, ..) => self.add_fault(Fault::EndUnproven),
         }
-        allowed
+        allowed_gap
     }
 
     /// Returns the receipt in an entry, if the entry is proven and is about this secret and time range.
     fn open_receipt(&self, line: &ProvenRecord) -> Option<ExportReceipt> {
         let (_, record) = parse_preimage(&line.preimage)?;
         let opening = line.opening.as_ref()?;
-        let plain: PlainRecord = serde_json::from_str(&opening.plain).ok()?;
-        let receipt = ExportReceipt::from_detail(plain.detail.as_deref()?)?;
+        let details: PlainRecord = serde_json::from_str(&opening.plain).ok()?;
+        let receipt = ExportReceipt::from_detail(details.detail.as_deref()?)?;
         let period = (receipt.selection.since_ms, receipt.selection.until_ms);
         let is_proven = self.is_in_tree(line, leaf_hash(&line.preimage))
             && commitment(opening.salt.0, opening.plain.as_bytes()) == record.commitment
             && record.action == Action::AuditRead
-            && plain.forgery_evidence(&record).is_none()
-            && plain.is_about(self.secret.as_ref()?)
+            && details.forgery_evidence(&record).is_none()
+            && details.is_about(self.secret.as_ref()?)
             && period == (self.beginning.since_ms, self.beginning.until_ms);
         is_proven.then_some(receipt)
     }
@@ -423,9 +422,9 @@ impl Verifier {
         }
         let leaf_hash = leaf_hash(&line.preimage);
         if !self.is_in_tree(line, leaf_hash) {
-            let claimed = parse_preimage(&line.preimage).map(|(_, record)| record.place_count);
+            let claimed_position = parse_preimage(&line.preimage).map(|(_, record)| record.place_count);
             let position = if self.secret.is_some() {
-                claimed
+                claimed_position
             } else {
                 Some(leaf)
             };
@@ -446,7 +445,7 @@ impl Verifier {
             return self.add_fault(Fault::OtherSecret { leaf });
         }
         self.is_named |= line.opening.is_some();
-        let seen = VerifiedEntry {
+        let entry = VerifiedEntry {
             position: if self.secret.is_some() {
                 record.place_count
             } else {
@@ -457,7 +456,7 @@ impl Verifier {
             leaf_hash,
             previous_leaf: record.previous_leaf,
         };
-        if self.check_order(leaf, seen) {
+        if self.check_order(leaf, entry) {
             self.check_caller(line, &record);
             if !self.is_selected(&record) && self.outside(record.time_ms).is_none() {
                 self.unselected += 1;
@@ -469,12 +468,12 @@ impl Verifier {
     /// certificate but no keys can attach another entry's details to their own command.
     fn check_caller(&mut self, line: &ProvenRecord, record: &AuditRecord) {
         let leaf = line.leaf;
-        let plain = line.opening.as_ref();
-        let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
-        let is_doubtful = plain.is_some_and(|plain| plain.forgery_evidence(record).is_some());
-        let beginning = record.commitment.first_chunk().copied().map(u128::from_be_bytes);
+        let opening = line.opening.as_ref();
+        let details = opening.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
+        let is_doubtful = details.is_some_and(|details| details.forgery_evidence(record).is_some());
+        let commitment_prefix = record.commitment.first_chunk().copied().map(u128::from_be_bytes);
         let is_new = record.commitment == [0; HASH_BYTES]
-            || beginning.is_none_or(|beginning| self.commitments.insert(beginning));
+            || commitment_prefix.is_none_or(|prefix| self.commitments.insert(prefix));
         if is_doubtful || !is_new {
             self.add_fault(Fault::Forged { leaf });
         }
@@ -520,23 +519,23 @@ impl Verifier {
     /// Whether the entry has the secret's name in its decrypted details, and the same name key as the other
     /// entries. An entry that is not selected needs no details.
     fn is_about_the_secret(&self, line: &ProvenRecord, record: &AuditRecord) -> bool {
-        let plain = line.opening.as_ref();
-        let plain = plain.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
+        let opening = line.opening.as_ref();
+        let details = opening.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
         let name = self.secret.as_ref();
-        let is_named = plain.is_some_and(|plain| name.is_some_and(|name| plain.is_about(name)));
-        let is_at_place = self.last.is_none_or(|last| last.place == record.place);
+        let is_named = details.is_some_and(|details| name.is_some_and(|name| details.is_about(name)));
+        let has_same_key = self.last.is_none_or(|last| last.place == record.place);
         let is_withheld = line.opening.is_none() && !self.is_selected(record);
-        (is_named || is_withheld) && is_at_place && record.place.is_some()
+        (is_named || is_withheld) && has_same_key && record.place.is_some()
     }
 
     /// Checks that positions are unique and ascending. Returns whether this one is new.
-    fn check_order(&mut self, leaf: u64, seen: VerifiedEntry) -> bool {
-        let is_new = self.positions.insert(seen.position);
+    fn check_order(&mut self, leaf: u64, entry: VerifiedEntry) -> bool {
+        let is_new = self.positions.insert(entry.position);
         if self.secret.is_some() && !self.checkpoint.lost.is_empty() {
-            self.leaves.insert(seen.position, leaf);
+            self.leaves.insert(entry.position, leaf);
         }
-        if self.last.is_none_or(|last| last.position < seen.position) {
-            self.last = Some(seen);
+        if self.last.is_none_or(|last| last.position < entry.position) {
+            self.last = Some(entry);
         } else {
             self.add_fault(if is_new {
                 Fault::Moved { leaf }
@@ -544,8 +543,8 @@ impl Verifier {
                 Fault::Repeated { leaf }
             });
         }
-        if self.first.is_none_or(|first| seen.position < first.position) {
-            self.first = Some(seen);
+        if self.first.is_none_or(|first| entry.position < first.position) {
+            self.first = Some(entry);
         }
         is_new
     }
@@ -581,8 +580,8 @@ impl Verifier {
 
     /// Returns the time of the secret's previous entry, if that was pruned.
     fn pruned_before(&self, first: &VerifiedEntry) -> Option<u64> {
-        let Preimage(pruned) = self.beginning.pruned.as_ref()?;
-        let (_, record) = parse_preimage(pruned).filter(|_| leaf_hash(pruned) == first.previous_leaf)?;
+        let Preimage(preimage) = self.beginning.pruned.as_ref()?;
+        let (_, record) = parse_preimage(preimage).filter(|_| leaf_hash(preimage) == first.previous_leaf)?;
         Some(record.time_ms).filter(|time_ms| *time_ms <= self.checkpoint.roots.gone_until_ms)
     }
 
@@ -606,11 +605,11 @@ impl Verifier {
     fn may_be_lost(&self, positions: &RangeInclusive<u64>) -> bool {
         let before = self.leaves.range(..*positions.start()).next_back();
         let after = self.leaves.range(*positions.end()..).next();
-        let between = before.map_or(0, |(_, leaf)| leaf + 1)..after.map_or(0, |(_, leaf)| *leaf);
+        let gap_leaves = before.map_or(0, |(_, leaf)| leaf + 1)..after.map_or(0, |(_, leaf)| *leaf);
         self.checkpoint
             .lost
             .iter()
-            .any(|range| lost::overlaps(range, &between))
+            .any(|range| lost::overlaps(range, &gap_leaves))
     }
 
     /// Returns the exclusive leaf index at which the bundle must end, unless that depends on a secret or an
@@ -633,11 +632,11 @@ impl Verifier {
             return true;
         }
         let roots = &self.checkpoint.roots;
-        let Some(place) = last.place.filter(|_| self.secret.is_some()) else {
+        let Some(name_key) = last.place.filter(|_| self.secret.is_some()) else {
             return self.secret.is_none()
                 && self.next_position(last.position + 1) >= self.signed_end().unwrap_or(roots.size);
         };
-        let path = NameKeyPath::of(place);
+        let path = NameKeyPath::of(name_key);
         let proof = NameKeyProof {
             siblings: self.beginning.place_proof.iter().map(|hash| hash.0).collect(),
             found: Some(NameKeyLeaf::new(path, last.position, &last.leaf_hash)),
@@ -706,27 +705,28 @@ impl Report {
     /// Merges this report on an archive bundle with the report on the next bundle.
     pub fn followed_by(mut self, next: Self) -> Self {
         let parts = self.leaves.clone().zip(next.leaves.clone());
-        if let Some((leaves, following)) = &parts {
-            self.add_lost(&next.checkpoint.lost, &(leaves.end..following.start));
+        if let Some((leaves, next_leaves)) = &parts {
+            self.add_lost(&next.checkpoint.lost, &(leaves.end..next_leaves.start));
         }
-        self.faults.extend(parts.as_ref().and_then(|(leaves, following)| {
-            match leaves.end.cmp(&following.start) {
-                Ordering::Less => {
-                    let first = LostRange::skip(&next.checkpoint.lost, leaves.end);
-                    (first < following.start).then(|| Fault::Missing(first..=following.start - 1))
-                }
-                Ordering::Equal => None,
-                Ordering::Greater => Some(Fault::Repeated {
-                    leaf: following.start,
-                }),
-            }
-        }));
+        self.faults
+            .extend(parts.as_ref().and_then(
+                |(leaves, next_leaves)| match leaves.end.cmp(&next_leaves.start) {
+                    Ordering::Less => {
+                        let first = LostRange::skip(&next.checkpoint.lost, leaves.end);
+                        (first < next_leaves.start).then(|| Fault::Missing(first..=next_leaves.start - 1))
+                    }
+                    Ordering::Equal => None,
+                    Ordering::Greater => Some(Fault::Repeated {
+                        leaf: next_leaves.start,
+                    }),
+                },
+            ));
         self.faults.extend(next.faults);
         next.gaps.into_iter().for_each(|gap| gap.add_to(&mut self.gaps));
         Self {
             records: self.records + next.records,
             allowed: self.allowed.or(next.allowed),
-            leaves: parts.map(|(leaves, following)| leaves.start..following.end),
+            leaves: parts.map(|(leaves, next_leaves)| leaves.start..next_leaves.end),
             gaps: self.gaps,
             faults: self.faults,
             ..next
@@ -772,9 +772,9 @@ fn not_a_bundle_error(reason: &serde_json::Error) -> VerifyError {
 
 /// Returns a fault if the names and sizes alone show that `now` cannot continue `previous`.
 pub fn continuation_fault(now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
-    let goes_on =
+    let extends_previous =
         |before: &ContinuedLog| before.log == previous.origin && previous.roots.size <= before.records;
-    if previous.origin != now.origin && !now.continues.iter().any(goes_on) {
+    if previous.origin != now.origin && !now.continues.iter().any(extends_previous) {
         Some(Fault::NotContinued)
     } else if previous.roots.size > now.roots.size {
         Some(Fault::Earlier)
@@ -784,20 +784,20 @@ pub fn continuation_fault(now: &Checkpoint, previous: &Checkpoint) -> Option<Fau
 }
 
 /// Returns a fault unless the bundle proves that its log continues `previous`.
-fn broken_continuation(beginning: &BundleHeader, now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
+fn broken_continuation(header: &BundleHeader, now: &Checkpoint, previous: &Checkpoint) -> Option<Fault> {
     if let Some(fault) = continuation_fault(now, previous) {
         return Some(fault);
     }
     let (old, new) = (&previous.roots, &now.roots);
-    let proof = match &beginning.continues {
-        Some(continues) if continues.size == old.size => {
-            continues.proof.iter().map(|hash| Hash(hash.0)).collect()
+    let proof = match &header.continues {
+        Some(consistency) if consistency.size == old.size => {
+            consistency.proof.iter().map(|hash| Hash(hash.0)).collect()
         }
         _ if old.size == new.size => Vec::new(),
         _ => return Some(Fault::ContinuationUnproven),
     };
-    let checked = tlog_tiles::check_tree(&proof, new.size, Hash(new.tree), old.size, Hash(old.tree));
-    checked.is_err().then_some(Fault::NotContinued)
+    let proof_result = tlog_tiles::check_tree(&proof, new.size, Hash(new.tree), old.size, Hash(old.tree));
+    proof_result.is_err().then_some(Fault::NotContinued)
 }
 
 /// Formats a time in Unix milliseconds for display.

@@ -7,30 +7,32 @@ use conclave_types::name::StorePath;
 
 impl From<&crate::AuditEntry> for AuditEntry {
     fn from(entry: &crate::AuditEntry) -> Self {
-        let plain = entry.plain.as_ref().ok().and_then(Option::as_ref);
-        let decision = plain.and_then(|plain| plain.decision.as_ref());
+        let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
+        let decision = details.and_then(|details| details.decision.as_ref());
         Self {
             id: format_entry_id(&entry.key),
             time_ms: entry.time_ms,
             action: action_name(entry.action).to_owned(),
             outcome: outcome_name(entry.outcome).to_owned(),
-            secret: plain.and_then(|plain| plain.name.as_deref()).map(redacted),
-            store: plain.and_then(|plain| plain.store_path()?.store_field()),
+            secret: details.and_then(|details| details.name.as_deref()).map(redacted),
+            store: details.and_then(|details| details.store_path()?.store_field()),
             version: entry.version.map(Version::get),
-            principal: plain.map(|plain| plain.principal.clone()),
-            device: plain.and_then(|plain| plain.device.clone()),
-            remote: plain.map(|plain| plain.remote.clone()),
-            api: plain.map(|plain| plain.api.clone()),
-            asked: plain.and_then(|plain| {
+            principal: details.map(|details| details.principal.clone()),
+            device: details.and_then(|details| details.device.clone()),
+            remote: details.map(|details| details.remote.clone()),
+            api: details.map(|details| details.api.clone()),
+            asked: details.and_then(|details| {
                 // The principal already identifies the token.
-                let mut asked = plain.asked.clone()?;
-                (asked.token, asked.policies) = (None, Vec::new());
-                Some(asked)
+                let mut request = details.asked.clone()?;
+                (request.token, request.policies) = (None, Vec::new());
+                Some(request)
             }),
-            request_id: plain.map(|plain| plain.request_id.clone()),
-            node: plain.map(|plain| plain.node.clone()),
+            request_id: details.map(|details| details.request_id.clone()),
+            node: details.map(|details| details.node.clone()),
             node_id: entry.node_id,
-            detail: plain.and_then(|plain| plain.detail.as_deref()).map(redacted),
+            detail: details
+                .and_then(|details| details.detail.as_deref())
+                .map(redacted),
             access: decision.map_or_else(AccessDecision::default, |decision| AccessDecision {
                 effect: Some(entry.effect_of(decision).to_string()),
                 resource_ref: Some(redacted(&decision.resource_ref)),
@@ -39,7 +41,7 @@ impl From<&crate::AuditEntry> for AuditEntry {
             attempts: entry.attempts,
             error: match (&entry.plain, &entry.doubt) {
                 (Err(error), _) => Some(error.clone()),
-                (Ok(_), Some(doubt)) => Some(format!("not this caller's: {doubt}")),
+                (Ok(_), Some(evidence)) => Some(format!("not this caller's: {evidence}")),
                 (Ok(_), None) => None,
             },
         }
@@ -47,13 +49,13 @@ impl From<&crate::AuditEntry> for AuditEntry {
 }
 
 impl DecryptedEntry for crate::AuditEntry {
-    fn with_access(&self, mount_of: impl Fn(&StorePath) -> Option<String>) -> AuditEntry {
+    fn with_access(&self, mount_lookup: impl Fn(&StorePath) -> Option<String>) -> AuditEntry {
         let mut entry = AuditEntry::from(self);
         if let Some(access) = self.access() {
             entry.access.subject = Some(access.subject);
             entry.access.purpose = Some(access.purpose);
             entry.access.effect = Some(access.effect.to_string());
-            entry.access.resource_ref = self.resource_ref(mount_of).as_deref().map(redacted);
+            entry.access.resource_ref = self.resource_ref(mount_lookup).as_deref().map(redacted);
         }
         entry
     }

@@ -25,7 +25,7 @@ pub trait Authorizer: Send + Sync {
     /// Authorizes the request against everything that was committed before this call.
     fn judge(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>>;
 
@@ -87,11 +87,11 @@ struct AuthzState {
 type GrantsLookup = Arc<dyn Fn() -> Arc<Grants> + Send + Sync>;
 
 impl AuthzPreconditions {
-    /// The basis of a request that `judge` allowed under the preconditions `by`.
-    pub fn new(judge: Arc<dyn Authorizer>, by: Vec<Precondition>) -> Self {
+    /// The basis of a request that `authorizer` allowed under `preconditions`.
+    pub fn new(authorizer: Arc<dyn Authorizer>, preconditions: Vec<Precondition>) -> Self {
         Self(Some(Arc::new(AuthzState {
-            judge,
-            by: Mutex::new(deduplicate(by)),
+            judge: authorizer,
+            by: Mutex::new(deduplicate(preconditions)),
             to_spend: Mutex::default(),
             grants_now: None,
         })))
@@ -99,11 +99,11 @@ impl AuthzPreconditions {
 
     /// Adds a lookup of the caller's current grants, for work that outlives the request, such as a stream.
     pub fn granting(self, grants_now: impl Fn() -> Arc<Grants> + Send + Sync + 'static) -> Self {
-        Self(self.0.map(|judged| {
+        Self(self.0.map(|state| {
             Arc::new(AuthzState {
-                judge: judged.judge.clone(),
-                by: Mutex::new(lock(&judged.by).clone()),
-                to_spend: Mutex::new(*lock(&judged.to_spend)),
+                judge: state.judge.clone(),
+                by: Mutex::new(lock(&state.by).clone()),
+                to_spend: Mutex::new(*lock(&state.to_spend)),
                 grants_now: Some(Arc::new(grants_now)),
             })
         }))
@@ -117,47 +117,47 @@ impl AuthzPreconditions {
     }
 
     /// Adds a second authorizer, which must allow the request too.
-    pub fn and(self, judge: Arc<dyn Authorizer>, by: Vec<Precondition>) -> Self {
+    pub fn and(self, authorizer: Arc<dyn Authorizer>, preconditions: Vec<Precondition>) -> Self {
         let Some(first) = self.0 else {
-            return Self::new(judge, by);
+            return Self::new(authorizer, preconditions);
         };
-        let to_spend = *lock(&first.to_spend);
-        let by = [&lock(&first.by)[..], &by].concat();
-        let both = CombinedAuthorizer {
+        let lease_to_spend = *lock(&first.to_spend);
+        let preconditions = [&lock(&first.by)[..], &preconditions].concat();
+        let combined_authorizer = CombinedAuthorizer {
             first: first.judge.clone(),
-            second: judge,
+            second: authorizer,
         };
         Self(Some(Arc::new(AuthzState {
-            judge: Arc::new(both),
-            by: Mutex::new(deduplicate(by)),
-            to_spend: Mutex::new(to_spend),
+            judge: Arc::new(combined_authorizer),
+            by: Mutex::new(deduplicate(preconditions)),
+            to_spend: Mutex::new(lease_to_spend),
             grants_now: first.grants_now.clone(),
         })))
     }
 
     /// Makes the request spend one use of this lease.
     pub fn spending(self, lease: LeaseId) -> Self {
-        if let Some(judged) = &self.0 {
-            *lock(&judged.to_spend) = Some(lease);
+        if let Some(state) = &self.0 {
+            *lock(&state.to_spend) = Some(lease);
         }
         self
     }
 
     /// The lease of which the request's next command must spend a use.
     pub fn to_spend(&self) -> Option<LeaseId> {
-        self.0.as_ref().and_then(|judged| *lock(&judged.to_spend))
+        self.0.as_ref().and_then(|state| *lock(&state.to_spend))
     }
 
     /// Notes that the use was spent. It may have been the last, so the precondition that the lease is valid
     /// is dropped.
     pub fn note_use_spent(&self) {
-        let Some(judged) = &self.0 else { return };
-        if let Some(lease) = lock(&judged.to_spend).take() {
-            judged.judge.note_use_spent();
-            let mut by = lock(&judged.by);
-            let others = by.iter().copied();
-            *by = others
-                .filter(|by| *by != Precondition::Living { lease })
+        let Some(state) = &self.0 else { return };
+        if let Some(lease) = lock(&state.to_spend).take() {
+            state.judge.note_use_spent();
+            let mut preconditions = lock(&state.by);
+            let others = preconditions.iter().copied();
+            *preconditions = others
+                .filter(|precondition| *precondition != Precondition::Living { lease })
                 .collect();
         }
     }
@@ -175,7 +175,7 @@ impl AuthzPreconditions {
     /// The preconditions of the latest authorization.
     pub fn preconditions(&self) -> Arc<[Precondition]> {
         match &self.0 {
-            Some(judged) => lock(&judged.by).clone(),
+            Some(state) => lock(&state.by).clone(),
             None => Arc::default(),
         }
     }
@@ -183,14 +183,14 @@ impl AuthzPreconditions {
     /// Authorizes the request again, and returns whether it is still allowed.
     pub async fn reauthorize(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<bool, AuthzError> {
-        let Some(judged) = &self.0 else {
+        let Some(state) = &self.0 else {
             return Ok(true);
         };
-        let AuthzDecision { is_allowed, by } = judged.judge.judge(by, deadline).await?;
-        *lock(&judged.by) = deduplicate(by);
+        let AuthzDecision { is_allowed, by } = state.judge.judge(granularity, deadline).await?;
+        *lock(&state.by) = deduplicate(by);
         Ok(is_allowed)
     }
 
@@ -204,10 +204,10 @@ impl AuthzPreconditions {
     #[deprecated(note = "renamed to `reauthorize`")]
     pub async fn judge_again(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> Result<bool, AuthzError> {
-        self.reauthorize(by, deadline).await
+        self.reauthorize(granularity, deadline).await
     }
 }
 
@@ -220,17 +220,17 @@ struct CombinedAuthorizer {
 impl Authorizer for CombinedAuthorizer {
     fn judge(
         &self,
-        by: PreconditionGranularity,
+        granularity: PreconditionGranularity,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
-            let mut judgement = self.first.judge(by, deadline).await?;
-            if judgement.is_allowed {
-                let second = self.second.judge(by, deadline).await?;
-                judgement.is_allowed = second.is_allowed;
-                judgement.by.extend(second.by);
+            let mut decision = self.first.judge(granularity, deadline).await?;
+            if decision.is_allowed {
+                let second = self.second.judge(granularity, deadline).await?;
+                decision.is_allowed = second.is_allowed;
+                decision.by.extend(second.by);
             }
-            Ok(judgement)
+            Ok(decision)
         })
     }
 
@@ -247,14 +247,14 @@ impl Authorizer for CombinedAuthorizer {
 
 /// Removes duplicates, so that apply checks each precondition once. Path resolution and authorization often
 /// yield the same one.
-fn deduplicate(by: Vec<Precondition>) -> Arc<[Precondition]> {
-    let mut each = Vec::with_capacity(by.len());
-    for condition in by {
-        if !each.contains(&condition) {
-            each.push(condition);
+fn deduplicate(preconditions: Vec<Precondition>) -> Arc<[Precondition]> {
+    let mut unique = Vec::with_capacity(preconditions.len());
+    for condition in preconditions {
+        if !unique.contains(&condition) {
+            unique.push(condition);
         }
     }
-    each.into()
+    unique.into()
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -49,8 +49,8 @@ impl Caller {
 
     /// The caller's current grants, which may have changed during the request.
     pub fn current_grants(&self) -> Arc<Grants> {
-        let changed = self.basis.changed_grants(&self.grants);
-        changed.unwrap_or_else(|| self.grants.clone())
+        let new_grants = self.basis.changed_grants(&self.grants);
+        new_grants.unwrap_or_else(|| self.grants.clone())
     }
 
     /// The caller for work that a node starts itself. No client can have this name, because node certificates

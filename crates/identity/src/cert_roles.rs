@@ -37,17 +37,17 @@ pub struct RoleTrustStore {
 impl RoleTrustStore {
     /// Trusts these certificates. An unusable one is ignored.
     pub fn new<'a, 'b: 'a>(certificates: impl IntoIterator<Item = &'a CertificateDer<'b>>) -> Self {
-        let (mut authorities, mut single) = (RootCertStore::empty(), BTreeSet::new());
+        let (mut roots, mut single) = (RootCertStore::empty(), BTreeSet::new());
         for certificate in certificates {
             if single.insert(Fingerprint::of(certificate)) && is_ca(certificate) {
-                authorities.add_parsable_certificates([certificate.clone().into_owned()]);
+                roots.add_parsable_certificates([certificate.clone().into_owned()]);
             }
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let roots = Arc::new(authorities);
-        let authorities = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
+        let roots = Arc::new(roots);
+        let ca_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
         Self {
-            authorities: authorities.ok(),
+            authorities: ca_verifier.ok(),
             roots,
             single,
         }
@@ -59,16 +59,16 @@ impl RoleTrustStore {
     /// Why the chain is not trusted.
     pub fn verify_chain(&self, chain: &[CertificateDer<'_>], now: UnixTime) -> Result<(), Error> {
         let unknown = || Error::from(CertificateError::UnknownIssuer);
-        let (own, others) = chain.split_first().ok_or_else(unknown)?;
-        if self.single.contains(&Fingerprint::of(own)) {
-            return check_validity_and_usage(own, now).map_err(Error::from);
+        let (leaf, others) = chain.split_first().ok_or_else(unknown)?;
+        if self.single.contains(&Fingerprint::of(leaf)) {
+            return check_validity_and_usage(leaf, now).map_err(Error::from);
         }
-        let authorities = self.authorities.as_ref().ok_or_else(unknown)?;
-        match authorities.verify_client_cert(own, others, now) {
+        let ca_verifier = self.authorities.as_ref().ok_or_else(unknown)?;
+        match ca_verifier.verify_client_cert(leaf, others, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },
-            )) if self.verifies_with_any_usage(own, others, now) => Ok(()),
-            verified => verified.map(drop),
+            )) if self.verifies_with_any_usage(leaf, others, now) => Ok(()),
+            verification => verification.map(drop),
         }
     }
 
@@ -110,12 +110,12 @@ struct ClientOrAnyUsage;
 impl ExtendedKeyUsageValidator for ClientOrAnyUsage {
     fn validate(&self, usages: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         // 1.3.6.1.5.5.7.3.2 and 2.5.29.37.0 in DER.
-        let accepted = [
+        let allowed_usages = [
             KeyPurposeId::new(&[0x2b, 6, 1, 5, 5, 7, 3, 2]),
             KeyPurposeId::new(&[0x55, 29, 37, 0]),
         ];
         let usages: Vec<_> = usages.collect::<Result<_, _>>()?;
-        if usages.is_empty() || usages.iter().any(|usage| accepted.contains(usage)) {
+        if usages.is_empty() || usages.iter().any(|usage| allowed_usages.contains(usage)) {
             return Ok(());
         }
         // The caller reports the error of rustls, not this one.
@@ -125,8 +125,8 @@ impl ExtendedKeyUsageValidator for ClientOrAnyUsage {
 
 /// Whether a certificate is a CA's. Any other certificate must not become a trust anchor.
 pub fn is_ca(certificate: &[u8]) -> bool {
-    let parsed = X509Certificate::from_der(certificate);
-    parsed.is_ok_and(|(_, certificate)| {
+    let parse_result = X509Certificate::from_der(certificate);
+    parse_result.is_ok_and(|(_, certificate)| {
         let constraints = certificate.basic_constraints();
         constraints.is_ok_and(|constraints| constraints.is_some_and(|constraints| constraints.value.ca))
     })
@@ -135,13 +135,13 @@ pub fn is_ca(certificate: &[u8]) -> bool {
 /// Checks what every presented certificate must satisfy: it is within its validity period and allows client
 /// authentication.
 pub fn check_validity_and_usage(certificate: &[u8], now: UnixTime) -> Result<(), CertificateError> {
-    let malformed = |_| CertificateError::BadEncoding;
+    let encoding_error = |_| CertificateError::BadEncoding;
     let (_, certificate) =
         X509Certificate::from_der(certificate).map_err(|_| CertificateError::BadEncoding)?;
     let now_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let (validity, now) = (
         certificate.validity(),
-        ASN1Time::from_timestamp(now_s).map_err(malformed)?,
+        ASN1Time::from_timestamp(now_s).map_err(encoding_error)?,
     );
     if now < validity.not_before {
         return Err(CertificateError::NotValidYet);
@@ -149,7 +149,7 @@ pub fn check_validity_and_usage(certificate: &[u8], now: UnixTime) -> Result<(),
     if now > validity.not_after {
         return Err(CertificateError::Expired);
     }
-    let uses = certificate.extended_key_usage().map_err(malformed)?;
+    let uses = certificate.extended_key_usage().map_err(encoding_error)?;
     match uses {
         Some(uses) if !(uses.value.client_auth || uses.value.any) => Err(CertificateError::InvalidPurpose),
         _ => Ok(()),

@@ -43,18 +43,18 @@ pub struct ClientCertificateError {
 impl ClientVerifier {
     /// A verifier for these CAs, their revocation lists and the cluster's own revocations.
     pub fn new(
-        authorities: RootCertStore,
+        roots: RootCertStore,
         lists: &RevocationLists,
         certificates: Arc<Certificates>,
         provider: Arc<CryptoProvider>,
     ) -> Result<Arc<Self>, Error> {
         let general = |error: String| Error::General(error);
-        let mut hints = authorities.subjects();
+        let mut hints = roots.subjects();
         hints.extend(device_ca_subject().map_err(|error| general(error.to_string()))?);
-        let chain: Option<Arc<dyn ClientCertVerifier>> = if authorities.is_empty() {
+        let chain: Option<Arc<dyn ClientCertVerifier>> = if roots.is_empty() {
             None
         } else {
-            let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(authorities), provider)
+            let chain = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
                 .allow_unauthenticated()
                 .build()
                 .map_err(|error| general(error.to_string()))?;
@@ -76,8 +76,8 @@ impl ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<Option<ClientCertificate>, ClientCertificateError> {
-        let shown = ClientCertificate::of(end_entity);
-        let device = shown.as_ref().ok().filter(|shown| shown.is_device());
+        let leaf = ClientCertificate::of(end_entity);
+        let device = leaf.as_ref().ok().filter(|leaf| leaf.is_device());
         match (&self.chain, device) {
             (_, Some(device)) => {
                 let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
@@ -90,8 +90,8 @@ impl ClientVerifier {
             }
             (None, None) => return Ok(None),
             (Some(chain), None) => {
-                let fingerprint = match &shown {
-                    Ok(shown) => shown.fingerprint,
+                let fingerprint = match &leaf {
+                    Ok(leaf) => leaf.fingerprint,
                     Err(_) => Fingerprint::of(end_entity),
                 };
                 if self.certificates.is_revoked(&fingerprint) {
@@ -101,7 +101,7 @@ impl ClientVerifier {
                     .verify_client_cert(end_entity, intermediates, now)
                     .map_err(|error| ClientCertificateError {
                         // Omitting the intermediate whose list revokes this certificate must not help.
-                        is_for_good: is_invalid_for_any_ca(end_entity, &shown, now)
+                        is_for_good: is_invalid_for_any_ca(end_entity, &leaf, now)
                             || self.lists.is_revoked(end_entity, intermediates),
                         error: explain_error(end_entity, error),
                     })?;
@@ -110,10 +110,10 @@ impl ClientVerifier {
                 }
             }
         }
-        match shown {
+        match leaf {
             Ok(certificate) => Ok(Some(certificate)),
             Err(ref error) => Err(ClientCertificateError {
-                is_for_good: has_reserved_name(&shown),
+                is_for_good: has_reserved_name(&leaf),
                 error: match error {
                     CertificateNameError::Malformed => CertificateError::BadEncoding,
                     _ => CertificateError::ApplicationVerificationFailure,
@@ -152,29 +152,27 @@ impl ClientCertificateError {
 /// Whether the certificate itself is invalid, whichever CA signed it.
 fn is_invalid_for_any_ca(
     certificate: &CertificateDer<'_>,
-    shown: &Result<ClientCertificate, CertificateNameError>,
+    leaf: &Result<ClientCertificate, CertificateNameError>,
     now: UnixTime,
 ) -> bool {
     CertificateFlaw::of_version(certificate).is_some()
         || check_validity_and_usage(certificate, now).is_err()
-        || has_reserved_name(shown)
+        || has_reserved_name(leaf)
 }
 
 /// Whether the certificate is a node's or poses as a device's. Neither is ever accepted.
-fn has_reserved_name(shown: &Result<ClientCertificate, CertificateNameError>) -> bool {
+fn has_reserved_name(leaf: &Result<ClientCertificate, CertificateNameError>) -> bool {
     use CertificateNameError::{Device, Node};
-    matches!(shown, Err(Device | Node))
+    matches!(leaf, Err(Device | Node))
 }
 
 /// The subject of the device CA. It is constant, so that a sealed node, which cannot read that CA, still
 /// knows it.
 fn device_ca_subject() -> Result<Vec<DistinguishedName>, PkiError> {
-    let authority = CertificateAuthority::generate(CaKind::Devices, "", Validity::days(1))?;
-    let mut named = RootCertStore::empty();
-    named.add_parsable_certificates(CertificateDer::from_pem_slice(
-        authority.certificate_pem().as_bytes(),
-    ));
-    Ok(named.subjects())
+    let ca = CertificateAuthority::generate(CaKind::Devices, "", Validity::days(1))?;
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(CertificateDer::from_pem_slice(ca.certificate_pem().as_bytes()));
+    Ok(roots.subjects())
 }
 
 #[cfg(test)]
@@ -193,18 +191,18 @@ mod tests {
         let lists = RevocationLists::default();
         let verifier =
             ClientVerifier::new(RootCertStore::empty(), &lists, certificates.clone(), provider).unwrap();
-        let shown = |der: Vec<u8>| {
+        let verify = |der: Vec<u8>| {
             let judged = verifier.verify_chain(&CertificateDer::from(der), &[], UnixTime::now());
             let named = judged.map(|client| client.map(|client| client.principal.to_string()));
             named.map_err(|refused| refused.error)
         };
         let machine = certificate(&[], &[uri("conclave-device://blue/n3Xk9")]);
-        assert_eq!(shown(machine.clone()), Ok(Some("device:n3Xk9".to_owned())));
-        assert_eq!(shown(certificate(&["c"], &[])), Ok(None));
-        assert_eq!(shown(vec![1, 2, 3]), Ok(None));
+        assert_eq!(verify(machine.clone()), Ok(Some("device:n3Xk9".to_owned())));
+        assert_eq!(verify(certificate(&["c"], &[])), Ok(None));
+        assert_eq!(verify(vec![1, 2, 3]), Ok(None));
         assert_eq!(verifier.accepted_ca_names().len(), 1);
         certificates.revoke([Fingerprint::of(&machine).start()]);
-        assert_eq!(shown(machine), Err(CertificateError::Revoked.into()));
+        assert_eq!(verify(machine), Err(CertificateError::Revoked.into()));
     }
 
     #[test]
@@ -257,7 +255,7 @@ mod tests {
             let issued = authority.issue_client(&name, Validity::days(1)).unwrap();
             CertificateDer::from_pem_slice(issued.certificate_pem.as_bytes()).unwrap()
         };
-        let (stolen, kept, renewed) = (issue(&old), issue(&old), issue(&new));
+        let (stolen, unrevoked, renewed) = (issue(&old), issue(&old), issue(&new));
         let serial = X509Certificate::from_der(&stolen)
             .unwrap()
             .1
@@ -287,12 +285,12 @@ mod tests {
         roots.add_parsable_certificates(authorities);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = ClientVerifier::new(roots, &lists, Arc::default(), provider).unwrap();
-        let verify = |shown| {
-            let judged = verifier.verify_chain(shown, &[], UnixTime::now());
+        let verify = |leaf| {
+            let judged = verifier.verify_chain(leaf, &[], UnixTime::now());
             judged.map(drop).map_err(|refused| refused.error)
         };
         assert_eq!(verify(&renewed), Ok(()));
-        assert_eq!(verify(&kept), Ok(()));
+        assert_eq!(verify(&unrevoked), Ok(()));
         assert_eq!(verify(&stolen), Err(CertificateError::Revoked.into()));
     }
 }

@@ -88,11 +88,11 @@ impl CrudSettings {
     pub fn of(config: &Config) -> Result<Self, CrudConfigError> {
         let crud = &config.crud;
         let is_strict = !config.dev;
-        for (key, wanted) in [
+        for (key, setting) in [
             ("crud.require_auth", crud.require_auth),
             ("crud.enforce_scopes", crud.enforce_scopes),
         ] {
-            if is_strict && wanted == Some(false) {
+            if is_strict && setting == Some(false) {
                 let reason = "can be false only in a development cluster (dev = true)";
                 return Err(CrudConfigError::new(key, reason));
             }
@@ -131,7 +131,7 @@ impl CrudSettings {
         ]
         .into_iter()
         .filter(move |(_, address, _)| address.as_ref().is_some_and(is_open))
-        .map(|(key, _, why)| (key, why))
+        .map(|(key, _, warning)| (key, warning))
     }
 }
 
@@ -141,12 +141,12 @@ const LIST_LIMIT_MAX: u32 = 10_000;
 const DECISION_TIMEOUT_MS_MAX: u64 = 3_000;
 
 fn check_values(crud: &CrudSection) -> Result<(), CrudConfigError> {
-    let says = |key, text: &str| match text.trim().is_empty() {
+    let require_text = |key, text: &str| match text.trim().is_empty() {
         true => Err(CrudConfigError::new(key, "is empty")),
         false => Ok(()),
     };
-    says("crud.audience", &crud.audience)?;
-    says("crud.read_purpose", &crud.read_purpose)?;
+    require_text("crud.audience", &crud.audience)?;
+    require_text("crud.read_purpose", &crud.read_purpose)?;
     if !(1..=DECISION_TIMEOUT_MS_MAX).contains(&crud.decision_timeout_ms) {
         let reason = format!("must be 1 to {DECISION_TIMEOUT_MS_MAX}");
         return Err(CrudConfigError::new("crud.decision_timeout_ms", reason));
@@ -161,12 +161,12 @@ fn check_values(crud: &CrudSection) -> Result<(), CrudConfigError> {
 impl Provider {
     fn from_config(crud: &CrudSection) -> Result<Option<Self>, CrudConfigError> {
         let issuer = crud.issuer.clone().unwrap_or_default();
-        let authority = read_ca_bundle("crud.provider_authority", crud.provider_authority.as_deref())?;
+        let ca_bundle = read_ca_bundle("crud.provider_authority", crud.provider_authority.as_deref())?;
         let keys = match &crud.jwks_url {
-            Some(address) => KeySource::Jwks(parse_provider_url("crud.jwks_url", address, &authority)?),
+            Some(address) => KeySource::Jwks(parse_provider_url("crud.jwks_url", address, &ca_bundle)?),
             None if issuer.is_empty() => return Ok(None),
             None => KeySource::Issuer(
-                parse_provider_url("crud.issuer", &issuer, &authority)?,
+                parse_provider_url("crud.issuer", &issuer, &ca_bundle)?,
                 issuer.as_str().into(),
             ),
         };
@@ -178,14 +178,14 @@ fn decision_point(crud: &CrudSection) -> Result<Option<PolicyDecisionPoint>, Cru
     let Some(address) = &crud.decision_point else {
         return Ok(None);
     };
-    let authority = read_ca_bundle(
+    let ca_bundle = read_ca_bundle(
         "crud.decision_point_authority",
         crud.decision_point_authority.as_deref(),
     )?;
     let token = crud.decision_point_token_file.as_deref();
     let token = token.map(read_token).transpose()?;
     Ok(Some(PolicyDecisionPoint {
-        site: parse_provider_url("crud.decision_point", address, &authority)?,
+        site: parse_provider_url("crud.decision_point", address, &ca_bundle)?,
         token: token.map(|token| Arc::new(Zeroizing::new(credential::trim(&token).to_owned()))),
         timeout: Duration::from_millis(crud.decision_timeout_ms),
         retries: crud.decision_retries,
@@ -196,9 +196,9 @@ fn decision_point(crud: &CrudSection) -> Result<Option<PolicyDecisionPoint>, Cru
 fn parse_provider_url(
     key: &'static str,
     address: &str,
-    authority: &str,
+    ca_bundle: &str,
 ) -> Result<ProviderUrl, CrudConfigError> {
-    ProviderUrl::new(address, authority).map_err(|error| CrudConfigError::new(key, error.to_string()))
+    ProviderUrl::new(address, ca_bundle).map_err(|error| CrudConfigError::new(key, error.to_string()))
 }
 
 fn read_ca_bundle(key: &'static str, path: Option<&Path>) -> Result<String, CrudConfigError> {
@@ -206,10 +206,10 @@ fn read_ca_bundle(key: &'static str, path: Option<&Path>) -> Result<String, Crud
         return Ok(String::new());
     };
     let certificates =
-        pem::certificates(path).map_err(|fault| CrudConfigError::file_error(key, fault.to_string()))?;
+        pem::certificates(path).map_err(|error| CrudConfigError::file_error(key, error.to_string()))?;
     let bundle: String = certificates.iter().map(|der| certificate_pem(der)).collect();
     ProviderUrl::check_ca_bundle(&bundle)
-        .map_err(|fault| CrudConfigError::file_error(key, fault.of(path).to_string()))?;
+        .map_err(|error| CrudConfigError::file_error(key, error.of(path).to_string()))?;
     Ok(bundle)
 }
 
@@ -226,7 +226,7 @@ fn read_token(path: &Path) -> Result<Zeroizing<String>, CrudConfigError> {
 
 fn read_file(key: &'static str, path: &Path) -> Result<Zeroizing<String>, CrudConfigError> {
     let text = text::read(path, FILE_BYTES_MAX).map(Zeroizing::new);
-    text.map_err(|fault| CrudConfigError::file_error(key, fault.to_string()))
+    text.map_err(|error| CrudConfigError::file_error(key, error.to_string()))
 }
 
 /// The size limit of the token file, far above any real token.

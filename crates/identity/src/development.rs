@@ -34,17 +34,17 @@ impl DevelopmentMode {
     pub fn from_config(config: &Config) -> Self {
         let listeners = [config.api.listen, config.cluster.listen, config.metrics.listen];
         let on_loopback = listeners.iter().all(|address| address.ip().is_loopback());
-        let allowed = config.dev && on_loopback && !config.tailscale.enabled;
-        let root_token = config.root_token_file.as_deref().filter(|_| allowed);
+        let is_allowed = config.dev && on_loopback && !config.tailscale.enabled;
+        let root_token = config.root_token_file.as_deref().filter(|_| is_allowed);
         let root_token = root_token.and_then(|path| match RootToken::read(path) {
             Ok(token) => Some(token),
-            Err(fault) => {
-                tracing::error!(target: LOG_TARGET, %fault, "cannot read the root token file");
+            Err(error) => {
+                tracing::error!(target: LOG_TARGET, fault = %error, "cannot read the root token file");
                 None
             }
         });
         Self {
-            allowed,
+            allowed: is_allowed,
             marked: Arc::new(AtomicBool::new(false)),
             root_token,
         }

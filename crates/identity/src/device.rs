@@ -46,7 +46,7 @@ pub trait DeviceRegistry: Send + Sync {
     /// source address `from`.
     fn recognise(
         &self,
-        shown: Arc<PresentedDeviceCertificate>,
+        certificate: Arc<PresentedDeviceCertificate>,
         from: IpAddr,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Option<AuthenticatedCaller>, AuthzError>>;
@@ -72,8 +72,8 @@ impl PresentedDeviceCertificate {
     }
 
     /// Whether the certificate was verified against this revision of the device CA.
-    pub fn is_vouched(&self, unchanged: Precondition) -> bool {
-        *self.lock_verification() == Verification::While(unchanged)
+    pub fn is_vouched(&self, ca_precondition: Precondition) -> bool {
+        *self.lock_verification() == Verification::While(ca_precondition)
     }
 
     /// Whether the certificate was ever verified.
@@ -81,9 +81,9 @@ impl PresentedDeviceCertificate {
         matches!(*self.lock_verification(), Verification::While(_))
     }
 
-    /// Caches a successful verification, which is valid while `unchanged` holds.
-    pub fn note_vouched(&self, unchanged: Precondition) {
-        *self.lock_verification() = Verification::While(unchanged);
+    /// Caches a successful verification, which is valid while `ca_precondition` holds.
+    pub fn note_vouched(&self, ca_precondition: Precondition) {
+        *self.lock_verification() = Verification::While(ca_precondition);
     }
 
     /// Whether the cluster is known not to have signed the certificate.

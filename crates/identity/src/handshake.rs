@@ -104,9 +104,9 @@ impl Handshake {
 
     fn record_key_proof(
         &self,
-        verified: Result<HandshakeSignatureValid, Error>,
+        verification: Result<HandshakeSignatureValid, Error>,
     ) -> Result<HandshakeSignatureValid, Error> {
-        match verified {
+        match verification {
             Ok(valid) => {
                 self.proof.get_or_init(|| ());
                 Ok(valid)
@@ -149,7 +149,7 @@ impl ClientCertVerifier for Handshake {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let judged = match self.clients.verify_chain(end_entity, intermediates, now) {
+        let certificate = match self.clients.verify_chain(end_entity, intermediates, now) {
             Ok(Some(client)) => PresentedCertificate::Client(client),
             Ok(None) => PresentedCertificate::Any,
             Err(ClientCertificateError {
@@ -157,7 +157,7 @@ impl ClientCertVerifier for Handshake {
             }) if self.may_be_trusted_by_role(end_entity, intermediates) => PresentedCertificate::OfRole,
             Err(ClientCertificateError { error, .. }) => return Err(error),
         };
-        self.judged.get_or_init(|| judged);
+        self.judged.get_or_init(|| certificate);
         Ok(ClientCertVerified::assertion())
     }
 
@@ -242,20 +242,20 @@ mod tests {
     fn a_certificate_that_only_a_role_trusts_passes_without_a_principal() {
         let ((clients, client_ca), (others, other_ca)) = (generate_ca(), generate_ca());
         let known = || Some(FixedRoles(Some(RoleTrustStore::new([&other_ca, &client_ca]))));
-        let shown = |shown: &CertificateDer<'_>, roles| {
+        let verify = |leaf: &CertificateDer<'_>, roles| {
             let handshake = handshake(Some(&client_ca), roles);
-            let verified = handshake.verify_client_cert(shown, &[], UnixTime::now());
+            let verified = handshake.verify_client_cert(leaf, &[], UnixTime::now());
             let named = handshake.client().map(|client| client.principal.to_string());
             verified.map(|_| (named, handshake.is_trusted_only_by_role()))
         };
         let somebody = Ok((Some("cn:a".to_owned()), false));
-        assert_eq!(shown(&issue(&clients), known()), somebody);
-        assert_eq!(shown(&issue(&others), known()), Ok((None, true)));
-        assert!(shown(&CertificateDer::from(certificate(&["a"], &[])), known()).is_err());
+        assert_eq!(verify(&issue(&clients), known()), somebody);
+        assert_eq!(verify(&issue(&others), known()), Ok((None, true)));
+        assert!(verify(&CertificateDer::from(certificate(&["a"], &[])), known()).is_err());
         // The roles cannot be looked up, so the login will decide.
-        assert_eq!(shown(&issue(&others), Some(FixedRoles(None))), Ok((None, true)));
+        assert_eq!(verify(&issue(&others), Some(FixedRoles(None))), Ok((None, true)));
         for nobody in [None, Some(FixedRoles(Some(RoleTrustStore::new([&client_ca]))))] {
-            let refused = shown(&issue(&others), nobody).unwrap_err();
+            let refused = verify(&issue(&others), nobody).unwrap_err();
             let reasons = [CertificateError::UnknownIssuer, CertificateError::BadSignature];
             assert!(reasons.map(Error::from).contains(&refused), "{refused:?}");
         }

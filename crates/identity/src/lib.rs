@@ -193,13 +193,13 @@ const TAILSCALE_WAITERS_MAX: usize = 256;
 impl Authenticator {
     /// Creates a node's authenticator.
     pub fn new(
-        configured: Arc<ConfiguredGrants>,
+        grants: Arc<ConfiguredGrants>,
         certificates: Arc<Certificates>,
         tailscale: Option<Tailscale>,
         development: DevelopmentMode,
     ) -> Self {
         Self {
-            configured,
+            configured: grants,
             certificates,
             tailscale,
             waiting_for_tailscale: Semaphore::new(TAILSCALE_WAITERS_MAX),
@@ -245,10 +245,10 @@ impl Authenticator {
         };
         certificate.map_or(Ok(()), |certificate| self.check_certificate(certificate))?;
         let devices = self.devices.as_ref().ok_or(CallerAuthError::DeviceUnknown)?;
-        let recognised = devices
+        let caller = devices
             .recognise(device, connection.remote.ip(), deadline)
             .await?;
-        recognised.ok_or(CallerAuthError::DeviceUnknown)
+        caller.ok_or(CallerAuthError::DeviceUnknown)
     }
 
     fn check_certificate(&self, certificate: &ClientCertificate) -> Result<(), CallerAuthError> {
@@ -282,7 +282,7 @@ impl Authenticator {
         }
         if let Some(tailscale) = &self.tailscale {
             return match connection.cached_tailnet_identity() {
-                Some(known) => known,
+                Some(identity) => identity,
                 None => self.identify_by_tailscale(tailscale, connection).await,
             };
         }
@@ -309,8 +309,8 @@ impl Authenticator {
         tailscale: &Tailscale,
         connection: &ConnectionIdentity,
     ) -> Result<Identity, CallerAuthError> {
-        let waiting = self.waiting_for_tailscale.try_acquire();
-        let _waiting = waiting.map_err(|_| CallerAuthError::TooManyWaiting)?;
+        let permit = self.waiting_for_tailscale.try_acquire();
+        let _permit = permit.map_err(|_| CallerAuthError::TooManyWaiting)?;
         timeout(TAILNET_TIMEOUT, connection.tailnet_identity(tailscale))
             .await
             .unwrap_or_else(|_| Err(tailscale.daemon_unavailable("it does not respond")))
@@ -363,51 +363,55 @@ impl ConnectionIdentity {
         (local, remote): (SocketAddr, SocketAddr),
         chain: &[CertificateDer<'static>],
     ) -> Self {
-        let for_logins = if handshake.is_usable_for_login() {
+        let login_chain = if handshake.is_usable_for_login() {
             chain
         } else {
             &[]
         };
         Self {
-            for_logins: for_logins.into(),
+            for_logins: login_chain.into(),
             is_of_role: handshake.is_trusted_only_by_role(),
             ..Self::new(local, remote, handshake.client().cloned())
         }
     }
 
     async fn tailnet_identity(&self, tailscale: &Tailscale) -> Result<Identity, CallerAuthError> {
-        let mut known = self.tailnet.lock().await;
-        if let Some(answer) = cached_if_fresh(&known, TAILNET_IDENTITY_TTL) {
-            return answer;
+        let mut cache = self.tailnet.lock().await;
+        if let Some(identity) = cached_if_fresh(&cache, TAILNET_IDENTITY_TTL) {
+            return identity;
         }
-        *known = None;
-        let asked = Instant::now();
-        let answer = tailscale.identify(self.local, self.remote).await;
-        *known = Some((cache_time(asked, &answer), answer.clone()));
-        answer
+        *cache = None;
+        let requested_at = Instant::now();
+        let identity = tailscale.identify(self.local, self.remote).await;
+        *cache = Some((cache_time(requested_at, &identity), identity.clone()));
+        identity
     }
 
     /// The cached tailnet identity, without waiting.
     fn cached_tailnet_identity(&self) -> Option<Result<Identity, CallerAuthError>> {
-        let known = self.tailnet.try_lock().ok()?;
-        cached_if_fresh(&known, TAILNET_IDENTITY_TTL)
+        let cache = self.tailnet.try_lock().ok()?;
+        cached_if_fresh(&cache, TAILNET_IDENTITY_TTL)
     }
 }
 
 /// The time from which a cached result ages. A success ages from the start of the request. A failure ages
 /// from its end, so that callers who waited for it do not repeat it.
-fn cache_time<T>(asked: Instant, answer: &Result<T, CallerAuthError>) -> Instant {
-    if answer.is_ok() { asked } else { Instant::now() }
+fn cache_time<T>(requested_at: Instant, response: &Result<T, CallerAuthError>) -> Instant {
+    if response.is_ok() {
+        requested_at
+    } else {
+        Instant::now()
+    }
 }
 
 /// The cached result, unless it has expired.
 fn cached_if_fresh<T: Clone>(
-    known: &Option<(Instant, Result<T, CallerAuthError>)>,
+    cache: &Option<(Instant, Result<T, CallerAuthError>)>,
     lifetime: Duration,
 ) -> Option<Result<T, CallerAuthError>> {
-    let (since, answer) = known.as_ref()?;
-    let lifetime = if answer.is_ok() { lifetime } else { FAILURE_TTL };
-    (since.elapsed() < lifetime).then(|| answer.clone())
+    let (since, response) = cache.as_ref()?;
+    let lifetime = if response.is_ok() { lifetime } else { FAILURE_TTL };
+    (since.elapsed() < lifetime).then(|| response.clone())
 }
 
 /// Converts an IPv4-mapped IPv6 address to IPv4, as the daemon expects.

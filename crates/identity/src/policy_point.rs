@@ -116,10 +116,10 @@ impl PolicyDecisionPoint {
         request_id: &str,
         deadline: Instant,
     ) -> Result<Verdict, DecisionPointError> {
-        let answer = self
+        let response = self
             .post(calls, EVALUATION_PATH, question, request_id, deadline)
             .await?;
-        self.parse_verdict(&answer)
+        self.parse_verdict(&response)
     }
 
     /// Requests several decisions in one batch. An invalid one does not affect the others.
@@ -134,35 +134,38 @@ impl PolicyDecisionPoint {
         struct BatchRequest<'a> {
             evaluations: &'a [EvaluationRequest],
         }
-        let asked = BatchRequest {
+        let batch = BatchRequest {
             evaluations: questions,
         };
-        let answer = self
-            .post(calls, EVALUATIONS_PATH, &asked, request_id, deadline)
+        let response = self
+            .post(calls, EVALUATIONS_PATH, &batch, request_id, deadline)
             .await?;
-        let answers = answer.get("evaluations").and_then(Value::as_array);
-        let answers = answers.filter(|answers| answers.len() == questions.len());
-        let answers = answers.ok_or(DecisionPointError::Unusable)?;
-        Ok(answers.iter().map(|answer| self.parse_verdict(answer)).collect())
+        let evaluations = response.get("evaluations").and_then(Value::as_array);
+        let evaluations = evaluations.filter(|evaluations| evaluations.len() == questions.len());
+        let evaluations = evaluations.ok_or(DecisionPointError::Unusable)?;
+        Ok(evaluations
+            .iter()
+            .map(|evaluation| self.parse_verdict(evaluation))
+            .collect())
     }
 
     async fn post(
         &self,
         calls: &ProviderClients,
         path: &str,
-        asked: &impl Serialize,
+        payload: &impl Serialize,
         request_id: &str,
         deadline: Instant,
     ) -> Result<Value, DecisionPointError> {
         let site = self.site.below(path);
         let until = deadline.min(Instant::now() + self.timeout);
-        let mut tried = 0;
+        let mut retries = 0;
         loop {
-            let asking = calls.ask(
+            let call = calls.ask(
                 &site,
                 Method::POST,
                 |request| {
-                    let request = request.json(asked).header("x-request-id", request_id);
+                    let request = request.json(payload).header("x-request-id", request_id);
                     match &self.token {
                         Some(token) => request.bearer_auth(token.as_str()),
                         None => request,
@@ -170,11 +173,11 @@ impl PolicyDecisionPoint {
                 },
                 until,
             );
-            let answered = match timeout_at(until, asking).await {
+            let response = match timeout_at(until, call).await {
                 Err(_) => return Err(DecisionPointError::Late),
-                Ok(answered) => answered,
+                Ok(response) => response,
             };
-            match answered {
+            match response {
                 Ok(ProviderResponse {
                     status: StatusCode::OK,
                     body,
@@ -182,26 +185,28 @@ impl PolicyDecisionPoint {
                     return serde_json::from_slice(&body).map_err(|_| DecisionPointError::Unusable);
                 }
                 Ok(ProviderResponse { status, .. }) => return Err(DecisionPointError::Refused(status)),
-                Err(_) if tried < self.retries && Instant::now() < until => tried += 1,
+                Err(_) if retries < self.retries && Instant::now() < until => retries += 1,
                 Err(error) => return Err(error.into()),
             }
         }
     }
 
     /// Parses a decision. An obligation that is neither met nor advisory turns a permit into a denial.
-    fn parse_verdict(&self, answer: &Value) -> Result<Verdict, DecisionPointError> {
-        let decision = answer.get("decision").and_then(Value::as_bool);
+    fn parse_verdict(&self, evaluation: &Value) -> Result<Verdict, DecisionPointError> {
+        let decision = evaluation.get("decision").and_then(Value::as_bool);
         let decision = decision.ok_or(DecisionPointError::Unusable)?;
-        let context = answer.get("context");
-        let said = |name: &str| context.and_then(|context| context.get(name));
-        let id = said("decision_id").or_else(|| said("id")).and_then(bounded_text);
-        let obligations = said("obligations").map_or(Some(Vec::new()), obligation_names);
+        let context = evaluation.get("context");
+        let context_field = |name: &str| context.and_then(|context| context.get(name));
+        let id = context_field("decision_id")
+            .or_else(|| context_field("id"))
+            .and_then(bounded_text);
+        let obligations = context_field("obligations").map_or(Some(Vec::new()), obligation_names);
         let obligations = obligations.ok_or(DecisionPointError::Unusable)?;
-        let is_kept = |obligation: &String| {
+        let is_met_or_advisory = |obligation: &String| {
             ALWAYS_MET_OBLIGATIONS.contains(&obligation.as_str()) || self.advisory.contains(obligation)
         };
         Ok(Verdict {
-            is_permitted: decision && obligations.iter().all(is_kept),
+            is_permitted: decision && obligations.iter().all(is_met_or_advisory),
             id: id.unwrap_or_else(|| format!("{:032x}", u128::from_be_bytes(random_bytes()))),
             obligations,
         })
@@ -232,7 +237,7 @@ fn obligation_names(obligations: &Value) -> Option<Vec<String>> {
             .keys()
             .map(|name| bounded_text(&Value::from(name.as_str())))
             .collect(),
-        Value::Array(each) => {
+        Value::Array(elements) => {
             let name = |obligation: &Value| match obligation {
                 Value::Object(fields) => {
                     let mut names = ["id", "type", "name"].into_iter();
@@ -240,7 +245,7 @@ fn obligation_names(obligations: &Value) -> Option<Vec<String>> {
                 }
                 other => bounded_text(other),
             };
-            each.iter().map(name).collect()
+            elements.iter().map(name).collect()
         }
         _ => None,
     };
@@ -265,9 +270,9 @@ mod tests {
     #[test]
     fn only_a_plain_true_permits() {
         let point = point(&[]);
-        let permits = |answer: Value| {
+        let permits = |response: Value| {
             point
-                .parse_verdict(&answer)
+                .parse_verdict(&response)
                 .ok()
                 .map(|verdict| verdict.is_permitted)
         };
@@ -306,9 +311,9 @@ mod tests {
     #[test]
     fn an_unknown_obligation_denies() {
         let permits = |advisory: &[&str], obligations: Value| {
-            let answer = json!({"decision": true, "context": {"obligations": obligations}});
+            let response = json!({"decision": true, "context": {"obligations": obligations}});
             point(advisory)
-                .parse_verdict(&answer)
+                .parse_verdict(&response)
                 .ok()
                 .map(|verdict| verdict.is_permitted)
         };

@@ -109,14 +109,14 @@ impl Revocations {
     pub fn follow(
         cluster: Cluster,
         certificates: Arc<Certificates>,
-        authorities: Vec<PathBuf>,
+        ca_paths: Vec<PathBuf>,
         bound: Duration,
     ) -> io::Result<Arc<Self>> {
         let changes = cluster.changes();
         let revocations = Arc::new(Self {
             cluster,
             certificates,
-            authorities,
+            authorities: ca_paths,
             bound: bound.max(STALENESS_BOUND_MIN),
             known: watch::Sender::new(None),
         });
@@ -139,14 +139,14 @@ impl Revocations {
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return true;
         }
-        let is_recent = |known: &Option<ClockReading>| {
-            known.is_some_and(|known| self.cluster.longest_since(known) <= self.bound)
+        let is_recent = |as_of: &Option<ClockReading>| {
+            as_of.is_some_and(|as_of| self.cluster.longest_since(as_of) <= self.bound)
         };
         if is_recent(&self.known.borrow()) {
             return true;
         }
-        let mut known = self.known.subscribe();
-        let caught_up = known.wait_for(is_recent);
+        let mut receiver = self.known.subscribe();
+        let caught_up = receiver.wait_for(is_recent);
         matches!(timeout_at(deadline, caught_up).await, Ok(Ok(_)))
     }
 
@@ -160,22 +160,22 @@ impl Revocations {
     ) -> Result<bool, RevokeError> {
         self.cluster.read_barrier(deadline).await?;
         if !self.certificates.is_revoked(&fingerprint) {
-            let revoked = self.certificates.revoked_count();
-            if revoked >= REVOKED_MAX {
+            let revoked_count = self.certificates.revoked_count();
+            if revoked_count >= REVOKED_MAX {
                 return Err(RevokeError::TooMany);
             }
-            if revoked >= UNKNOWN_REVOCATIONS_MAX
+            if revoked_count >= UNKNOWN_REVOCATIONS_MAX
                 && self.certificates.find_shown(&fingerprint).is_none()
                 && !self.is_signed_by_cluster_ca(chain)
             {
                 return Err(RevokeError::TooManyStrange);
             }
         }
-        let answer = self
+        let response = self
             .cluster
             .propose(revocation_command(fingerprint), deadline)
             .await?;
-        match answer.outcome {
+        match response.outcome {
             Outcome::Done(_) => {}
             // The row exists, so the certificate is already revoked.
             Outcome::Refused {
@@ -184,40 +184,40 @@ impl Revocations {
             } => return Ok(false),
             Outcome::Refused { refusal, .. } => return Err(RevokeError::Refused(refusal)),
         }
-        self.cluster.wait_applied(answer.index, deadline).await;
+        self.cluster.wait_applied(response.index, deadline).await;
         Ok(true)
     }
 
     /// Lists all revocations.
     pub fn all(&self) -> io::Result<Vec<RevokedCertificate>> {
         let view = self.cluster.view();
-        let mut all = Vec::new();
-        for (name, place) in view.list_name_keys(SYSTEM, STORE)? {
+        let mut revocations = Vec::new();
+        for (name, row) in view.list_name_keys(SYSTEM, STORE)? {
             // An audit entry about a name key also creates a row. Only one that has or had a value is a
             // revocation.
-            if place.secret.is_none() && place.tombstones.is_empty() {
+            if row.secret.is_none() && row.tombstones.is_empty() {
                 continue;
             }
-            let record = match place.secret {
+            let record = match row.secret {
                 Some(secret) => view.secret(&secret)?.map(|record| (secret, record)),
                 None => None,
             };
             let revoked_ms = record.as_ref().map(|(_, record)| record.made_ms);
-            let stored = match record.and_then(|(secret, record)| Some((secret, record.active?))) {
+            let ciphertext = match record.and_then(|(secret, record)| Some((secret, record.active?))) {
                 Some((secret, version)) => view.encrypted_value(&secret, version)?,
                 None => None,
             };
-            let fingerprint = stored
-                .and_then(|stored| codec::decode::<RevocationValue>(&stored.ciphertext).ok())
-                .map(|stored| Fingerprint(stored.fingerprint))
+            let fingerprint = ciphertext
+                .and_then(|ciphertext| codec::decode::<RevocationValue>(&ciphertext.ciphertext).ok())
+                .map(|revocation| Fingerprint(revocation.fingerprint))
                 .filter(|fingerprint| fingerprint.start() == name.0);
-            all.push(RevokedCertificate {
+            revocations.push(RevokedCertificate {
                 start: name.0,
                 fingerprint,
                 revoked_ms,
             });
         }
-        Ok(all)
+        Ok(revocations)
     }
 
     /// Whether the chain currently verifies against one of this cluster's CAs.
@@ -226,8 +226,8 @@ impl Revocations {
             return false;
         };
         let mut roots = RootCertStore::empty();
-        let authorities = self.authorities.iter().map(|path| pem::certificates(path));
-        roots.add_parsable_certificates(authorities.filter_map(Result::ok).flatten());
+        let ca_certificates = self.authorities.iter().map(|path| pem::certificates(path));
+        roots.add_parsable_certificates(ca_certificates.filter_map(Result::ok).flatten());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
             .build()
@@ -241,11 +241,11 @@ impl Revocations {
     /// Loads all revocations from this node's state.
     fn reload(&self) -> io::Result<()> {
         let before = self.certificates.revoked_count();
-        let places = self.cluster.view().list_name_keys(SYSTEM, STORE)?;
-        let revoked = places
+        let rows = self.cluster.view().list_name_keys(SYSTEM, STORE)?;
+        let revoked_rows = rows
             .into_iter()
-            .filter(|(_, place)| place.secret.is_some() || !place.tombstones.is_empty());
-        self.certificates.revoke(revoked.map(|(name, _)| name.0));
+            .filter(|(_, row)| row.secret.is_some() || !row.tombstones.is_empty());
+        self.certificates.revoke(revoked_rows.map(|(name, _)| name.0));
         if self.certificates.revoked_count() > before {
             self.log_if_own_is_revoked();
         }
@@ -254,8 +254,8 @@ impl Revocations {
 
     /// Logs an error if this node's own certificate is revoked, which is otherwise hard to diagnose.
     fn log_if_own_is_revoked(&self) {
-        for (fingerprint, shown) in self.certificates.all_shown() {
-            if shown.by == CertificatePresenter::Itself && self.certificates.is_revoked(&fingerprint) {
+        for (fingerprint, certificate) in self.certificates.all_shown() {
+            if certificate.by == CertificatePresenter::Itself && self.certificates.is_revoked(&fingerprint) {
                 tracing::error!(
                     target: LOG_TARGET,
                     %fingerprint,
@@ -271,57 +271,57 @@ const SYSTEM: NameHmac = NameHmac::SYSTEM_NAMESPACE;
 
 async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::Receiver<Change>) {
     let mut confirm_at = Instant::now();
-    let mut unread = PendingChanges::default();
+    let mut pending = PendingChanges::default();
     loop {
-        let changed = tokio::select! {
-            changed = changes.recv() => Some(changed),
+        let notification = tokio::select! {
+            notification = changes.recv() => Some(notification),
             () = sleep_until(confirm_at) => None,
         };
-        if matches!(changed, Some(Err(broadcast::error::RecvError::Closed))) {
+        if matches!(notification, Some(Err(broadcast::error::RecvError::Closed))) {
             return;
         }
         let Some(revocations) = revocations.upgrade() else {
             return;
         };
-        let mut known = None;
-        match &changed {
+        let mut current_as_of = None;
+        match &notification {
             Some(_) => sleep(BATCH_DELAY).await,
             None => {
-                let (asked, now) = (revocations.cluster.read_clocks(), Instant::now());
+                let (barrier_start, now) = (revocations.cluster.read_clocks(), Instant::now());
                 confirm_at = now + revocations.bound / 2;
                 match revocations.cluster.read_barrier(now + revocations.bound).await {
-                    Ok(_) => known = Some(asked),
+                    Ok(_) => current_as_of = Some(barrier_start),
                     Err(ProposeError::Stopping) => return,
                     Err(_) => {}
                 }
             }
         }
         // The notifications queued by now cover every change up to the read barrier.
-        let mut next = changed.map(|changed| changed.map_err(|_| TryRecvError::Lagged(0)));
+        let mut next = notification.map(|notification| notification.map_err(|_| TryRecvError::Lagged(0)));
         loop {
             match next.take().unwrap_or_else(|| changes.try_recv()) {
-                Ok(Change::Secret { secret, .. }) => unread.secrets.push(secret),
-                Ok(Change::Replaced) | Err(TryRecvError::Lagged(_)) => unread.is_unclear = true,
+                Ok(Change::Secret { secret, .. }) => pending.secrets.push(secret),
+                Ok(Change::Replaced) | Err(TryRecvError::Lagged(_)) => pending.is_unclear = true,
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        let reading = tokio::task::spawn_blocking(move || {
-            let read = unread.reload_if_affected(
+        let reload_task = tokio::task::spawn_blocking(move || {
+            let read = pending.reload_if_affected(
                 |secrets| affect_revocations(&revocations.cluster.view(), secrets),
                 || revocations.reload(),
             );
             match read {
-                Ok(()) if known.is_some() => {
-                    revocations.known.send_replace(known);
+                Ok(()) if current_as_of.is_some() => {
+                    revocations.known.send_replace(current_as_of);
                 }
                 Ok(()) => {}
                 Err(error) => {
                     tracing::error!(target: LOG_TARGET, %error, "the revoked certificates cannot be read")
                 }
             }
-            unread
+            pending
         });
-        unread = reading.await.unwrap_or_else(|_| {
+        pending = reload_task.await.unwrap_or_else(|_| {
             tracing::error!(target: LOG_TARGET, "reading the revoked certificates panicked");
             PendingChanges {
                 is_unclear: true,
@@ -359,8 +359,8 @@ impl PendingChanges {
 /// Whether one of these secrets is a revocation, or may have been one before it was deleted.
 fn affect_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<bool> {
     for secret in secrets {
-        let place = view.secret(secret)?.and_then(|record| record.place);
-        if place.is_none_or(|place| place.namespace == SYSTEM && place.store == STORE) {
+        let name_key = view.secret(secret)?.and_then(|record| record.place);
+        if name_key.is_none_or(|name_key| name_key.namespace == SYSTEM && name_key.store == STORE) {
             return Ok(true);
         }
     }
@@ -370,7 +370,7 @@ fn affect_revocations(view: &StateView, secrets: &[SecretId]) -> io::Result<bool
 /// The command that creates a revocation's row, unless it exists. The caller audits who requested it, and the
 /// state machine audits the write itself.
 fn revocation_command(fingerprint: Fingerprint) -> Command {
-    let stored = RevocationValue {
+    let revocation = RevocationValue {
         fingerprint: fingerprint.0,
     };
     let put = Put {
@@ -394,7 +394,7 @@ fn revocation_command(fingerprint: Fingerprint) -> Command {
         same_value: SameValue::Store,
         check_and_set: None,
         value: Ciphertext {
-            ciphertext: codec::encode(&stored).into(),
+            ciphertext: codec::encode(&revocation).into(),
             ..Ciphertext::nothing()
         },
         digest: ValueDigest { key: 0, mac: [0; 32] },

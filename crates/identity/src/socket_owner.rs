@@ -21,19 +21,19 @@ pub(super) fn is_sole_socket(local: SocketAddrV4, remote: SocketAddrV4, user: u3
 
 fn is_sole_in(table: &str, local: SocketAddrV4, remote: SocketAddrV4, user: u32) -> bool {
     const ESTABLISHED: &str = "01";
-    let (ours, theirs) = (kernel_format(local), kernel_format(remote));
-    let mut at_other_end = table.lines().skip(1).filter_map(|line| {
+    let (local_hex, remote_hex) = (kernel_format(local), kernel_format(remote));
+    let mut peer_sockets = table.lines().skip(1).filter_map(|line| {
         let mut columns = line.split_ascii_whitespace().skip(1);
         let (address, peer, state) = (columns.next()?, columns.next()?, columns.next()?);
         let (owner, inode) = (columns.nth(3)?, columns.nth(1)?);
         // A socket without an inode is closed and only lingers, as in TIME_WAIT.
-        (address == theirs && inode != "0").then_some((peer, state, owner))
+        (address == remote_hex && inode != "0").then_some((peer, state, owner))
     });
-    let found = at_other_end.next();
-    let expected = (ours.as_str(), ESTABLISHED, user.to_string());
+    let socket = peer_sockets.next();
+    let expected = (local_hex.as_str(), ESTABLISHED, user.to_string());
     user != OVERFLOW_UID
-        && found.is_some_and(|(peer, state, owner)| (peer, state, owner.to_owned()) == expected)
-        && at_other_end.next().is_none()
+        && socket.is_some_and(|(peer, state, owner)| (peer, state, owner.to_owned()) == expected)
+        && peer_sockets.next().is_none()
 }
 
 /// Formats an address as the kernel's table does: in hexadecimal, with the IP address in native byte order.
@@ -54,11 +54,11 @@ mod tests {
 
     /// A row of the table for a socket from 127.0.0.1:port to 127.0.0.1:to.
     fn row(port: u16, to: u16, state: &str, user: u32, inode: u32) -> String {
-        let shown = |port| kernel_format(SocketAddrV4::new([127, 0, 0, 1].into(), port));
+        let address = |port| kernel_format(SocketAddrV4::new([127, 0, 0, 1].into(), port));
         format!(
             "   1: {} {} {state} 00000000:00000000 02:0000051C 00000000 {user:>5}        0 {inode} 2 0 21 4 0 37 -1",
-            shown(port),
-            shown(to)
+            address(port),
+            address(to)
         )
     }
 

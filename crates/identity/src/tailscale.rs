@@ -101,7 +101,7 @@ impl Tailscale {
         if status.backend_state != "Running" {
             return Err(self.daemon_unavailable(format!("its state is {:?}", status.backend_state)));
         }
-        let who = if status.has_network_device == Some(false) {
+        let whois = if status.has_network_device == Some(false) {
             self.who_is_proxied(local, remote).await?
         } else {
             let addresses = status.addresses.unwrap_or_default();
@@ -115,8 +115,8 @@ impl Tailscale {
                 .await?
                 .0
         };
-        let (identity, unusable) = identity(who)?;
-        self.warn_invalid_rules(&unusable);
+        let (identity, invalid_rules) = identity(whois)?;
+        self.warn_invalid_rules(&invalid_rules);
         Ok(identity)
     }
 
@@ -129,26 +129,28 @@ impl Tailscale {
             return Err(CallerAuthError::NotOnTailnet);
         }
         let route = format!("/localapi/v0/whois?proto=tcp&addr={remote}");
-        let (who, daemons_user) = self.get_json(&route).await?;
+        let (whois, daemons_user) = self.get_json(&route).await?;
         // The daemon reports who has the port, but another connection may share it. Check the sockets after
         // the response, while the daemon's own is still open.
         let is_proxied =
             tokio::task::spawn_blocking(move || socket_owner::is_sole_socket(local, remote, daemons_user));
         if is_proxied.await.unwrap_or(false) {
-            Ok(who)
+            Ok(whois)
         } else {
             Err(CallerAuthError::UserspaceNetworking)
         }
     }
 
-    fn warn_invalid_rules(&self, unusable: &[InvalidRuleError]) {
-        let Some(first) = unusable.first() else { return };
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-        if told.is_none_or(|told| told.elapsed() >= WARNING_INTERVAL) {
-            *told = Some(Instant::now());
+    fn warn_invalid_rules(&self, invalid_rules: &[InvalidRuleError]) {
+        let Some(first) = invalid_rules.first() else {
+            return;
+        };
+        let mut warned_at = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
+            *warned_at = Some(Instant::now());
             tracing::warn!(
                 target: LOG_TARGET,
-                rules = unusable.len(),
+                rules = invalid_rules.len(),
                 "skipped invalid rules in a tailnet caller's capability {CAPABILITY}; its other rules \
                  apply: {first}"
             );
@@ -156,27 +158,27 @@ impl Tailscale {
     }
 
     async fn daemon_status(&self) -> Result<DaemonStatus, CallerAuthError> {
-        let mut known = self.status.lock().await;
-        if let Some(status) = cached_if_fresh(&known, STATUS_TTL) {
+        let mut cache = self.status.lock().await;
+        if let Some(status) = cached_if_fresh(&cache, STATUS_TTL) {
             return status;
         }
-        *known = None;
-        let asked = Instant::now();
+        *cache = None;
+        let requested_at = Instant::now();
         let status = self
             .get_json("/localapi/v0/status?peers=false")
             .await
             .map(|(status, _)| status);
-        *known = Some((cache_time(asked, &status), status.clone()));
+        *cache = Some((cache_time(requested_at, &status), status.clone()));
         status
     }
 
     /// The daemon's response to a route, and the UID that it runs as.
     async fn get_json<T: DeserializeOwned>(&self, route: &str) -> Result<(T, u32), CallerAuthError> {
-        let answer = timeout(REQUEST_TIMEOUT, self.exchange(route)).await;
-        let (status, body, user) = answer.map_err(|_| self.daemon_unavailable("it does not respond"))??;
+        let response = timeout(REQUEST_TIMEOUT, self.exchange(route)).await;
+        let (status, body, user) = response.map_err(|_| self.daemon_unavailable("it does not respond"))??;
         match status {
             StatusCode::OK => serde_json::from_slice(&body)
-                .map(|answer| (answer, user))
+                .map(|payload| (payload, user))
                 .map_err(|error| {
                     // The error's own text may quote the response.
                     let reason = if error.is_data() {
@@ -207,12 +209,12 @@ impl Tailscale {
             .body(Empty::<Bytes>::new())
             .map_err(|error| self.daemon_unavailable(error))?;
         let exchange = async {
-            let answer = sender
+            let response = sender
                 .send_request(request)
                 .await
                 .map_err(|error| self.daemon_unavailable(error))?;
-            let status = answer.status();
-            let body = Limited::new(answer.into_body(), RESPONSE_LIMIT_BYTES)
+            let status = response.status();
+            let body = Limited::new(response.into_body(), RESPONSE_LIMIT_BYTES)
                 .collect()
                 .await;
             Ok((
@@ -224,7 +226,7 @@ impl Tailscale {
         tokio::pin!(exchange);
         tokio::select! {
             biased;
-            answer = &mut exchange => answer,
+            response = &mut exchange => response,
             // The connection may close after the response has already been read from it.
             _ = connection => exchange.await,
         }
@@ -239,9 +241,9 @@ impl Tailscale {
 }
 
 /// Converts a whois response to an identity. Also returns the capability's invalid rules, which are skipped.
-pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<InvalidRuleError>), CallerAuthError> {
-    let unusable = |reason: &str| CallerAuthError::UnusableAnswer(reason.to_owned());
-    let node = who.node.ok_or_else(|| unusable("no node"))?;
+pub(super) fn identity(whois: WhoIs) -> Result<(Identity, Vec<InvalidRuleError>), CallerAuthError> {
+    let invalid_response = |reason: &str| CallerAuthError::UnusableAnswer(reason.to_owned());
+    let node = whois.node.ok_or_else(|| invalid_response("no node"))?;
     let name = match node.tags.filter(|tags| !tags.is_empty()) {
         // A tagged node has no owner, so the user who registered it is irrelevant.
         Some(mut tags) => {
@@ -249,16 +251,17 @@ pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<InvalidRuleError>), 
             tags.dedup();
             tags.join(",")
         }
-        None => who.user_profile.map(|user| user.login_name).unwrap_or_default(),
+        None => whois.user_profile.map(|user| user.login_name).unwrap_or_default(),
     };
     let principal = Principal::new(PrincipalKind::Tailscale, name)
         .map_err(|error| CallerAuthError::UnusableAnswer(error.to_string()))?;
-    let capabilities = who.cap_map.unwrap_or_default();
+    let capabilities = whois.cap_map.unwrap_or_default();
     let rules = [CAPABILITY, LEGACY_CAPABILITY]
         .into_iter()
         .filter_map(|spelling| capabilities.get(spelling)?.as_deref())
         .find(|rules| !rules.is_empty());
-    let (grants, unusable) = Grants::from_capability(rules.unwrap_or_default().iter().map(|rule| rule.get()));
+    let (grants, invalid_rules) =
+        Grants::from_capability(rules.unwrap_or_default().iter().map(|rule| rule.get()));
     let node_name = node.name.trim_end_matches('.').to_owned();
     let device = (!node_name.is_empty() && !node_name.chars().any(char::is_control)).then_some(node_name);
     let identity = Identity {
@@ -266,7 +269,7 @@ pub(super) fn identity(who: WhoIs) -> Result<(Identity, Vec<InvalidRuleError>), 
         device,
         grants: Arc::new(grants),
     };
-    Ok((identity, unusable))
+    Ok((identity, invalid_rules))
 }
 
 /// The user or tags of a tailnet caller, and its node. `None` for any other caller.
@@ -312,8 +315,8 @@ mod tests {
         fn start(status: Value, who: Option<Value>) -> Self {
             let folder = tempfile::tempdir().unwrap();
             let listener = UnixListener::bind(folder.path().join("sock")).unwrap();
-            let asked = Arc::new(BlockingMutex::new(Vec::new()));
-            let noted = asked.clone();
+            let requests = Arc::new(BlockingMutex::new(Vec::new()));
+            let noted = requests.clone();
             let task = tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     let (status, who, noted) = (status.clone(), who.clone(), noted.clone());
@@ -321,15 +324,15 @@ mod tests {
                         assert_eq!(request.headers()["host"], "local-tailscaled.sock");
                         let route = request.uri().to_string();
                         noted.lock().unwrap().push(route.clone());
-                        let answer = if route.contains("/status") {
+                        let payload = if route.contains("/status") {
                             Some(status.clone())
                         } else {
                             who.clone()
                         };
                         async move {
-                            let body = answer.as_ref().map(Value::to_string).unwrap_or_default();
+                            let body = payload.as_ref().map(Value::to_string).unwrap_or_default();
                             let mut response = Response::new(Full::new(Bytes::from(body)));
-                            if answer.is_none() {
+                            if payload.is_none() {
                                 *response.status_mut() = StatusCode::NOT_FOUND;
                             }
                             Ok::<_, std::convert::Infallible>(response)
@@ -341,7 +344,11 @@ mod tests {
                     );
                 }
             });
-            Self { folder, asked, task }
+            Self {
+                folder,
+                asked: requests,
+                task,
+            }
         }
 
         fn client(&self) -> Tailscale {
@@ -450,10 +457,10 @@ mod tests {
         assert!(matches!(refused, Err(CallerAuthError::UserspaceNetworking)));
 
         // A connection from another network causes no whois request.
-        let asked = daemon.requests().len();
+        let requests_before = daemon.requests().len();
         let refused = daemon.client().identify(super::tests::local(), remote).await;
         assert!(matches!(refused, Err(CallerAuthError::NotOnTailnet)));
-        assert_eq!(daemon.requests().len(), asked + 1);
+        assert_eq!(daemon.requests().len(), requests_before + 1);
     }
 
     #[tokio::test]
@@ -549,13 +556,13 @@ mod tests {
     async fn callers_share_the_failure_of_a_hung_daemon() {
         let folder = tempfile::tempdir().unwrap();
         let listener = UnixListener::bind(folder.path().join("sock")).unwrap();
-        let asked = Arc::new(std::sync::atomic::AtomicUsize::new(0));
+        let request_count = Arc::new(std::sync::atomic::AtomicUsize::new(0));
         let hanging = {
-            let asked = asked.clone();
+            let request_count = request_count.clone();
             tokio::spawn(async move {
                 let mut open = Vec::new();
                 while let Ok((stream, _)) = listener.accept().await {
-                    asked.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+                    request_count.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
                     open.push(stream);
                 }
             })
@@ -585,8 +592,8 @@ mod tests {
         assert_eq!(too_many.count(), super::super::TAILSCALE_WAITERS_MAX);
         assert!(refused.iter().all(Result::is_err));
         // Without the shared failure, each caller would have sent its own request.
-        let asked = asked.load(std::sync::atomic::Ordering::SeqCst);
-        assert!((1..10).contains(&asked), "{asked}");
+        let request_count = request_count.load(std::sync::atomic::Ordering::SeqCst);
+        assert!((1..10).contains(&request_count), "{request_count}");
     }
 
     proptest! {

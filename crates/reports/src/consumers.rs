@@ -151,7 +151,7 @@ impl Consumers {
             &self.reads,
             output,
             0..900,
-            &mut |found, details, _| readers.add(&self.snapshot, found, details),
+            &mut |hit, details, _| readers.add(&self.snapshot, hit, details),
         )?;
         readers.merge_replicas()?;
         self.add_selected_secrets(&mut readers, output)?;
@@ -162,8 +162,8 @@ impl Consumers {
             return Err(OperationError::NotFound.into());
         }
         let polls = self.add_polls(&mut readers, output)?;
-        for (name, of_secret) in readers.by_secret {
-            self.write_secret(&name, of_secret, output)?;
+        for (name, secret_readers) in readers.by_secret {
+            self.write_secret(&name, secret_readers, output)?;
         }
         let mut summary = ReportSummary::default();
         summary.time_ms = self.snapshot.view().time_ms();
@@ -243,8 +243,8 @@ impl Consumers {
             let usage = usage.secret(*id).map_err(OperationError::from)?;
             polls.since_ms = polls.since_ms.max(usage.covered_since_ms);
             polls.is_partial |= !usage.callers_complete;
-            let of_secret = readers.by_secret.entry(name.clone()).or_default();
-            add_usage(of_secret, usage.uses, self.since_ms, !self.filters_callers);
+            let secret_readers = readers.by_secret.entry(name.clone()).or_default();
+            add_usage(secret_readers, usage.uses, self.since_ms, !self.filters_callers);
             output.keep_alive()?;
         }
         Ok(polls)
@@ -258,19 +258,19 @@ impl Consumers {
     ) -> Result<(), ReportError> {
         let current = CurrentSecret::by_name(&self.snapshot, name)?;
         let active_version = current.and_then(|secret| secret.active_version());
-        for (consumer, by_address) in readers {
-            for ((address, _), used) in by_address {
+        for (consumer, last_uses) in readers {
+            for ((address, _), last_use) in last_uses {
                 let mut row = ConsumerRow::default();
                 row.path = self.reads.mounts().path_of(name);
                 row.consumer.clone_from(&consumer.name);
                 row.address = address;
-                row.principal = used.principal;
-                row.identity = used.identity.map(Arc::unwrap_or_clone);
-                row.version = used.version;
+                row.principal = last_use.principal;
+                row.identity = last_use.identity.map(Arc::unwrap_or_clone);
+                row.version = last_use.version;
                 row.active_version = active_version.map(Version::get);
-                row.reads = used.reads;
-                row.last_read_ms = used.last_read_ms;
-                row.last_used_day_ms = start_of_day(used.last_used_ms);
+                row.reads = last_use.reads;
+                row.last_read_ms = last_use.last_read_ms;
+                row.last_used_day_ms = start_of_day(last_use.last_used_ms);
                 output.row(&row)?;
             }
         }
@@ -305,16 +305,16 @@ impl Readers {
     fn add(
         &mut self,
         snapshot: &LogSnapshot,
-        found: &FoundEntry,
+        hit: &FoundEntry,
         details: &PlainRecord,
     ) -> Result<(), ReportError> {
         // An unwrapped response names no version. The read that it came from has its own entry.
-        let (Some(id), Some(version), Some(name)) = (found.secret, found.entry.version, details.full_name())
+        let (Some(id), Some(version), Some(name)) = (hit.secret, hit.entry.version, details.full_name())
         else {
             return Ok(());
         };
         let name = match self.names.entry(id) {
-            Entry::Occupied(known) => known.get().clone(),
+            Entry::Occupied(entry) => entry.get().clone(),
             Entry::Vacant(new) => {
                 let current = CurrentSecret::by_id(snapshot, id)?;
                 new.insert(current.map_or(name, |secret| secret.name)).clone()
@@ -329,12 +329,12 @@ impl Readers {
             address,
             principal: details.principal.clone(),
         };
-        let used = self.by_replica.entry(replica).or_default();
-        used.identity.clone_from(&details.identity);
-        used.version = version.get();
-        used.reads += u64::from(found.entry.attempts);
-        used.last_read_ms = Some(found.entry.time_ms);
-        used.last_used_ms = found.entry.time_ms;
+        let last_use = self.by_replica.entry(replica).or_default();
+        last_use.identity.clone_from(&details.identity);
+        last_use.version = version.get();
+        last_use.reads += u64::from(hit.entry.attempts);
+        last_use.last_read_ms = Some(hit.entry.time_ms);
+        last_use.last_used_ms = hit.entry.time_ms;
         if self.by_replica.len() > READERS_MAX {
             self.has_forgotten_replicas = true;
             self.merge_replicas()?;
@@ -344,17 +344,17 @@ impl Readers {
 
     /// Adds each replica to the row of its consumer, address and last version.
     fn merge_replicas(&mut self) -> Result<(), ReportError> {
-        for (replica, mut used) in mem::take(&mut self.by_replica) {
-            let of_secret = self.by_secret.entry(replica.secret).or_default();
-            let by_address = of_secret.entry(replica.consumer).or_default();
-            let row = by_address
-                .entry((Some(replica.address), used.version))
+        for (replica, mut last_use) in mem::take(&mut self.by_replica) {
+            let secret_readers = self.by_secret.entry(replica.secret).or_default();
+            let last_uses = secret_readers.entry(replica.consumer).or_default();
+            let row = last_uses
+                .entry((Some(replica.address), last_use.version))
                 .or_default();
             self.rows += usize::from(row.last_read_ms.is_none());
-            row.reads += used.reads;
-            if used.last_read_ms >= row.last_read_ms {
-                (used.reads, used.principal) = (row.reads, replica.principal);
-                *row = used;
+            row.reads += last_use.reads;
+            if last_use.last_read_ms >= row.last_read_ms {
+                (last_use.reads, last_use.principal) = (row.reads, replica.principal);
+                *row = last_use;
             }
         }
         self.check_size()
@@ -373,47 +373,47 @@ impl Readers {
 impl Consumer {
     fn new(principal: &str, identity: Option<&AuditIdentity>) -> Self {
         // A token without a name of its own stays separate: its creator may have given it to anyone.
-        let named = identity.filter(|identity| {
+        let named_identity = identity.filter(|identity| {
             let names = [&identity.user, &identity.role, &identity.device, &identity.key];
             names.iter().any(|name| name.is_some())
         });
         Self {
-            name: named.map_or_else(|| principal.to_owned(), AuditIdentity::to_string),
-            auth_accessor: named.and_then(|identity| identity.auth_accessor.clone()),
+            name: named_identity.map_or_else(|| principal.to_owned(), AuditIdentity::to_string),
+            auth_accessor: named_identity.and_then(|identity| identity.auth_accessor.clone()),
         }
     }
 }
 
 /// Merges a secret's usage since the day of `since_ms` into its audited readers.
 fn add_usage(readers: &mut SecretReaders, mut uses: Vec<VersionUse>, since_ms: u64, adds_consumers: bool) {
-    let last_ms = |used: &VersionUse| used.last_read_ms.max(used.last_poll_ms).unwrap_or(0);
-    uses.retain(|used| last_ms(used) >= start_of_day(since_ms));
-    uses.sort_by_key(|used| Reverse((last_ms(used), used.version)));
-    for used in uses {
-        let consumer = Consumer::new(&used.principal, used.identity.as_ref());
+    let last_ms = |usage: &VersionUse| usage.last_read_ms.max(usage.last_poll_ms).unwrap_or(0);
+    uses.retain(|usage| last_ms(usage) >= start_of_day(since_ms));
+    uses.sort_by_key(|usage| Reverse((last_ms(usage), usage.version)));
+    for usage in uses {
+        let consumer = Consumer::new(&usage.principal, usage.identity.as_ref());
         if !adds_consumers && !readers.contains_key(&consumer) {
             continue;
         }
-        let by_address = readers.entry(consumer).or_default();
-        let newest_ms = by_address.values().map(|known| known.last_used_ms).max();
+        let last_uses = readers.entry(consumer).or_default();
+        let newest_ms = last_uses.values().map(|last_use| last_use.last_used_ms).max();
         let mut is_known = false;
-        for known in by_address
+        for last_use in last_uses
             .values_mut()
-            .filter(|known| known.version == used.version)
+            .filter(|last_use| last_use.version == usage.version)
         {
-            known.last_used_ms = known.last_used_ms.max(last_ms(&used));
+            last_use.last_used_ms = last_use.last_used_ms.max(last_ms(&usage));
             is_known = true;
         }
         // Otherwise the consumer has moved on to another version.
-        let is_newest = newest_ms.is_none() || used.last_poll_ms > newest_ms;
+        let is_newest = newest_ms.is_none() || usage.last_poll_ms > newest_ms;
         if !is_known && is_newest {
-            let last_used_ms = last_ms(&used);
-            by_address.insert(
-                (None, used.version),
+            let last_used_ms = last_ms(&usage);
+            last_uses.insert(
+                (None, usage.version),
                 LastUse {
-                    principal: used.principal,
-                    identity: used.identity.map(Arc::new),
-                    version: used.version,
+                    principal: usage.principal,
+                    identity: usage.identity.map(Arc::new),
+                    version: usage.version,
                     last_used_ms,
                     ..LastUse::default()
                 },

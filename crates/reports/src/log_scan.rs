@@ -35,7 +35,7 @@ pub(crate) fn scan_log(
         options,
         output,
         progress,
-        &mut |found, details, output| visit(found, details, output).map(ControlFlow::Continue),
+        &mut |hit, details, output| visit(hit, details, output).map(ControlFlow::Continue),
     )
 }
 
@@ -56,34 +56,34 @@ pub(crate) fn scan_log_until(
             ControlFlow::Break(())
         }
     };
-    let mut unattributed = 0_u64;
-    let mut on_entry = |found: FoundEntry| match found.details() {
-        Some(details) if found.entry.doubt.is_none() => {
-            stop_on_error(visit(&found, details, &mut output.borrow_mut()))
+    let mut unattributed_count = 0_u64;
+    let mut on_entry = |hit: FoundEntry| match hit.details() {
+        Some(details) if hit.entry.doubt.is_none() => {
+            stop_on_error(visit(&hit, details, &mut output.borrow_mut()))
         }
         _ => {
-            unattributed += 1;
+            unattributed_count += 1;
             ControlFlow::Continue(())
         }
     };
-    let mut on_progress = |scanned: ScanProgress| {
-        let share = scanned.fraction.clamp(0.0, 1.0) * (progress.end - progress.start) as f64;
-        let done = progress.start + share as u64;
+    let mut on_progress = |scan_progress: ScanProgress| {
+        let share = scan_progress.fraction.clamp(0.0, 1.0) * (progress.end - progress.start) as f64;
+        let position = progress.start + share as u64;
         stop_on_error(
             output
                 .borrow_mut()
-                .progress(done, PROGRESS_TOTAL)
+                .progress(position, PROGRESS_TOTAL)
                 .map(ControlFlow::Continue),
         )
     };
-    let scanned = snapshot.scan(selector, options, &mut on_entry, &mut on_progress)?;
+    let scan_result = snapshot.scan(selector, options, &mut on_entry, &mut on_progress)?;
     if let Some(error) = failure.take() {
         return Err(error);
     }
-    let mut coverage = scanned.coverage;
-    if unattributed > 0 {
+    let mut coverage = scan_result.coverage;
+    if unattributed_count > 0 {
         let text = format!(
-            "{unattributed} matching entries are forged or have no readable caller, and are left out; \
+            "{unattributed_count} matching entries are forged or have no readable caller, and are left out; \
              `conclave audit list` shows them"
         );
         coverage.add_gap(AuditGap::new(GapKind::Unattributed, text));

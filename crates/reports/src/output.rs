@@ -128,11 +128,11 @@ impl ReportOutput {
 
     fn send(&mut self) -> Result<(), ReportError> {
         let chunk = Bytes::from(mem::take(&mut self.buffer));
-        let sent = self
+        let send_result = self
             .runtime
             .block_on(async { timeout(SEND_TIMEOUT, self.chunks.send(chunk)).await });
         self.last_sent = Instant::now();
-        match sent {
+        match send_result {
             Ok(Ok(())) => Ok(()),
             Ok(Err(_)) | Err(_) => Err(ReportError::Abandoned),
         }

@@ -49,9 +49,9 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
     ///
     /// An entry that is larger than the whole cache is not stored and evicts nothing but the key's old value.
     pub fn insert(&self, key: K, value: V, heap_bytes: usize) {
-        let evicted = self.lock().insert(key, value, heap_bytes, self.max_bytes);
+        let evicted_values = self.lock().insert(key, value, heap_bytes, self.max_bytes);
         // Freeing a large value is slow, so it happens after the lock is released.
-        drop(evicted);
+        drop(evicted_values);
     }
 
     /// Returns the cached value, or stores and returns the one that `make` creates.
@@ -63,9 +63,9 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
             return value.clone();
         }
         let value = make();
-        let evicted = state.insert(key, value.clone(), heap_bytes, self.max_bytes);
+        let evicted_values = state.insert(key, value.clone(), heap_bytes, self.max_bytes);
         drop(state);
-        drop(evicted);
+        drop(evicted_values);
         value
     }
 
@@ -84,20 +84,20 @@ impl<K: Hash + Eq, V: Clone> BoundedCache<K, V> {
 impl<K: Hash + Eq, V> CacheState<K, V> {
     /// Returns the values that were replaced or evicted.
     fn insert(&mut self, key: K, value: V, heap_bytes: usize, max_bytes: usize) -> Vec<V> {
-        let mut evicted: Vec<V> = self.remove(&key).into_iter().collect();
+        let mut evicted_values: Vec<V> = self.remove(&key).into_iter().collect();
         let bytes = heap_bytes.saturating_add(size_of::<(K, V)>() + ENTRY_OVERHEAD_BYTES);
         if bytes > max_bytes {
-            return evicted;
+            return evicted_values;
         }
         while self.bytes > max_bytes - bytes
             && let Some((_, (oldest, oldest_bytes))) = self.entries.pop_lru()
         {
             self.bytes -= oldest_bytes;
-            evicted.push(oldest);
+            evicted_values.push(oldest);
         }
         self.entries.put(key, (value, bytes));
         self.bytes += bytes;
-        evicted
+        evicted_values
     }
 
     fn remove(&mut self, key: &K) -> Option<V> {

@@ -55,8 +55,8 @@ pub fn json(message: &impl Serialize) -> Zeroizing<Vec<u8>> {
     json
 }
 
-fn write(into: impl io::Write, message: &impl Serialize) {
-    serde_json::to_writer(into, message).expect("response types always serialize to JSON");
+fn write(writer: impl io::Write, message: &impl Serialize) {
+    serde_json::to_writer(writer, message).expect("response types always serialize to JSON");
 }
 
 /// A writer that only counts bytes.

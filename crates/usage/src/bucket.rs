@@ -18,8 +18,8 @@ pub(crate) fn bucket_of(secret: SecretId) -> u8 {
 
 /// The part of `observations`, which are ordered by secret, that belongs in a bucket.
 pub(crate) fn observations_of(observations: &[Observation], bucket: u8) -> &[Observation] {
-    let start = observations.partition_point(|seen| bucket_of(seen.secret) < bucket);
-    let end = observations.partition_point(|seen| bucket_of(seen.secret) <= bucket);
+    let start = observations.partition_point(|observation| bucket_of(observation.secret) < bucket);
+    let end = observations.partition_point(|observation| bucket_of(observation.secret) <= bucket);
     &observations[start..end]
 }
 
@@ -78,33 +78,33 @@ impl Bucket {
         let principals = self.callers.iter().map(|caller| caller.principal.clone());
         let mut indexes: HashMap<String, u32> = principals.zip(0..).collect();
         let mut has_changed = false;
-        for seen in observations {
-            let row = self.secrets.entry(seen.secret).or_default();
-            has_changed |= advance(&mut row.last_used_ms, seen.time_ms);
-            let Some(principal) = &seen.principal else {
-                has_changed |= advance(&mut row.last_unnamed_ms, seen.time_ms);
+        for observation in observations {
+            let row = self.secrets.entry(observation.secret).or_default();
+            has_changed |= advance(&mut row.last_used_ms, observation.time_ms);
+            let Some(principal) = &observation.principal else {
+                has_changed |= advance(&mut row.last_unnamed_ms, observation.time_ms);
                 continue;
             };
             let caller = *indexes.entry(principal.as_str().to_owned()).or_insert_with(|| {
-                let identity = seen.identity.as_deref();
+                let identity = observation.identity.as_deref();
                 self.callers.push(StoredCaller {
                     principal: principal.as_str().to_owned(),
                     identity: identity.and_then(|identity| serde_json::to_string(identity).ok()),
                 });
                 self.callers.len() as u32 - 1
             });
-            let key = (caller, seen.version);
-            let own = row.uses.range((caller, 0)..=(caller, u32::MAX));
-            let latest = own.max_by_key(|(_, times)| times.latest_ms());
+            let key = (caller, observation.version);
+            let caller_uses = row.uses.range((caller, 0)..=(caller, u32::MAX));
+            let latest = caller_uses.max_by_key(|(_, times)| times.latest_ms());
             has_changed |=
-                latest.is_some_and(|(other, times)| *other != key && times.latest_ms() < seen.time_ms);
+                latest.is_some_and(|(other, times)| *other != key && times.latest_ms() < observation.time_ms);
             let times = row.uses.entry(key).or_default();
-            let time_ms = if seen.is_poll {
+            let time_ms = if observation.is_poll {
                 &mut times.poll_ms
             } else {
                 &mut times.read_ms
             };
-            has_changed |= advance(time_ms, seen.time_ms);
+            has_changed |= advance(time_ms, observation.time_ms);
         }
         has_changed
     }
@@ -164,19 +164,19 @@ impl Bucket {
     /// The recorded callers of a secret.
     pub fn uses_of(&self, secret: SecretId) -> Vec<VersionUse> {
         let uses = self.secrets.get(&secret).into_iter().flat_map(|row| &row.uses);
-        let known = |time_ms: u64| (time_ms > 0).then_some(time_ms);
-        let described = uses.filter_map(|(&(caller, version), times)| {
+        let nonzero = |time_ms: u64| (time_ms > 0).then_some(time_ms);
+        let version_uses = uses.filter_map(|(&(caller, version), times)| {
             let caller = self.callers.get(caller as usize)?;
             let identity = caller.identity.as_deref();
             Some(VersionUse {
                 principal: caller.principal.clone(),
                 identity: identity.and_then(|json| serde_json::from_str(json).ok()),
                 version,
-                last_read_ms: known(times.read_ms),
-                last_poll_ms: known(times.poll_ms),
+                last_read_ms: nonzero(times.read_ms),
+                last_poll_ms: nonzero(times.poll_ms),
             })
         });
-        described.collect()
+        version_uses.collect()
     }
 
     fn drop_secrets(&mut self, cutoff_ms: u64) -> bool {
@@ -191,13 +191,13 @@ impl Bucket {
     }
 
     fn drop_unreferenced_callers(&mut self) {
-        let mut former: Vec<_> = self.callers.drain(..).map(Some).collect();
+        let mut old_callers: Vec<_> = self.callers.drain(..).map(Some).collect();
         let mut indexes = HashMap::new();
         for row in self.secrets.values_mut() {
             for ((caller, version), times) in std::mem::take(&mut row.uses) {
-                if let Some(stored) = former.get_mut(caller as usize).and_then(Option::take) {
+                if let Some(stored_caller) = old_callers.get_mut(caller as usize).and_then(Option::take) {
                     indexes.insert(caller, self.callers.len() as u32);
-                    self.callers.push(stored);
+                    self.callers.push(stored_caller);
                 }
                 if let Some(&caller) = indexes.get(&caller) {
                     row.uses.insert((caller, version), times);

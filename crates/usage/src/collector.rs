@@ -180,11 +180,11 @@ impl Collector {
         for mut shard in self.each_shard() {
             shard.generation += generation_step;
             let first_unstored = shard.first_unstored;
-            let unstored = shard
+            let pending_entries = shard
                 .entries
                 .values()
                 .filter(|entry| entry.generation >= first_unstored);
-            observations.extend(unstored.map(|entry| entry.observation.clone()));
+            observations.extend(pending_entries.map(|entry| entry.observation.clone()));
         }
         observations.sort_unstable_by_key(|observation| (observation.secret, observation.time_ms));
         observations

@@ -48,17 +48,19 @@ pub(crate) struct NodeReport {
 
 impl Coverage {
     /// The record after this node's report.
-    pub fn updated(stored: Option<Self>, report: &NodeReport) -> Self {
+    pub fn updated(previous: Option<Self>, report: &NodeReport) -> Self {
         let new = |cause: &str| Self {
             cluster: report.cluster,
             since_ms: report.tracking_since_ms,
             cause: cause.to_owned(),
             nodes: BTreeMap::new(),
         };
-        let mut coverage = match stored {
+        let mut coverage = match previous {
             None => new("tracking began"),
-            Some(stored) if stored.cluster != report.cluster => new("the cluster was restored or recovered"),
-            Some(stored) => stored,
+            Some(previous) if previous.cluster != report.cluster => {
+                new("the cluster was restored or recovered")
+            }
+            Some(previous) => previous,
         };
         let name = report.members.get(&report.node).cloned().unwrap_or_default();
         if report.was_interrupted {
@@ -78,13 +80,13 @@ impl Coverage {
         for (id, name) in &report.members {
             coverage.nodes.entry(*id).or_default().name.clone_from(name);
         }
-        let own = NodeProgress {
+        let progress = NodeProgress {
             name,
             until_ms: report.now_ms,
             write_interval_ms: report.write_interval_ms,
             has_stopped: report.has_stopped,
         };
-        coverage.nodes.insert(report.node, own);
+        coverage.nodes.insert(report.node, progress);
         coverage
     }
 

@@ -20,17 +20,17 @@ impl RunMarker {
     /// Creates the file durably. Call it before the first request. A failure does not stop the node.
     pub fn create(data_dir: &Path) -> Self {
         let path = data_dir.join(FILE_NAME);
-        let created = File::create_new(&path)
+        let create_result = File::create_new(&path)
             .and_then(|file| file.sync_all())
             .and_then(|()| File::open(data_dir)?.sync_all());
-        if let Err(error) = &created
+        if let Err(error) = &create_result
             && error.kind() != io::ErrorKind::AlreadyExists
         {
             tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "failed to create the usage marker");
         }
         Self {
             path,
-            was_interrupted: created.is_err(),
+            was_interrupted: create_result.is_err(),
         }
     }
 

@@ -102,7 +102,10 @@ impl UsageSnapshot {
     fn bucket_with(&self, secret: SecretId) -> Result<Arc<Bucket>, UsageError> {
         let number = bucket_of(secret);
         let mut last = self.last_bucket.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, bucket)) = last.as_ref().filter(|(cached, _)| *cached == number) {
+        if let Some((_, bucket)) = last
+            .as_ref()
+            .filter(|(cached_number, _)| *cached_number == number)
+        {
             return Ok(bucket.clone());
         }
         let mut bucket = self.storage.bucket(number)?.record;

@@ -87,34 +87,34 @@ impl UsageSnapshot {
         StoreSet(keys.map(|key| (key.namespace, key.store)).collect())
     }
 
-    /// Examines the next secrets in ID order. It skips those that are soft-deleted, outside `stores` or not wanted.
-    /// Blocks.
+    /// Examines the next secrets in ID order. It skips those that are soft-deleted, outside `stores` or
+    /// rejected by `filter`. Blocks.
     pub fn stale_page(
         &self,
         criteria: StaleCriteria,
         after: Option<SecretId>,
         stores: &StoreSet,
-        is_wanted: &dyn Fn(&FullName) -> bool,
+        filter: &dyn Fn(&FullName) -> bool,
     ) -> Result<StalePage, UsageError> {
-        let stored = self.storage.view.secrets(after, PAGE_SECRETS)?;
+        let page = self.storage.view.secrets(after, PAGE_SECRETS)?;
         let is_selected = |key: &NameKey| stores.0.contains(&(key.namespace, key.store));
-        let (mut secrets, mut examined) = (Vec::new(), 0);
+        let (mut secrets, mut examined_count) = (Vec::new(), 0);
         let mut cursor = self.storage.view.version_cursor();
-        for (id, secret) in &stored {
+        for (id, secret) in &page {
             if !secret.place.as_ref().is_some_and(is_selected) {
                 continue;
             }
             let name = self.storage.keyring.decrypt_name(*id, &secret.name);
             let name = name.map_err(decrypt_error)?;
-            if is_wanted(&name) {
-                examined += 1;
+            if filter(&name) {
+                examined_count += 1;
                 secrets.extend(self.examine(criteria, *id, secret, name, &mut cursor)?);
             }
         }
         Ok(StalePage {
             secrets,
-            examined,
-            next: stored.last().map(|(id, _)| *id),
+            examined: examined_count,
+            next: page.last().map(|(id, _)| *id),
         })
     }
 
@@ -146,16 +146,16 @@ impl UsageSnapshot {
                 .iter()
                 .filter(|version| version.state == VersionState::Enabled)
         };
-        if let Some(encrypted) = &secret.metadata {
-            let json = SecretMetadata::open(keyring, id, encrypted).map_err(decrypt_error)?;
+        if let Some(ciphertext) = &secret.metadata {
+            let json = SecretMetadata::open(keyring, id, ciphertext).map_err(decrypt_error)?;
             // Metadata in a newer format must not fail the whole report.
             let metadata = SecretMetadata::read(&json).unwrap_or_default();
             let active = enabled().find(|version| Some(version.version) == secret.active);
             match (rotate_every(&metadata).map(parse_interval_ms), active) {
                 (Some(None), _) => findings.push(Finding::InvalidRotateEvery),
                 (Some(Some(interval_ms)), Some(active)) => {
-                    let written = self.first_written(id, secret, active, &versions)?;
-                    findings.extend(written.finding(active.version.get(), interval_ms, now_ms));
+                    let first_write = self.first_written(id, secret, active, &versions)?;
+                    findings.extend(first_write.finding(active.version.get(), interval_ms, now_ms));
                 }
                 _ => {}
             }
@@ -187,14 +187,14 @@ impl UsageSnapshot {
         active: &VersionView,
         versions: &[VersionView],
     ) -> io::Result<FirstWritten> {
-        let digest_of = |version: &VersionView| {
+        let read_digest = |version: &VersionView| {
             let record = self.storage.view.version(&id, version.version)?;
             io::Result::Ok(record.and_then(|record| record.digest))
         };
-        let active_digest = digest_of(active)?;
+        let active_digest = read_digest(active)?;
         let (mut oldest, mut follows_other_value) = (active, false);
         for version in versions.iter().filter(|version| version.version < active.version) {
-            match digest_of(version)?.zip(active_digest) {
+            match read_digest(version)?.zip(active_digest) {
                 Some((digest, active)) if digest == active => {
                     oldest = version;
                     break;
@@ -246,7 +246,7 @@ fn usage_finding(usage: &SecretUsage, created_ms: u64, since_ms: u64) -> Option<
 }
 
 fn rotate_every(metadata: &SecretMetadata) -> Option<&str> {
-    let tagged = || {
+    let tag_value = || {
         let mut tags = metadata.tags.iter();
         tags.find_map(|tag| tag.strip_prefix(ROTATE_EVERY)?.strip_prefix('='))
     };
@@ -254,7 +254,7 @@ fn rotate_every(metadata: &SecretMetadata) -> Option<&str> {
         .custom
         .get(ROTATE_EVERY)
         .map(String::as_str)
-        .or_else(tagged)
+        .or_else(tag_value)
 }
 
 /// Parses a positive duration in units up to weeks, such as `90d` or `2160h`.
@@ -294,8 +294,8 @@ mod tests {
                 callers_complete: true,
                 uses: Vec::new(),
             };
-            let found = usage_finding(&usage, created_ms, since_ms);
-            assert_eq!(found, expected, "{last_used_ms:?} {covered_since_ms:?}");
+            let finding = usage_finding(&usage, created_ms, since_ms);
+            assert_eq!(finding, expected, "{last_used_ms:?} {covered_since_ms:?}");
         }
     }
 

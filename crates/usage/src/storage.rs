@@ -62,8 +62,8 @@ pub(crate) struct Loaded<T> {
 
 impl Storage {
     pub fn bucket(&self, number: u8) -> Result<Loaded<Bucket>, UsageError> {
-        let loaded = self.load(RecordId::Bucket(number))?;
-        Ok(loaded.map(|bucket, is_stored| match bucket {
+        let stored_bucket = self.load(RecordId::Bucket(number))?;
+        Ok(stored_bucket.map(|bucket, is_stored| match bucket {
             Some(bucket) => bucket,
             None if is_stored => Bucket::lost(self.now_ms),
             None => Bucket::default(),
@@ -72,10 +72,10 @@ impl Storage {
 
     /// The coverage after this node's report.
     pub fn coverage(&self, report: &NodeReport) -> Result<Loaded<Coverage>, UsageError> {
-        let loaded = self.load(RecordId::Coverage)?;
-        Ok(loaded.map(|coverage: Option<Coverage>, is_stored| {
-            let lost = || is_stored.then(|| Coverage::lost(report.cluster, self.now_ms));
-            Coverage::updated(coverage.or_else(lost), report)
+        let stored_coverage = self.load(RecordId::Coverage)?;
+        Ok(stored_coverage.map(|coverage: Option<Coverage>, is_stored| {
+            let replacement = || is_stored.then(|| Coverage::lost(report.cluster, self.now_ms));
+            Coverage::updated(coverage.or_else(replacement), report)
         }))
     }
 
@@ -86,10 +86,10 @@ impl Storage {
         let plaintext = Zeroizing::new([&[FORMAT][..], encoded].concat());
         let content = self.keyring.encrypt_lease(lease.0, store, &plaintext);
         let operation = match revision {
-            Some(at_revision) => Operation::Refill {
+            Some(revision) => Operation::Refill {
                 lease,
                 content,
-                at_revision,
+                at_revision: revision,
             },
             None => Operation::Grant(Grant {
                 lease,

@@ -235,7 +235,7 @@ impl Usage {
         if self.cluster.state_machine_version() < MIN_STATE_MACHINE_VERSION {
             return None;
         }
-        let tracked = self.tracking_since.get_or_init(Instant::now).elapsed();
+        let tracking_duration = self.tracking_since.get_or_init(Instant::now).elapsed();
         let status = self.cluster.current_status().raft;
         let members = status.members.iter();
         Some(NodeReport {
@@ -245,7 +245,7 @@ impl Usage {
                 .map(|(id, member)| (*id, member.record.name.clone()))
                 .collect(),
             now_ms,
-            tracking_since_ms: now_ms.saturating_sub(u64::try_from(tracked.as_millis()).ok()?),
+            tracking_since_ms: now_ms.saturating_sub(u64::try_from(tracking_duration.as_millis()).ok()?),
             was_interrupted: self.marker.was_interrupted,
             lost_until_ms: self.collector.lost_until_ms(),
             write_interval_ms: self.settings.write_every_ms,
@@ -299,16 +299,16 @@ async fn write_periodically(usage: Weak<Usage>, interval: Duration) {
         if !run.is_due(due) && !run.owner.collector.is_crowded() && !run.owner.is_restart_unreported().await {
             continue;
         }
-        let started = Instant::now();
-        let written = run.owner.write_pending().await;
-        match &written {
-            Ok(()) => due = started + interval,
+        let start = Instant::now();
+        let write_result = run.owner.write_pending().await;
+        match &write_result {
+            Ok(()) => due = start + interval,
             Err(error) if !is_failing => {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to store usage; will retry");
             }
             Err(_) => {}
         }
-        is_failing = written.is_err();
+        is_failing = write_result.is_err();
     }
 }
 

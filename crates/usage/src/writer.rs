@@ -46,15 +46,15 @@ impl Batch {
             if observations.is_empty() && !self.is_sweep {
                 continue;
             }
-            let mut loaded = storage.bucket(number)?;
-            let has_news = loaded.record.merge(observations);
-            let has_expired = loaded.record.expire(cutoff_ms);
-            if has_news || has_expired || loaded.is_corrupt || loaded.size_bytes > limit_bytes {
-                let encoded = loaded
+            let mut bucket = storage.bucket(number)?;
+            let has_news = bucket.record.merge(observations);
+            let has_expired = bucket.record.expire(cutoff_ms);
+            if has_news || has_expired || bucket.is_corrupt || bucket.size_bytes > limit_bytes {
+                let encoded = bucket
                     .record
                     .encode_within(limit_bytes.saturating_sub(OVERHEAD_BYTES));
                 size_bytes += encoded.len();
-                steps.push(storage.write_step(RecordId::Bucket(number), loaded.revision, &encoded));
+                steps.push(storage.write_step(RecordId::Bucket(number), bucket.revision, &encoded));
             }
         }
         Ok((steps, BUCKETS))

@@ -32,40 +32,40 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
             number % 7,
             number % 1_000
         ));
-        let said = ListingMetadata {
+        let metadata = ListingMetadata {
             tags: vec![Box::<str>::from(if number % 2 == 0 { "even" } else { "odd" })].into(),
             changed_ms: number * 104_729 % SECRETS,
             ..ListingMetadata::default()
         };
         let secret = SecretId(u128::from(number).to_be_bytes());
-        let made_ms = number * 7_919 % SECRETS;
+        let created_ms = number * 7_919 % SECRETS;
         Entry::new(
             secret,
             store.clone(),
             name.expect("the name is valid"),
-            made_ms,
-            said,
+            created_ms,
+            metadata,
         )
     });
     let names = Names::of(entries.collect());
     let paths = names.present(&store).expect("the store has secrets").paths();
-    let each = (resident_bytes() - before_bytes) / SECRETS;
-    println!("{each} bytes for each secret with a tag, its name included");
+    let bytes_per_secret = (resident_bytes() - before_bytes) / SECRETS;
+    println!("{bytes_per_secret} bytes for each secret with a tag, its name included");
 
-    let take = |what: &str, selection: Selection| {
-        let mut took: Vec<Duration> = (0..100)
+    let take = |label: &str, selection: Selection| {
+        let mut durations: Vec<Duration> = (0..100)
             .map(|_| {
-                let begun = Instant::now();
-                let mut sight = Visibility {
+                let start = Instant::now();
+                let mut visibility = Visibility {
                     reach: SecretCoverage::All,
                     is_shown: &mut |_| true,
                 };
-                assert!(!paths.select(&selection, &mut sight).0.is_empty());
-                begun.elapsed()
+                assert!(!paths.select(&selection, &mut visibility).0.is_empty());
+                start.elapsed()
             })
             .collect();
-        took.sort_unstable();
-        println!("{what}: {:?}, at most {:?}", took[50], took[99]);
+        durations.sort_unstable();
+        println!("{label}: {:?}, at most {:?}", durations[50], durations[99]);
     };
     for order in [OrderBy::Name, OrderBy::Made, OrderBy::Updated] {
         for is_descending in [false, true] {
@@ -76,24 +76,24 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
                     skip,
                     limit: 100,
                 };
-                let all = Selection {
+                let unfiltered = Selection {
                     part,
                     ..Selection::default()
                 };
-                take(&format!("{part:?}"), all.clone());
-                let tagged = Selection {
+                take(&format!("{part:?}"), unfiltered.clone());
+                let tag_selection = Selection {
                     tags: vec!["odd".to_owned()],
                     part: Pagination {
                         skip: skip / 3,
                         ..part
                     },
-                    ..all
+                    ..unfiltered
                 };
-                take(&format!("with a tag, {:?}", tagged.part), tagged);
+                take(&format!("with a tag, {:?}", tag_selection.part), tag_selection);
             }
         }
     }
-    let one = Selection {
+    let name_selection = Selection {
         name: Some("secret-54321".to_owned()),
         part: Pagination {
             limit: 20,
@@ -101,7 +101,7 @@ fn print_the_memory_per_secret_and_the_time_per_page() {
         },
         ..Selection::default()
     };
-    take("an exact name", one);
+    take("an exact name", name_selection);
 }
 
 /// Returns the resident set size of this process.

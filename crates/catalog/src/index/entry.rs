@@ -59,14 +59,14 @@ impl Entry {
         secret: SecretId,
         store: Arc<StorePath>,
         name: SecretName,
-        made_ms: u64,
+        created_ms: u64,
         metadata: ListingMetadata,
     ) -> Self {
         Self {
             secret,
             store,
             name,
-            made_ms,
+            made_ms: created_ms,
             metadata: (metadata != ListingMetadata::default()).then(|| Arc::new(metadata)),
         }
     }
@@ -89,9 +89,9 @@ impl Entry {
 
 /// The time of a secret's soft delete, otherwise of the last change of its metadata or name, otherwise of its
 /// creation.
-pub fn updated_ms(made_ms: u64, metadata: Option<&ListingMetadata>) -> u64 {
+pub fn updated_ms(created_ms: u64, metadata: Option<&ListingMetadata>) -> u64 {
     let deleted_ms = metadata.and_then(|metadata| Some(metadata.deletion?.since_ms));
-    deleted_ms.unwrap_or_else(|| metadata.map_or(0, |metadata| metadata.changed_ms).max(made_ms))
+    deleted_ms.unwrap_or_else(|| metadata.map_or(0, |metadata| metadata.changed_ms).max(created_ms))
 }
 
 impl ListingMetadata {

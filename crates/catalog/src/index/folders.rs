@@ -8,12 +8,12 @@ const STEPS_BEFORE_SEEK: usize = 16;
 impl PathView<'_> {
     /// Returns, in byte order, the direct subfolders of `folder` that contain a matching secret at any depth.
     /// `folder` is empty or ends in `/`.
-    pub fn folders(self, folder: &str, mut is_wanted: impl FnMut(EntryRef<'_>) -> bool) -> Vec<String> {
+    pub fn folders(self, folder: &str, mut is_match: impl FnMut(EntryRef<'_>) -> bool) -> Vec<String> {
         let mut folders: Vec<String> = Vec::new();
         let mut from = successor(folder);
         'all: loop {
             let mut steps = STEPS_BEFORE_SEEK;
-            let mut passed = None;
+            let mut seek_to = None;
             for entry in self.by_folder().starting_at(&from) {
                 let Some(rest) = entry.path().0.strip_prefix(folder) else {
                     break 'all;
@@ -22,15 +22,15 @@ impl PathView<'_> {
                 if folders.last().is_some_and(|last| last == name) {
                     steps -= 1;
                     if steps == 0 {
-                        passed = Some(format!("{folder}{name}0"));
+                        seek_to = Some(format!("{folder}{name}0"));
                         break;
                     }
-                } else if is_wanted(entry) {
+                } else if is_match(entry) {
                     folders.push(name.to_owned());
                     steps = STEPS_BEFORE_SEEK;
                 }
             }
-            match passed {
+            match seek_to {
                 Some(next) => from = next,
                 None => break,
             }
@@ -41,10 +41,11 @@ impl PathView<'_> {
     }
 
     /// Returns the tags of the secrets that the caller may see, in byte order.
-    pub fn visible_tags(self, sight: &mut Visibility<'_>) -> Vec<String> {
+    pub fn visible_tags(self, visibility: &mut Visibility<'_>) -> Vec<String> {
         let tags = self.tags();
-        let seen = tags.filter(|(_, entries)| entries.entries().any(|entry| sight.is_visible(entry)));
-        seen.map(|(tag, _)| tag.to_owned()).collect()
+        let visible_tags =
+            tags.filter(|(_, entries)| entries.entries().any(|entry| visibility.is_visible(entry)));
+        visible_tags.map(|(tag, _)| tag.to_owned()).collect()
     }
 }
 
@@ -101,11 +102,11 @@ mod tests {
         });
         let table: EntryTable = entries.collect();
         let paths = PathIndexes::of(table.entries());
-        let mut looked = 0;
+        let mut filter_calls = 0;
         let folders = paths.view(&table).folders("", |_| {
-            looked += 1;
+            filter_calls += 1;
             true
         });
-        assert_eq!((folders, looked), (vec!["0".to_owned(), "1".to_owned()], 2));
+        assert_eq!((folders, filter_calls), (vec!["0".to_owned(), "1".to_owned()], 2));
     }
 }

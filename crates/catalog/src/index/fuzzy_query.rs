@@ -25,13 +25,13 @@ impl FuzzyQuery {
 
     /// The matched parts of a path in ascending order: each a start and an exclusive end, counted in characters.
     pub fn matched_ranges(&self, path: &str) -> Vec<[usize; 2]> {
-        let (path, mut matched) = (folded(path), Vec::new());
+        let (path, mut byte_ranges) = (folded(path), Vec::new());
         for word in &self.words {
-            match_word(word, &path, |range| matched.push(range));
+            match_word(word, &path, |range| byte_ranges.push(range));
         }
         let mut ranges: Vec<[usize; 2]> = Vec::new();
         for (position, (offset, _)) in path.char_indices().enumerate() {
-            if matched.iter().any(|range| range.contains(&offset)) {
+            if byte_ranges.iter().any(|range| range.contains(&offset)) {
                 match ranges.last_mut() {
                     Some([_, end]) if *end == position => *end += 1,
                     _ => ranges.push([position, position + 1]),
@@ -70,8 +70,8 @@ fn folded(text: &str) -> String {
     buffer
 }
 
-/// The cost of a word's best match. `found` receives its byte ranges.
-fn match_word(word: &str, path: &str, mut found: impl FnMut(Range<usize>)) -> Option<usize> {
+/// The cost of a word's best match. `on_match` receives its byte ranges.
+fn match_word(word: &str, path: &str, mut on_match: impl FnMut(Range<usize>)) -> Option<usize> {
     // Most paths fail here, which is the cheapest test.
     let mut end = 0;
     for character in word.chars() {
@@ -82,16 +82,16 @@ fn match_word(word: &str, path: &str, mut found: impl FnMut(Range<usize>)) -> Op
         .map(|(start, _)| start..start + word.len());
     let substrings = substrings.map(|range| (substring_cost(path, &range), range));
     if let Some((cost, range)) = substrings.min_by_key(|(cost, _)| *cost) {
-        found(range);
+        on_match(range);
         return Some(cost);
     }
     // Matching backwards from the earliest end gives the shortest span with that end.
     let (mut start, mut gaps) = (end, 0);
     for character in word.chars().rev() {
-        let at = path[..start].rfind(character)?;
-        gaps += usize::from(at + character.len_utf8() != start);
-        found(at..at + character.len_utf8());
-        start = at;
+        let offset = path[..start].rfind(character)?;
+        gaps += usize::from(offset + character.len_utf8() != start);
+        on_match(offset..offset + character.len_utf8());
+        start = offset;
     }
     Some(SCATTERED_COST + 4 * gaps + (end - start - word.len()))
 }

@@ -36,9 +36,9 @@ impl NameIndex {
     ) -> Result<QueryResult<FuzzyPage>, IndexError> {
         // Keyed by rank and scan order. One extra result shows whether more match.
         let mut best = BTreeMap::<((usize, usize), usize), FoundEntry>::new();
-        let (mut scanned, mut is_complete) = (0, true);
+        let (mut scan_order, mut is_complete) = (0, true);
         for SearchedStore { store, prefix } in stores {
-            let (mut is_shown, mut path) = (in_store(store, &filter), String::new());
+            let (mut is_visible, mut path) = (in_store(store, &filter), String::new());
             push_folded(&mut path, prefix);
             let prefix_bytes = path.len();
             let mut resume_at = Some(String::new());
@@ -46,22 +46,22 @@ impl NameIndex {
             while let Some(from) = resume_at.take() {
                 let state = self.current()?;
                 is_complete = state.is_complete();
-                let Some(indexed) = state.names.present(store) else {
+                let Some(store_view) = state.names.present(store) else {
                     break;
                 };
                 let mut last = None;
-                for entry in indexed.by_name().starting_at(&from).take(Self::SCAN_BATCH) {
-                    (last, scanned) = (Some(entry), scanned + 1);
+                for entry in store_view.by_name().starting_at(&from).take(Self::SCAN_BATCH) {
+                    (last, scan_order) = (Some(entry), scan_order + 1);
                     path.truncate(prefix_bytes);
                     push_folded(&mut path, entry.name());
-                    let Some(key) = query.rank(&path).map(|rank| (rank, scanned)) else {
+                    let Some(key) = query.rank(&path).map(|rank| (rank, scan_order)) else {
                         continue;
                     };
                     // The filter evaluates policies, so it runs only for names that would be kept.
-                    let would_stay =
+                    let is_among_best =
                         best.len() <= limit || best.last_key_value().is_some_and(|(worst, _)| key < *worst);
-                    if would_stay && let Some(found) = entry.to_found_if(&mut is_shown) {
-                        best.insert(key, found);
+                    if is_among_best && let Some(hit) = entry.to_found_if(&mut is_visible) {
+                        best.insert(key, hit);
                         if best.len() > limit + 1 {
                             best.pop_last();
                         }
@@ -71,14 +71,14 @@ impl NameIndex {
             }
         }
         let has_more = best.len() > limit;
-        let found = self.with_versions(best.into_values().take(limit).collect(), now_ms)?;
-        let secrets = found.filter_map(|(entry, cached)| {
+        let entries = self.with_versions(best.into_values().take(limit).collect(), now_ms)?;
+        let secrets = entries.filter_map(|(entry, summary)| {
             let position = stores
                 .iter()
-                .position(|searched| searched.store == *entry.store)?;
+                .position(|candidate| candidate.store == *entry.store)?;
             let secret = ListedSecret {
                 name: entry.name.clone(),
-                versions: cached.versions,
+                versions: summary.versions,
             };
             Some((position, secret))
         });

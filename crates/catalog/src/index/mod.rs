@@ -158,24 +158,26 @@ impl NameIndex {
         filter: impl Fn(&FullName) -> bool,
         now_ms: u64,
     ) -> Result<QueryResult<Vec<ListedSecret>>, IndexError> {
-        let mut is_shown = in_store(store, filter);
-        let (found, is_complete) = {
+        let mut is_visible = in_store(store, filter);
+        let (hits, is_complete) = {
             let state = self.current()?;
-            let shelf = state.names.present(store);
-            let entries = shelf.into_iter().flat_map(|shelf| shelf.by_name().entries());
-            let shown: Vec<_> = entries
-                .filter_map(|entry| entry.to_found_if(&mut is_shown))
+            let store_view = state.names.present(store);
+            let entries = store_view
+                .into_iter()
+                .flat_map(|store_view| store_view.by_name().entries());
+            let hits: Vec<_> = entries
+                .filter_map(|entry| entry.to_found_if(&mut is_visible))
                 .collect();
-            (shown, state.is_complete())
+            (hits, state.is_complete())
         };
-        let listed = self
-            .with_versions(found, now_ms)?
-            .map(|(entry, seen)| ListedSecret {
+        let secrets = self
+            .with_versions(hits, now_ms)?
+            .map(|(entry, summary)| ListedSecret {
                 name: entry.name,
-                versions: seen.versions,
+                versions: summary.versions,
             });
         Ok(QueryResult {
-            found: listed.collect(),
+            found: secrets.collect(),
             is_complete,
         })
     }
@@ -188,10 +190,10 @@ impl NameIndex {
         section: &FolderQuery,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
-        let below = PrefixScan::new(&section.folder, section.depth, &section.after);
-        let mut is_shown = in_store(store, filter);
-        self.scan(store, below, section.limit, |entry| {
-            is_shown(&entry.to_secret_name())
+        let prefix_scan = PrefixScan::new(&section.folder, section.depth, &section.after);
+        let mut is_visible = in_store(store, filter);
+        self.scan(store, prefix_scan, section.limit, |entry| {
+            is_visible(&entry.to_secret_name())
         })
     }
 
@@ -217,29 +219,29 @@ impl NameIndex {
         search: &SearchQuery,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
-        let below = PrefixScan::with_prefix(&search.prefix, &search.after).without_subfolders();
-        self.search_in(store, below, search, filter)
+        let prefix_scan = PrefixScan::with_prefix(&search.prefix, &search.after).without_subfolders();
+        self.search_in(store, prefix_scan, search, filter)
     }
 
     fn search_in(
         &self,
         store: &StorePath,
-        below: PrefixScan<'_>,
+        prefix_scan: PrefixScan<'_>,
         search: &SearchQuery,
         filter: impl Fn(&FullName) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
-        let mut is_shown = in_store(store, filter);
-        self.scan(store, below, search.limit, |entry| {
-            entry.name().contains(&search.piece) && is_shown(&entry.to_secret_name())
+        let mut is_visible = in_store(store, filter);
+        self.scan(store, prefix_scan, search.limit, |entry| {
+            entry.name().contains(&search.piece) && is_visible(&entry.to_secret_name())
         })
     }
 
     fn scan(
         &self,
         store: &StorePath,
-        mut below: PrefixScan<'_>,
+        mut prefix_scan: PrefixScan<'_>,
         limit: usize,
-        mut is_shown: impl FnMut(EntryRef<'_>) -> bool,
+        mut is_visible: impl FnMut(EntryRef<'_>) -> bool,
     ) -> Result<QueryResult<ListingPage>, IndexError> {
         // One extra result shows whether another page follows.
         let entries_max = limit.saturating_add(1);
@@ -248,13 +250,14 @@ impl NameIndex {
             let store = state.names.present(store);
             // Release the lock between batches, because the caller may be allowed to see none of a long run
             // of names.
-            let has_more =
-                store.is_some_and(|store| below.advance(store, entries_max, Self::SCAN_BATCH, &mut is_shown));
-            if !has_more || below.entries.len() >= entries_max {
+            let has_more = store.is_some_and(|store| {
+                prefix_scan.advance(store, entries_max, Self::SCAN_BATCH, &mut is_visible)
+            });
+            if !has_more || prefix_scan.entries.len() >= entries_max {
                 break state.is_complete();
             }
         };
-        let mut entries = below.entries;
+        let mut entries = prefix_scan.entries;
         let has_more = entries.len() > limit;
         entries.truncate(limit);
         Ok(QueryResult {

@@ -39,15 +39,21 @@ impl Order for BySecret {
 impl Names {
     /// Builds the index of the secrets in a table.
     pub fn of(table: EntryTable) -> Self {
-        let mut by_store: BTreeMap<Arc<StorePath>, [Vec<EntryRef<'_>>; 2]> = BTreeMap::new();
+        let mut store_entries: BTreeMap<Arc<StorePath>, [Vec<EntryRef<'_>>; 2]> = BTreeMap::new();
         for entry in table.entries() {
-            let lists = by_store.entry(entry.store().clone()).or_default();
+            let lists = store_entries.entry(entry.store().clone()).or_default();
             lists[usize::from(entry.deletion().is_some())].push(entry);
         }
         let mut stores = BTreeMap::new();
-        for (path, [present, deleted]) in by_store {
-            let (present, deleted) = (StoreIndex::of(present), StoreIndex::of(deleted));
-            stores.insert(path, Store { present, deleted });
+        for (path, [live, deleted]) in store_entries {
+            let (live, deleted) = (StoreIndex::of(live), StoreIndex::of(deleted));
+            stores.insert(
+                path,
+                Store {
+                    present: live,
+                    deleted,
+                },
+            );
         }
         let by_secret = SortedSet::of(table.entries());
         Self {
@@ -61,15 +67,15 @@ impl Names {
     pub fn insert(&mut self, entry: Entry) {
         if self
             .get(entry.secret)
-            .is_some_and(|former| former.is_same_as(&entry))
+            .is_some_and(|existing| existing.is_same_as(&entry))
         {
             return;
         }
         self.remove(entry.secret);
         let store = self.present(&entry.store).filter(|_| entry.deletion().is_none());
-        let holder = store.and_then(|store| store.by_name().equal_to(entry.name.as_str()).next());
-        if let Some(holder) = holder.map(EntryRef::secret) {
-            self.remove(holder);
+        let conflict = store.and_then(|store| store.by_name().equal_to(entry.name.as_str()).next());
+        if let Some(conflict) = conflict.map(EntryRef::secret) {
+            self.remove(conflict);
         }
         let slot = self.table.insert(entry);
         let entry = self.table.get(slot);
@@ -112,8 +118,8 @@ impl Names {
     }
 
     /// Caches the versions that a query has read for a secret.
-    pub fn cache_versions(&self, found: &FoundEntry) {
-        self.table.cache_versions(found);
+    pub fn cache_versions(&self, hit: &FoundEntry) {
+        self.table.cache_versions(hit);
     }
 
     /// Interns a store path, so that entries share one allocation.

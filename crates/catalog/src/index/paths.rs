@@ -53,19 +53,19 @@ pub type Entries<'t> = Box<dyn DoubleEndedIterator<Item = EntryRef<'t>> + 't>;
 impl Attribute {
     /// Whether the secret has this attribute.
     pub fn applies_to(&self, entry: EntryRef<'_>) -> bool {
-        entry.metadata().is_some_and(|said| match self {
-            Self::Ephemeral => said.is_ephemeral(),
-            Self::Kind(kind) => said.kind == *kind,
-            Self::Tag(tag) => said.tags.contains(tag),
+        entry.metadata().is_some_and(|metadata| match self {
+            Self::Ephemeral => metadata.is_ephemeral(),
+            Self::Kind(kind) => metadata.kind == *kind,
+            Self::Tag(tag) => metadata.tags.contains(tag),
         })
     }
 
     /// Returns all indexed attributes of a secret.
     fn of(entry: EntryRef<'_>) -> impl Iterator<Item = Self> {
-        entry.metadata().into_iter().flat_map(|said| {
-            let ephemeral = said.is_ephemeral().then_some(Self::Ephemeral);
-            let kind = (!said.kind.is_empty()).then(|| Self::Kind(said.kind.clone()));
-            let tags = said.tags.iter().cloned().map(Self::Tag);
+        entry.metadata().into_iter().flat_map(|metadata| {
+            let ephemeral = metadata.is_ephemeral().then_some(Self::Ephemeral);
+            let kind = (!metadata.kind.is_empty()).then(|| Self::Kind(metadata.kind.clone()));
+            let tags = metadata.tags.iter().cloned().map(Self::Tag);
             ephemeral.into_iter().chain(kind).chain(tags)
         })
     }
@@ -75,16 +75,16 @@ impl PathIndexes {
     /// Indexes the entries whose names are paths.
     pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
         let paths: Vec<EntryRef<'t>> = entries.into_iter().filter(|entry| is_path(*entry)).collect();
-        let mut marked: BTreeMap<Attribute, Vec<EntryRef<'t>>> = BTreeMap::new();
+        let mut by_attribute: BTreeMap<Attribute, Vec<EntryRef<'t>>> = BTreeMap::new();
         for &entry in &paths {
-            Attribute::of(entry).for_each(|mark| marked.entry(mark).or_default().push(entry));
+            Attribute::of(entry).for_each(|mark| by_attribute.entry(mark).or_default().push(entry));
         }
         Self {
             by_last: SortedSet::of(paths.iter().copied()),
             by_folder: SortedSet::of(paths.iter().copied()),
             by_made: SortedSet::of(paths.iter().copied()),
             by_updated: SortedSet::of(paths.iter().copied()),
-            marked: marked
+            marked: by_attribute
                 .into_iter()
                 .map(|(mark, entries)| (mark, SortedSet::of(entries)))
                 .collect(),
@@ -112,9 +112,9 @@ impl PathIndexes {
         self.by_made.remove(entry);
         self.by_updated.remove(entry);
         for mark in Attribute::of(entry) {
-            if let Some(marked) = self.marked.get_mut(&mark) {
-                marked.remove(entry);
-                if marked.is_empty() {
+            if let Some(entries) = self.marked.get_mut(&mark) {
+                entries.remove(entry);
+                if entries.is_empty() {
                     self.marked.remove(&mark);
                 }
             }
@@ -157,8 +157,8 @@ impl<'t> PathView<'t> {
     }
 
     /// Iterates over all secrets in the given order.
-    pub fn ordered(self, by: OrderBy) -> Entries<'t> {
-        match by {
+    pub fn ordered(self, order: OrderBy) -> Entries<'t> {
+        match order {
             OrderBy::Name => Box::new(self.by_last().entries()),
             OrderBy::Made => Box::new(self.indexes.by_made.view(self.table).entries()),
             OrderBy::Updated => Box::new(self.indexes.by_updated.view(self.table).entries()),
@@ -167,8 +167,8 @@ impl<'t> PathView<'t> {
 }
 
 /// Compares two secrets in the given order.
-pub fn compare(by: OrderBy, a: EntryRef<'_>, b: EntryRef<'_>) -> std::cmp::Ordering {
-    match by {
+pub fn compare(order: OrderBy, a: EntryRef<'_>, b: EntryRef<'_>) -> std::cmp::Ordering {
+    match order {
         OrderBy::Name => ByBaseName::key(a).cmp(&ByBaseName::key(b)),
         OrderBy::Made => ByCreation::key(a).cmp(&ByCreation::key(b)),
         OrderBy::Updated => ByUpdated::key(a).cmp(&ByUpdated::key(b)),

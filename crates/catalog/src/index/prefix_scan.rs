@@ -38,7 +38,7 @@ impl<'f> PrefixScan<'f> {
     pub fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
         let from = match after.split_once('/') {
             // The cursor is in a subfolder that was already returned, so skip all of it.
-            Some((passed, _)) if depth == Depth::Folder => after_folder(&format!("{folder}{passed}/")),
+            Some((subfolder, _)) if depth == Depth::Folder => after_folder(&format!("{folder}{subfolder}/")),
             _ if after.is_empty() => folder.to_owned(),
             _ => successor(&format!("{folder}{after}")),
         };
@@ -76,15 +76,15 @@ impl<'f> PrefixScan<'f> {
     /// more may remain.
     pub fn advance(
         &mut self,
-        shelf: StoreView<'_>,
+        store_view: StoreView<'_>,
         entries_max: usize,
         mut names_max: usize,
-        mut is_shown: impl FnMut(EntryRef<'_>) -> bool,
+        mut is_visible: impl FnMut(EntryRef<'_>) -> bool,
     ) -> bool {
         while self.entries.len() < entries_max {
-            let mut entered = None;
-            for found in shelf.by_name().starting_at(&self.from) {
-                let name = found.name();
+            let mut resume_at = None;
+            for candidate in store_view.by_name().starting_at(&self.from) {
+                let name = candidate.name();
                 if !name.starts_with(self.prefix) {
                     return false;
                 }
@@ -98,27 +98,27 @@ impl<'f> PrefixScan<'f> {
                 if self.skips_subfolders
                     && let Some(slash) = name[self.prefix.len()..].find('/')
                 {
-                    entered = Some(after_folder(&name[..=self.prefix.len() + slash]));
+                    resume_at = Some(after_folder(&name[..=self.prefix.len() + slash]));
                     break;
                 }
                 let entry = match self.depth {
                     Depth::Folder => rest.split_inclusive('/').next().unwrap_or_default(),
                     Depth::All => rest,
                 };
-                if entry.is_empty() || !is_shown(found) {
+                if entry.is_empty() || !is_visible(candidate) {
                     continue;
                 }
                 self.entries.push(entry.to_owned());
                 if self.depth == Depth::Folder && entry.ends_with('/') {
-                    entered = Some(after_folder(&format!("{}{entry}", self.folder)));
+                    resume_at = Some(after_folder(&format!("{}{entry}", self.folder)));
                     break;
                 }
                 if self.entries.len() == entries_max {
-                    entered = Some(successor(name));
+                    resume_at = Some(successor(name));
                     break;
                 }
             }
-            match entered {
+            match resume_at {
                 Some(from) => self.from = from,
                 None => return false,
             }
@@ -155,8 +155,8 @@ mod tests {
         assert_eq!(below("a/", ""), ["/", "b", "b/"]);
         assert_eq!(below("a/", "b"), ["b/"]);
         assert_eq!(below("c/", ""), [""; 0]);
-        let shown = all_below(&names, "", Depth::Folder, "", |name| name.ends_with('d'));
-        assert_eq!(shown, ["a/", "b/"]);
+        let visible_entries = all_below(&names, "", Depth::Folder, "", |name| name.ends_with('d'));
+        assert_eq!(visible_entries, ["a/", "b/"]);
 
         let all = |folder, after| all_below(&names, folder, Depth::All, after, |_| true);
         assert_eq!(
@@ -229,14 +229,14 @@ mod tests {
         after: &str,
         is_shown: impl Fn(&str) -> bool,
     ) -> Vec<String> {
-        let mut found = (1..4).map(|at_once| {
+        let mut listings = (1..4).map(|at_once| {
             let mut below = PrefixScan::new(folder, depth, after);
             let is_shown = |entry: EntryRef<'_>| is_shown(entry.name());
             while below.advance(names.view(), usize::MAX, at_once, is_shown) {}
             below.entries
         });
-        let entries = found.next().unwrap();
-        assert!(found.all(|others| others == entries));
+        let entries = listings.next().unwrap();
+        assert!(listings.all(|others| others == entries));
         entries
     }
 

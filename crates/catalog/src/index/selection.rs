@@ -75,25 +75,29 @@ enum IndexedCondition {
 
 impl<'t> PathView<'t> {
     /// Returns a page of the matching secrets and the total number of matches.
-    pub fn select(self, selection: &Selection, sight: &mut Visibility<'_>) -> (Vec<EntryRef<'t>>, usize) {
+    pub fn select(
+        self,
+        selection: &Selection,
+        visibility: &mut Visibility<'_>,
+    ) -> (Vec<EntryRef<'t>>, usize) {
         let part = &selection.part;
         let mut sets = selection.indexed_conditions();
-        sets.extend(sight.indexed_condition());
-        let counted = sets.iter().map(|set| (set.count(self), set));
-        let smallest = counted.min_by_key(|(count, _)| *count);
-        let is_covered = !selection.has_unindexed_conditions() && !sight.is_partial();
+        sets.extend(visibility.indexed_condition());
+        let set_sizes = sets.iter().map(|set| (set.count(self), set));
+        let smallest = set_sizes.min_by_key(|(count, _)| *count);
+        let is_covered = !selection.has_unindexed_conditions() && !visibility.is_partial();
         match smallest {
             None if is_covered => (part.take_sorted(self.in_order(part)), self.by_last().count()),
             Some((0, _)) => (Vec::new(), 0),
             Some((total, set)) if is_covered && sets.len() == 1 => {
                 // With many matches, scanning in sort order fills the page quickly. With few, sorting them is
                 // cheaper.
-                let passed = part
+                let scan_cost = part
                     .skip
                     .saturating_add(part.limit)
                     .saturating_mul(self.by_last().count())
                     / total;
-                let entries = if passed < total {
+                let entries = if scan_cost < total {
                     part.take_sorted(self.in_order(part).filter(|entry| set.contains(*entry)))
                 } else {
                     part.take_unsorted(set.entries(self).collect())
@@ -101,18 +105,18 @@ impl<'t> PathView<'t> {
                 (entries, total)
             }
             smallest => {
-                let mut is_wanted = |entry: &EntryRef<'t>| {
+                let mut is_match = |entry: &EntryRef<'t>| {
                     sets.iter().all(|set| set.contains(*entry))
                         && selection.matches_unindexed(*entry)
-                        && (!sight.is_partial() || (sight.is_shown)(&entry.to_secret_name()))
+                        && (!visibility.is_partial() || (visibility.is_shown)(&entry.to_secret_name()))
                 };
                 let Some((_, set)) = smallest else {
-                    let found: Vec<EntryRef<'t>> = self.in_order(part).filter(&mut is_wanted).collect();
-                    return (part.take_sorted(found.iter().copied()), found.len());
+                    let entries: Vec<EntryRef<'t>> = self.in_order(part).filter(&mut is_match).collect();
+                    return (part.take_sorted(entries.iter().copied()), entries.len());
                 };
-                let found: Vec<EntryRef<'t>> = set.entries(self).filter(&mut is_wanted).collect();
-                let total = found.len();
-                (part.take_unsorted(found), total)
+                let entries: Vec<EntryRef<'t>> = set.entries(self).filter(&mut is_match).collect();
+                let total = entries.len();
+                (part.take_unsorted(entries), total)
             }
         }
     }
@@ -158,12 +162,14 @@ impl Selection {
     }
 
     fn matches_unindexed(&self, entry: EntryRef<'_>) -> bool {
-        let Some(said) = entry.metadata() else { return true };
+        let Some(metadata) = entry.metadata() else {
+            return true;
+        };
         let is_kind = match &self.kind {
-            Some(Kind::IsNoneOf(kinds)) => !kinds.iter().any(|kind| **kind == *said.kind),
+            Some(Kind::IsNoneOf(kinds)) => !kinds.iter().any(|kind| **kind == *metadata.kind),
             Some(Kind::Is(_)) | None => true,
         };
-        is_kind && !(self.is_ephemeral == Some(false) && said.is_ephemeral())
+        is_kind && !(self.is_ephemeral == Some(false) && metadata.is_ephemeral())
     }
 }
 
@@ -193,7 +199,7 @@ impl Visibility<'_> {
 impl IndexedCondition {
     fn count(&self, paths: PathView<'_>) -> usize {
         match self {
-            Self::Marked(mark) => paths.with_attribute(mark).map_or(0, |marked| marked.count()),
+            Self::Marked(mark) => paths.with_attribute(mark).map_or(0, |entries| entries.count()),
             // Counting a range does not dereference the entries in it.
             Self::Named(_) | Self::In(_) | Self::Below(_) => self.entries(paths).count(),
         }
@@ -242,13 +248,13 @@ impl Pagination {
         }
         // Only this page needs to be fully sorted.
         entries.select_nth_unstable_by(self.skip, compare);
-        let mut from_here = entries.split_off(self.skip);
-        if self.limit < from_here.len() {
-            from_here.select_nth_unstable_by(self.limit, compare);
-            from_here.truncate(self.limit);
+        let mut page = entries.split_off(self.skip);
+        if self.limit < page.len() {
+            page.select_nth_unstable_by(self.limit, compare);
+            page.truncate(self.limit);
         }
-        from_here.sort_unstable_by(compare);
-        from_here
+        page.sort_unstable_by(compare);
+        page
     }
 }
 
@@ -284,7 +290,7 @@ mod tests {
 
     impl ModelSecret {
         fn entry(&self, secret: SecretId) -> Entry {
-            let said = ListingMetadata {
+            let metadata = ListingMetadata {
                 tags: self.tags.iter().map(|tag| (*tag).into()).collect(),
                 kind: self.kind.into(),
                 changed_ms: self.changed_ms,
@@ -299,7 +305,7 @@ mod tests {
                 ..ListingMetadata::default()
             };
             let name = SecretName::new(self.name.as_str()).expect("the name is valid");
-            Entry::new(secret, StorePath::setec().into(), name, self.made_ms, said)
+            Entry::new(secret, StorePath::setec().into(), name, self.made_ms, metadata)
         }
 
         fn folder_and_name(&self) -> Option<(String, &str)> {
@@ -372,18 +378,18 @@ mod tests {
         let Some((folder, name)) = known.folder_and_name() else {
             return false;
         };
-        selection.name.as_ref().is_none_or(|asked| asked == name)
+        selection.name.as_ref().is_none_or(|filter| filter == name)
             && selection
                 .folder
                 .as_ref()
-                .is_none_or(|asked| asked.to_string() == folder)
+                .is_none_or(|filter| filter.to_string() == folder)
             && selection
                 .tags
                 .iter()
                 .all(|tag| known.tags.contains(&tag.as_str()))
             && selection
                 .is_ephemeral
-                .is_none_or(|asked| asked == known.is_ephemeral)
+                .is_none_or(|filter| filter == known.is_ephemeral)
             && selection.is_deleted == known.deleted_ms.is_some()
             && match &selection.kind {
                 None => true,
@@ -519,8 +525,8 @@ mod tests {
         let names = Names::of(entries.collect());
         let looks = |selection: &Selection, grants: &Grants| {
             let before = ACCESSES.get();
-            let (found, total) = selected(&names, selection, grants);
-            (found.len(), total, ACCESSES.get() - before)
+            let (page, total) = selected(&names, selection, grants);
+            (page.len(), total, ACCESSES.get() - before)
         };
         let everything = grants_for(&["*"]);
         // The first query builds the secondary indexes.
@@ -534,9 +540,9 @@ mod tests {
             part,
             ..Selection::default()
         };
-        let (found, total, looked) = looks(&one, &everything);
-        assert_eq!((found, total), (1, 1));
-        assert!(looked < 500, "{looked} for one name");
+        let (page_size, total, accesses) = looks(&one, &everything);
+        assert_eq!((page_size, total), (1, 1));
+        assert!(accesses < 500, "{accesses} for one name");
 
         let orders = [OrderBy::Name, OrderBy::Made, OrderBy::Updated];
         for (order, is_descending) in orders
@@ -568,9 +574,12 @@ mod tests {
                 (&in_folder, &everything, SECRETS / 10),
                 (&all, &grants_for(&["app-3/*"]), SECRETS / 10),
             ] {
-                let (found, total, looked) = looks(selection, grants);
-                assert_eq!((found, total), (100, all));
-                assert!(looked < SECRETS / 4, "{looked} for a page in order of {order:?}");
+                let (page_size, total, accesses) = looks(selection, grants);
+                assert_eq!((page_size, total), (100, all));
+                assert!(
+                    accesses < SECRETS / 4,
+                    "{accesses} for a page in order of {order:?}"
+                );
             }
         }
     }

@@ -67,19 +67,19 @@ impl NameIndex {
         grants: &Grants,
         now_ms: u64,
     ) -> Result<QueryResult<SelectionPage>, IndexError> {
-        let (mut left_out, mut total) = (0, 0);
-        let (found, is_complete) =
-            self.with_store_index(store, selection.is_deleted, grants, |shelf, sight| {
-                left_out = shelf.non_path_count();
-                let (found, all) = shelf.paths().select(selection, sight);
-                total = all;
-                found.into_iter().map(EntryRef::to_found).collect::<Vec<_>>()
+        let (mut non_path_count, mut total) = (0, 0);
+        let (hits, is_complete) =
+            self.with_store_index(store, selection.is_deleted, grants, |store_view, visibility| {
+                non_path_count = store_view.non_path_count();
+                let (entries, match_count) = store_view.paths().select(selection, visibility);
+                total = match_count;
+                entries.into_iter().map(EntryRef::to_found).collect::<Vec<_>>()
             })?;
         Ok(QueryResult {
             found: SelectionPage {
-                secrets: self.to_selected_secrets(found, now_ms)?,
+                secrets: self.to_selected_secrets(hits, now_ms)?,
                 total,
-                left_out,
+                left_out: non_path_count,
             },
             is_complete,
         })
@@ -95,43 +95,43 @@ impl NameIndex {
         grants: &Grants,
         now_ms: u64,
     ) -> Result<QueryResult<FolderPage>, IndexError> {
-        let (mut left_out, mut total) = (0, 0);
+        let (mut non_path_count, mut total) = (0, 0);
         let mut folders = Vec::new();
-        let (found, is_complete) =
-            self.with_store_index(store, selection.is_deleted, grants, |shelf, sight| {
-                left_out = shelf.non_path_count();
-                let is_asked = selection.filter();
-                folders = shelf.paths().folders(folder.prefix(), |entry| {
-                    is_asked(entry) && sight.is_visible(entry)
+        let (hits, is_complete) =
+            self.with_store_index(store, selection.is_deleted, grants, |store_view, visibility| {
+                non_path_count = store_view.non_path_count();
+                let is_match = selection.filter();
+                folders = store_view.paths().folders(folder.prefix(), |entry| {
+                    is_match(entry) && visibility.is_visible(entry)
                 });
                 total = folders.len();
                 let part = selection.part;
                 if part.is_descending && part.order == OrderBy::Name {
                     folders.reverse();
                 }
-                let passed = part.skip.min(folders.len());
-                folders.drain(..passed);
+                let skipped_folders = part.skip.min(folders.len());
+                folders.drain(..skipped_folders);
                 folders.truncate(part.limit);
-                let in_folder = Selection {
+                let folder_selection = Selection {
                     folder: Some(folder.clone()),
                     part: Pagination {
-                        skip: part.skip - passed,
+                        skip: part.skip - skipped_folders,
                         limit: part.limit - folders.len(),
                         ..part
                     },
                     ..selection.clone()
                 };
-                let (found, secrets) = shelf.paths().select(&in_folder, sight);
+                let (entries, secrets) = store_view.paths().select(&folder_selection, visibility);
                 total += secrets;
-                found.into_iter().map(EntryRef::to_found).collect::<Vec<_>>()
+                entries.into_iter().map(EntryRef::to_found).collect::<Vec<_>>()
             })?;
         Ok(QueryResult {
             found: FolderPage {
                 folders,
                 selected: SelectionPage {
-                    secrets: self.to_selected_secrets(found, now_ms)?,
+                    secrets: self.to_selected_secrets(hits, now_ms)?,
                     total,
-                    left_out,
+                    left_out: non_path_count,
                 },
             },
             is_complete,
@@ -141,55 +141,58 @@ impl NameIndex {
     /// Updates the index and returns, in byte order, the tags of the undeleted secrets that `grants` allow
     /// the caller to see. The first call may read the whole state.
     pub fn tags(&self, store: &StorePath, grants: &Grants) -> Result<QueryResult<Vec<String>>, IndexError> {
-        let (found, is_complete) = self.with_store_index(store, false, grants, |shelf, sight| {
-            shelf.paths().visible_tags(sight)
+        let (tags, is_complete) = self.with_store_index(store, false, grants, |store_view, visibility| {
+            store_view.paths().visible_tags(visibility)
         })?;
-        Ok(QueryResult { found, is_complete })
+        Ok(QueryResult {
+            found: tags,
+            is_complete,
+        })
     }
 
-    /// Runs `look` on a store's index with the visibility that `grants` give. Also returns whether all names
+    /// Runs `query` on a store's index with the visibility that `grants` give. Also returns whether all names
     /// could be decrypted.
     fn with_store_index<T: Default>(
         &self,
         store: &StorePath,
         is_deleted: bool,
         grants: &Grants,
-        look: impl FnOnce(StoreView<'_>, &mut Visibility<'_>) -> T,
+        query: impl FnOnce(StoreView<'_>, &mut Visibility<'_>) -> T,
     ) -> Result<(T, bool), IndexError> {
         let reach = grants.reach(Right::Info, store);
-        let mut is_shown = in_store(store, |name| grants.allows(Right::Info, name));
-        let mut sight = Visibility {
+        let mut is_visible = in_store(store, |name| grants.allows(Right::Info, name));
+        let mut visibility = Visibility {
             reach,
-            is_shown: &mut is_shown,
+            is_shown: &mut is_visible,
         };
         let state = self.current()?;
-        let shelf = state.names.store(store, is_deleted);
-        let found = shelf.map(|shelf| look(shelf, &mut sight));
-        Ok((found.unwrap_or_default(), state.is_complete()))
+        let store_view = state.names.store(store, is_deleted);
+        let output = store_view.map(|store_view| query(store_view, &mut visibility));
+        Ok((output.unwrap_or_default(), state.is_complete()))
     }
 
     /// Converts entries to their listing form.
     fn to_selected_secrets(
         &self,
-        found: Vec<FoundEntry>,
+        hits: Vec<FoundEntry>,
         now_ms: u64,
     ) -> Result<Vec<SelectedSecret>, IndexError> {
-        let shown = self.with_versions(found, now_ms)?.map(|(entry, seen)| {
-            let said = entry.metadata().cloned().unwrap_or_default();
+        let secrets = self.with_versions(hits, now_ms)?.map(|(entry, summary)| {
+            let metadata = entry.metadata().cloned().unwrap_or_default();
             SelectedSecret {
                 secret: entry.secret,
                 name: entry.name.clone(),
                 made_ms: entry.made_ms,
                 updated_ms: entry.updated_ms(),
-                version_count: seen.count,
-                settings: said.settings,
-                deletion: said.deletion,
-                description: said.description.into(),
-                tags: said.tags.into_iter().map(String::from).collect(),
-                kind: said.kind.into(),
-                used_by: said.used_by.into_iter().map(String::from).collect(),
+                version_count: summary.count,
+                settings: metadata.settings,
+                deletion: metadata.deletion,
+                description: metadata.description.into(),
+                tags: metadata.tags.into_iter().map(String::from).collect(),
+                kind: metadata.kind.into(),
+                used_by: metadata.used_by.into_iter().map(String::from).collect(),
             }
         });
-        Ok(shown.collect())
+        Ok(secrets.collect())
     }
 }

@@ -133,17 +133,17 @@ impl Order for ByUpdated {
 impl<O: Order> SortedSet<O> {
     /// Builds a set from these entries.
     pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
-        let keyed = entries.into_iter().map(|entry| (O::key(entry), entry.slot()));
+        let keyed_slots = entries.into_iter().map(|entry| (O::key(entry), entry.slot()));
         // Each key is computed once, instead of for each comparison.
-        let mut keyed: Vec<(Key<'t>, Slot)> = keyed.collect();
-        keyed.sort_unstable_by_key(|(key, _)| *key);
-        keyed.dedup_by_key(|(_, slot)| *slot);
-        let chunks = keyed.chunks(O::CHUNK_SLOTS_MAX / 2);
+        let mut keyed_slots: Vec<(Key<'t>, Slot)> = keyed_slots.collect();
+        keyed_slots.sort_unstable_by_key(|(key, _)| *key);
+        keyed_slots.dedup_by_key(|(_, slot)| *slot);
+        let chunks = keyed_slots.chunks(O::CHUNK_SLOTS_MAX / 2);
         Self {
             chunks: chunks
                 .map(|chunk| chunk.iter().map(|(_, slot)| *slot).collect())
                 .collect(),
-            len: keyed.len(),
+            len: keyed_slots.len(),
             order: PhantomData,
         }
     }
@@ -253,7 +253,8 @@ impl<'t, O: Order> SortedView<'t, O> {
 
     /// Iterates over the secrets whose first key string starts with `folder`, which is empty or ends in `/`.
     pub fn below(&self, folder: &str) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
-        let until = folder_upper_bound(folder).map_or(self.end(), |above| self.position_of(&above));
+        let until =
+            folder_upper_bound(folder).map_or(self.end(), |upper_bound| self.position_of(&upper_bound));
         self.range(self.position_of(folder), until)
     }
 

@@ -83,22 +83,26 @@ impl State {
     /// Whether the index is up to date. The node reports a change before it reports the entry as applied, so
     /// the queue covers everything that the caller waited for.
     pub fn is_current(&self, keyring: &Keyring) -> bool {
-        self.changes.is_empty() && self.keyring.as_ref().is_some_and(|used| used.is_same_as(keyring))
+        self.changes.is_empty()
+            && self
+                .keyring
+                .as_ref()
+                .is_some_and(|index_keyring| index_keyring.is_same_as(keyring))
     }
 
     /// Applies the queued changes, or rebuilds the index.
     pub fn catch_up(&mut self, cluster: &Cluster, sealer: &Sealer) -> Result<(), IndexError> {
         let keyring = sealer.keyring()?;
-        let mut changed = BTreeSet::new();
-        let used = self.keyring.as_ref();
-        let mut rebuild = used.is_none_or(|used| used.id() != keyring.id());
-        if used.is_some_and(|used| !used.is_same_as(&keyring)) {
-            changed.append(&mut self.unopened);
+        let mut changed_secrets = BTreeSet::new();
+        let index_keyring = self.keyring.as_ref();
+        let mut rebuild = index_keyring.is_none_or(|index_keyring| index_keyring.id() != keyring.id());
+        if index_keyring.is_some_and(|index_keyring| !index_keyring.is_same_as(&keyring)) {
+            changed_secrets.append(&mut self.unopened);
         }
         loop {
             match self.changes.try_recv() {
                 Ok(Change::Secret { secret, .. }) => {
-                    changed.insert(secret);
+                    changed_secrets.insert(secret);
                 }
                 Ok(Change::Replaced) | Err(TryRecvError::Lagged(_)) => rebuild = true,
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
@@ -110,8 +114,8 @@ impl State {
             if rebuild {
                 return self.rebuild(view, &keyring);
             }
-            let mut changed = changed.iter();
-            changed.try_for_each(|secret| self.update(view, &keyring, *secret))
+            let mut changed_secrets = changed_secrets.iter();
+            changed_secrets.try_for_each(|secret| self.update(view, &keyring, *secret))
         })?;
         self.keyring = Some(keyring);
         Ok(())
@@ -127,12 +131,12 @@ impl State {
             let Some((last, _)) = page.last() else { break };
             after = Some(*last);
             for (secret, record) in page {
-                let shared = |path| {
-                    let shared = stores.get(&path).cloned().unwrap_or_else(|| Arc::new(path));
-                    stores.insert(shared.clone());
-                    shared
+                let intern_store = |path| {
+                    let store = stores.get(&path).cloned().unwrap_or_else(|| Arc::new(path));
+                    stores.insert(store.clone());
+                    store
                 };
-                let read = decrypt_secret(keyring, secret, &record, shared);
+                let read = decrypt_secret(keyring, secret, &record, intern_store);
                 if let Some(entry) = read.entry {
                     table.insert(entry);
                 }
@@ -214,19 +218,19 @@ fn decrypt_secret(
     keyring: &Keyring,
     secret: SecretId,
     record: &SecretDescription,
-    shared: impl FnOnce(StorePath) -> Arc<StorePath>,
+    intern_store: impl FnOnce(StorePath) -> Arc<StorePath>,
 ) -> DecryptedSecret {
-    let place = record.place.or(record.deleted.map(|deletion| deletion.place));
-    let Some(place) = place.filter(|place| place.namespace != SYSTEM_NAMESPACE) else {
+    let name_key = record.place.or(record.deleted.map(|deletion| deletion.place));
+    let Some(name_key) = name_key.filter(|name_key| name_key.namespace != SYSTEM_NAMESPACE) else {
         return DecryptedSecret {
             entry: None,
             is_unopened: false,
         };
     };
     let name = match keyring.decrypt_name(secret, &record.name) {
-        Ok(name) if keyring.name_key(&name) == place => name,
-        wrong => {
-            let reason = wrong
+        Ok(name) if keyring.name_key(&name) == name_key => name,
+        failure => {
+            let reason = failure
                 .err()
                 .map_or("the name does not match its name key".to_owned(), |error| {
                     error.to_string()
@@ -238,15 +242,15 @@ fn decrypt_secret(
             };
         }
     };
-    let said = decrypt_metadata(keyring, secret, record);
-    if let Err(error) = &said {
+    let metadata = decrypt_metadata(keyring, secret, record);
+    if let Err(error) = &metadata {
         tracing::warn!(target: LOG_TARGET, %secret, %error, "a secret's metadata is omitted from listings because it cannot be decrypted");
     }
-    let is_unopened = said.is_err();
-    let store = shared(name.store_path());
-    let said = said.unwrap_or_default();
+    let is_unopened = metadata.is_err();
+    let store = intern_store(name.store_path());
+    let metadata = metadata.unwrap_or_default();
     DecryptedSecret {
-        entry: Some(Entry::new(secret, store, name.name, record.made_ms, said)),
+        entry: Some(Entry::new(secret, store, name.name, record.made_ms, metadata)),
         is_unopened,
     }
 }
@@ -260,9 +264,9 @@ fn decrypt_metadata(
     let metadata = match &record.metadata {
         // Most secrets have no metadata.
         None => SecretMetadata::default(),
-        Some(sealed) => {
-            let opened = SecretMetadata::open(keyring, secret, sealed)?;
-            SecretMetadata::read(&opened).unwrap_or_default()
+        Some(ciphertext) => {
+            let json = SecretMetadata::open(keyring, secret, ciphertext)?;
+            SecretMetadata::read(&json).unwrap_or_default()
         }
     };
     Ok(ListingMetadata {

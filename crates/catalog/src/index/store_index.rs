@@ -93,13 +93,13 @@ mod tests {
 
     fn entry(number: u16, name: &str) -> Entry {
         let secret = SecretId(u128::from(number).to_be_bytes());
-        let said = ListingMetadata {
+        let metadata = ListingMetadata {
             tags: vec![Box::from(["even", "odd"][usize::from(number % 2)])].into(),
             changed_ms: u64::from(number % 5),
             ..ListingMetadata::default()
         };
         let (store, name) = (StorePath::setec().into(), SecretName::new(name).unwrap());
-        Entry::new(secret, store, name, u64::from(number % 3), said)
+        Entry::new(secret, store, name, u64::from(number % 3), metadata)
     }
 
     fn all_orders(shelf: StoreView<'_>) -> Vec<Vec<SecretId>> {

@@ -121,18 +121,18 @@ impl EntryTable {
         slots.filter_map(|slot| self.get_if_occupied(slot))
     }
 
-    /// Caches `found.versions`, unless the secret has left its slot or a newer summary is cached.
-    pub fn cache_versions(&self, found: &FoundEntry) {
-        let (Some(stored), Some(versions)) = (self.get_if_occupied(found.slot), &found.versions) else {
+    /// Caches `hit.versions`, unless the secret has left its slot or a newer summary is cached.
+    pub fn cache_versions(&self, hit: &FoundEntry) {
+        let (Some(current_entry), Some(versions)) = (self.get_if_occupied(hit.slot), &hit.versions) else {
             return;
         };
-        if stored.secret() != found.entry.secret || stored.deletion() != found.entry.deletion() {
+        if current_entry.secret() != hit.entry.secret || current_entry.deletion() != hit.entry.deletion() {
             return;
         }
-        let (mut column, row) = (stored.page().lock_versions(), found.slot.row());
+        let (mut column, row) = (current_entry.page().lock_versions(), hit.slot.row());
         if column
             .get(row)
-            .is_none_or(|cached| cached.entries <= versions.entries)
+            .is_none_or(|summary| summary.entries <= versions.entries)
         {
             column.set(row, Some(Box::new(versions.clone())));
         }
@@ -257,9 +257,9 @@ impl<'t> EntryRef<'t> {
     }
 
     /// Like [`Self::to_found`], if the name passes a filter. It is copied once for both.
-    pub fn to_found_if(self, is_shown: impl FnOnce(&SecretName) -> bool) -> Option<FoundEntry> {
+    pub fn to_found_if(self, is_visible: impl FnOnce(&SecretName) -> bool) -> Option<FoundEntry> {
         let name = self.to_secret_name();
-        is_shown(&name).then(|| self.to_found_named(name))
+        is_visible(&name).then(|| self.to_found_named(name))
     }
 
     fn to_found_named(self, name: SecretName) -> FoundEntry {
@@ -267,7 +267,7 @@ impl<'t> EntryRef<'t> {
         let versions = page
             .lock_versions()
             .get(row)
-            .map(|cached| CachedVersions::clone(cached));
+            .map(|summary| CachedVersions::clone(summary));
         FoundEntry {
             entry: Entry {
                 secret: self.secret(),

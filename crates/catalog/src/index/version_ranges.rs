@@ -75,19 +75,22 @@ mod tests {
     #[test]
     fn numbers_come_back_in_order() {
         for numbers in [&[][..], &[3], &[1, 2, 3], &[1, 3, 4, 9]] {
-            let mut held = NumberRanges::default();
+            let mut number_ranges = NumberRanges::default();
             let versions = numbers.iter().copied().filter_map(Version::new);
-            versions.for_each(|version| held.insert(version));
+            versions.for_each(|version| number_ranges.insert(version));
             let outline = VersionSummary {
-                active: held.highest(),
-                held,
+                active: number_ranges.highest(),
+                held: number_ranges,
                 count: 0,
                 is_deleted: false,
                 until_ms: None,
             };
-            let kept = VersionRanges::from(&outline);
-            assert_eq!(kept.numbers().map(Version::get).collect::<Vec<_>>(), numbers);
-            assert_eq!(kept.active(), outline.active);
+            let version_ranges = VersionRanges::from(&outline);
+            assert_eq!(
+                version_ranges.numbers().map(Version::get).collect::<Vec<_>>(),
+                numbers
+            );
+            assert_eq!(version_ranges.active(), outline.active);
         }
         assert!(size_of::<VersionRanges>() <= 24);
     }

@@ -97,16 +97,16 @@ impl NameIndex {
             is_complete,
         } = self.search(store, search, filter)?;
         let entries = self.entries_named(store, &page.entries)?;
-        let listed = self
+        let secrets = self
             .with_versions(entries, now_ms)?
-            .map(|(entry, seen)| ListedSecret {
+            .map(|(entry, summary)| ListedSecret {
                 name: entry.name,
-                versions: seen.versions,
+                versions: summary.versions,
             });
         let next = page.entries.last().filter(|_| page.has_more).cloned();
         Ok(QueryResult {
             found: VersionedPage {
-                secrets: listed.collect(),
+                secrets: secrets.collect(),
                 next,
             },
             is_complete,
@@ -128,11 +128,11 @@ impl NameIndex {
             .map(|entry| format!("{}{entry}", section.folder))
             .partition(|name| name.ends_with('/'));
         let entries = self.entries_named(store, &names)?;
-        let secrets = self.with_versions(entries, now_ms)?.map(|(entry, seen)| {
+        let secrets = self.with_versions(entries, now_ms)?.map(|(entry, summary)| {
             let metadata = entry.metadata().cloned().unwrap_or_default();
             DescribedSecret {
                 name: entry.name.clone(),
-                versions: seen.versions,
+                versions: summary.versions,
                 created_ms: entry.made_ms,
                 description: metadata.description.into(),
                 tags: metadata.tags.iter().map(ToString::to_string).collect(),
@@ -165,24 +165,24 @@ impl NameIndex {
     /// restored or destroyed in the meantime are omitted. The caller must not hold the index's lock.
     pub(super) fn with_versions(
         &self,
-        mut found: Vec<FoundEntry>,
+        mut hits: Vec<FoundEntry>,
         now_ms: u64,
     ) -> Result<impl Iterator<Item = (Entry, CachedVersions)> + use<>, IndexError> {
         let view = self.cluster.view();
         let now_ms = now_ms.max(view.time_ms());
-        let mut outdated: Vec<&mut FoundEntry> = found.iter_mut().collect();
-        outdated.retain(|found| {
-            found.versions.as_ref().is_none_or(|cached| {
-                now_ms >= cached.until_ms || !view.is_unwritten_since(&found.entry.secret, cached.entries)
+        let mut stale_hits: Vec<&mut FoundEntry> = hits.iter_mut().collect();
+        stale_hits.retain(|hit| {
+            hit.versions.as_ref().is_none_or(|summary| {
+                now_ms >= summary.until_ms || !view.is_unwritten_since(&hit.entry.secret, summary.entries)
             })
         });
         // Read in disk order.
-        outdated.sort_unstable_by_key(|found| found.entry.secret);
-        let ids: Vec<SecretId> = outdated.iter().map(|found| found.entry.secret).collect();
-        for (found, outline) in outdated.iter_mut().zip(view.version_summaries(&ids, now_ms)?) {
-            let is_deleted = found.entry.deletion().is_some();
+        stale_hits.sort_unstable_by_key(|hit| hit.entry.secret);
+        let ids: Vec<SecretId> = stale_hits.iter().map(|hit| hit.entry.secret).collect();
+        for (hit, outline) in stale_hits.iter_mut().zip(view.version_summaries(&ids, now_ms)?) {
+            let is_deleted = hit.entry.deletion().is_some();
             let outline = outline.filter(|outline| outline.is_deleted == is_deleted);
-            found.versions = outline.map(|outline| CachedVersions {
+            hit.versions = outline.map(|outline| CachedVersions {
                 versions: VersionRanges::from(&outline),
                 count: outline.count,
                 until_ms: outline.until_ms.unwrap_or(u64::MAX),
@@ -190,22 +190,22 @@ impl NameIndex {
             });
         }
         // The lock is released between batches, so that the index can follow writes.
-        for batch in outdated.chunks(Self::SCAN_BATCH) {
+        for batch in stale_hits.chunks(Self::SCAN_BATCH) {
             // A poisoned index is rebuilt, with an empty cache.
             let Ok(state) = self.state.read() else { break };
-            for found in batch {
-                state.names.cache_versions(found);
+            for hit in batch {
+                state.names.cache_versions(hit);
             }
         }
-        Ok(found
+        Ok(hits
             .into_iter()
-            .filter_map(|found| Some((found.entry, found.versions?))))
+            .filter_map(|hit| Some((hit.entry, hit.versions?))))
     }
 }
 
 /// Whether the secret's active version still has a value but is not readable.
-fn is_active_hidden(view: &StateView, place: &NameKey, now_ms: u64) -> io::Result<bool> {
-    let Some(secret) = view.secret_at(place)? else {
+fn is_active_hidden(view: &StateView, name_key: &NameKey, now_ms: u64) -> io::Result<bool> {
+    let Some(secret) = view.secret_at(name_key)? else {
         return Ok(false);
     };
     let Some(active) = view.secret(&secret)?.and_then(|record| record.active) else {

@@ -54,11 +54,11 @@ impl Fields {
 
     /// Starts an object with the unknown fields that were preserved.
     pub(super) fn with_unknown(others: &BTreeMap<String, String>) -> Self {
-        let kept = others.iter().map(|(field, json)| {
-            let kept = RawValue::from_string(json.clone()).expect("the field was parsed from JSON");
-            (field.clone(), kept)
+        let unknown_fields = others.iter().map(|(field, json)| {
+            let raw_json = RawValue::from_string(json.clone()).expect("the field was parsed from JSON");
+            (field.clone(), raw_json)
         });
-        let mut fields = Self(kept.collect());
+        let mut fields = Self(unknown_fields.collect());
         fields.put(FORMAT_FIELD, &FORMAT);
         fields
     }
@@ -101,9 +101,9 @@ pub(super) fn decrypt(
     keyring: &Keyring,
     secret: SecretId,
     kind: Kind,
-    sealed: &Ciphertext,
+    ciphertext: &Ciphertext,
 ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-    keyring.decrypt(&binding(secret, kind), sealed)
+    keyring.decrypt(&binding(secret, kind), ciphertext)
 }
 
 fn binding(secret: SecretId, kind: Kind) -> Binding {

@@ -123,9 +123,9 @@ impl SecretMetadata {
     pub fn open(
         keyring: &Keyring,
         secret: SecretId,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        fields::decrypt(keyring, secret, Kind::Metadata, sealed)
+        fields::decrypt(keyring, secret, Kind::Metadata, ciphertext)
     }
 
     fn fields(&self) -> Fields {

@@ -70,9 +70,9 @@ impl VersionMetadata {
     pub fn open(
         keyring: &Keyring,
         secret: SecretId,
-        sealed: &Ciphertext,
+        ciphertext: &Ciphertext,
     ) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
-        fields::decrypt(keyring, secret, Kind::VersionMetadata, sealed)
+        fields::decrypt(keyring, secret, Kind::VersionMetadata, ciphertext)
     }
 
     /// Parses decrypted metadata.

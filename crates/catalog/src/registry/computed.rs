@@ -37,13 +37,13 @@ impl Index {
         input_bytes: usize,
         build: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let built = || self.value.get().cloned()?.downcast::<T>().ok();
-        if let Some(value) = built() {
+        let lookup = || self.value.get().cloned()?.downcast::<T>().ok();
+        if let Some(value) = lookup() {
             return Ok(value);
         }
         off_runtime_if_large(input_bytes, || {
-            let _building = self.building.lock().unwrap_or_else(PoisonError::into_inner);
-            if let Some(value) = built() {
+            let _guard = self.building.lock().unwrap_or_else(PoisonError::into_inner);
+            if let Some(value) = lookup() {
                 return Ok(value);
             }
             let value = Arc::new(build()?);
@@ -80,20 +80,20 @@ impl ComputedCache {
         is_current: impl Fn(&T) -> bool,
         build: impl FnOnce() -> Result<(T, usize), E>,
     ) -> Result<Arc<T>, E> {
-        let cached = || {
+        let lookup = || {
             let value = self.values.get(key)?.downcast::<T>().ok()?;
             is_current(&value).then_some(value)
         };
-        if let Some(value) = cached() {
+        if let Some(value) = lookup() {
             return Ok(value);
         }
         off_runtime_if_large(input_bytes, || {
             // A small value is built without the lock, so that it never waits for a large one.
-            let _building = (input_bytes > INLINE_INPUT_BYTES_MAX).then(|| {
+            let _guard = (input_bytes > INLINE_INPUT_BYTES_MAX).then(|| {
                 let lock = &self.building[self.hasher.hash_one(key) as usize % self.building.len()];
                 lock.lock().unwrap_or_else(PoisonError::into_inner)
             });
-            if let Some(value) = cached() {
+            if let Some(value) = lookup() {
                 return Ok(value);
             }
             let (value, bytes) = build()?;
@@ -161,9 +161,9 @@ mod tests {
     #[test]
     fn errors_and_outdated_values_are_not_reused() {
         let cache = ComputedCache::new(1024);
-        let get = |wanted: u8, built: Result<u8, ()>| {
+        let get = |expected: u8, built: Result<u8, ()>| {
             let build = || built.map(|value| (value, 0));
-            let value = cache.get_or_build("key", 0, |value: &u8| *value == wanted, build);
+            let value = cache.get_or_build("key", 0, |value: &u8| *value == expected, build);
             value.map(|value| *value)
         };
         assert_eq!(get(1, Err(())), Err(()));

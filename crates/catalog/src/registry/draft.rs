@@ -99,7 +99,7 @@ impl<'a> Draft<'a> {
         let target = self.target::<R>(namespace, name)?;
         Ok(match &target.next {
             PendingChange::Same => target.stored.as_ref().map(StoredRecord::record).transpose()?,
-            PendingChange::Record(opened) => Some(opened.as_record()?),
+            PendingChange::Record(record) => Some(record.as_record()?),
             PendingChange::Nothing => None,
         })
     }
@@ -148,12 +148,12 @@ impl<'a> Draft<'a> {
             are_many: folder.is_some(),
         };
         let store = layout.store(folder.unwrap_or_default());
-        let places = self
+        let rows = self
             .view
             .list_name_keys_after(SYSTEM_NAMESPACE, store, &[], after, SWEEP_BATCH)?;
-        let after = places.last().map(|(name, _)| *name);
-        for (name, _) in places.into_iter().filter(|(_, place)| place.secret.is_some()) {
-            let place = NameKey {
+        let after = rows.last().map(|(name, _)| *name);
+        for (name, _) in rows.into_iter().filter(|(_, row)| row.secret.is_some()) {
+            let name_key = NameKey {
                 namespace: SYSTEM_NAMESPACE,
                 store,
                 name,
@@ -162,7 +162,7 @@ impl<'a> Draft<'a> {
                 action: Action::Delete,
                 what: SWEEP_DETAIL.to_owned(),
                 operation: Operation::Delete {
-                    at: SecretRef::At(place),
+                    at: SecretRef::At(name_key),
                     recoverable_ms: None,
                 },
                 preconditions: Vec::new(),
@@ -178,20 +178,20 @@ impl<'a> Draft<'a> {
 
     /// Whether a record was encrypted with a key that this node has not loaded.
     pub fn lacks_keys(&self) -> bool {
-        let mut stored = self.targets.values().filter_map(|target| target.stored.as_ref());
-        stored.any(StoredRecord::lacks_keys) || self.read.values().any(|records| records.lacks_keys())
+        let mut stored_records = self.targets.values().filter_map(|target| target.stored.as_ref());
+        stored_records.any(StoredRecord::lacks_keys) || self.read.values().any(|records| records.lacks_keys())
     }
 
     /// Compiles the draft to steps. There are none if there is nothing to do.
     pub fn plan(self) -> Result<Plan, RegistryError> {
         let mut plan = Plan::default();
-        let (mut looked_at, mut counters, mut in_vain) = (Vec::new(), BTreeSet::new(), None);
-        looked_at.extend(self.read.values().map(|records| records.unchanged()));
+        let (mut read_preconditions, mut counters, mut noop_delete) = (Vec::new(), BTreeSet::new(), None);
+        read_preconditions.extend(self.read.values().map(|records| records.unchanged()));
         for target in self.targets.into_values() {
-            let unchanged = stored::unchanged(target.place, target.stored.as_ref());
+            let precondition = stored::unchanged(target.place, target.stored.as_ref());
             let (action, operation) = match &target.next {
                 PendingChange::Same => {
-                    looked_at.push(unchanged);
+                    read_preconditions.push(precondition);
                     continue;
                 }
                 PendingChange::Record(record) => {
@@ -203,20 +203,26 @@ impl<'a> Draft<'a> {
                     (Action::Put, operation)
                 }
                 PendingChange::Nothing => {
-                    let at = SecretRef::At(target.place);
+                    let secret_ref = SecretRef::At(target.place);
                     let recoverable_ms = None;
-                    (Action::Delete, Operation::Delete { at, recoverable_ms })
+                    (
+                        Action::Delete,
+                        Operation::Delete {
+                            at: secret_ref,
+                            recoverable_ms,
+                        },
+                    )
                 }
             };
-            let is_there = target.stored.is_some();
+            let exists = target.stored.is_some();
             let step = DraftStep {
                 action,
                 what: target.what,
                 operation,
-                preconditions: vec![unchanged],
+                preconditions: vec![precondition],
             };
-            if matches!(target.next, PendingChange::Nothing) && !is_there {
-                in_vain.get_or_insert(step);
+            if matches!(target.next, PendingChange::Nothing) && !exists {
+                noop_delete.get_or_insert(step);
                 continue;
             }
             if !target.are_many {
@@ -234,34 +240,34 @@ impl<'a> Draft<'a> {
         plan.steps.extend(self.others);
         if plan.steps.is_empty() {
             // Audit the attempt to delete a record that does not exist.
-            plan.steps.extend(in_vain);
+            plan.steps.extend(noop_delete);
         }
-        let room = plan.steps.len() * PRECONDITIONS_PER_STEP;
-        if plan.steps.len() > STEPS_MAX || !plan.steps.is_empty() && looked_at.len() > room {
+        let capacity = plan.steps.len() * PRECONDITIONS_PER_STEP;
+        if plan.steps.len() > STEPS_MAX || !plan.steps.is_empty() && read_preconditions.len() > capacity {
             return Err(RegistryError::TooMany);
         }
-        for (step, looked_at) in plan
+        for (step, preconditions) in plan
             .steps
             .iter_mut()
-            .zip(looked_at.chunks(PRECONDITIONS_PER_STEP))
+            .zip(read_preconditions.chunks(PRECONDITIONS_PER_STEP))
         {
-            step.preconditions.extend_from_slice(looked_at);
+            step.preconditions.extend_from_slice(preconditions);
         }
         Ok(plan)
     }
 
     fn target<R: Record>(&mut self, namespace: &NamespacePath, name: &str) -> io::Result<&mut Target> {
         let layout = Layout::of::<R>(self.keyring, namespace);
-        let place = layout.name_key(R::KIND, name);
-        let key = (place.store, place.name);
+        let name_key = layout.name_key(R::KIND, name);
+        let key = (name_key.store, name_key.name);
         if !self.targets.contains_key(&key) {
-            let stored = StoredRecord::find(self.view, layout, place, |_| None)?;
+            let stored_record = StoredRecord::find(self.view, layout, name_key, |_| None)?;
             let target = Target {
-                place,
+                place: name_key,
                 namespace: namespace.clone(),
                 what: audit_description::<R>(namespace, name),
                 are_many: R::ARE_MANY,
-                stored,
+                stored: stored_record,
                 next: PendingChange::Same,
             };
             self.targets.insert(key, target);

@@ -50,16 +50,16 @@ impl Registry {
         let keyring = self.sealer.keyring()?;
         let index = {
             let view = self.cluster.view();
-            let (place, stored) = self.find::<R>(&view, &keyring, namespace, name)?;
-            if !stored.as_ref().is_some_and(StoredRecord::lacks_keys) {
-                return to_lookup(place, stored);
+            let (name_key, stored_record) = self.find::<R>(&view, &keyring, namespace, name)?;
+            if !stored_record.as_ref().is_some_and(StoredRecord::lacks_keys) {
+                return to_lookup(name_key, stored_record);
             }
             view.applied_index().unwrap_or(0)
         };
         // The record uses a key that is committed but not loaded on this node yet.
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
-        let (place, stored) = self.find::<R>(&self.cluster.view(), &keyring, namespace, name)?;
-        to_lookup(place, stored)
+        let (name_key, stored_record) = self.find::<R>(&self.cluster.view(), &keyring, namespace, name)?;
+        to_lookup(name_key, stored_record)
     }
 
     /// Lists on-demand records, mapped and filtered by `pick`, up to `limit` results. It covers the names
@@ -79,43 +79,45 @@ impl Registry {
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
         let (cluster, namespace, folder) = (self.cluster.clone(), namespace.clone(), folder.to_owned());
         let after = after.map(str::to_owned);
-        let reading = tokio::task::spawn_blocking(move || {
+        let read_task = tokio::task::spawn_blocking(move || {
             let layout = Layout::of::<R>(&keyring, &namespace);
             let mut after = after.map(|name| layout.name_hmac(R::KIND, &name));
-            let mut picked = Vec::new();
+            let mut values = Vec::new();
             loop {
                 let read = cluster.read("records", |view| {
                     read_batch(view, layout, R::KIND, (&folder, after), READ_BATCH)
                 })?;
                 let Some((last, _)) = read.last() else {
                     return Ok(Page {
-                        picked,
+                        picked: values,
                         has_more: false,
                     });
                 };
                 after = Some(*last);
-                for stored in read.into_iter().filter_map(|(_, stored)| stored) {
-                    let Ok(opened) = &stored.opened else { continue };
-                    let Ok(record) = stored.record::<R>() else {
+                for stored_record in read.into_iter().filter_map(|(_, record)| record) {
+                    let Ok(decrypted_record) = &stored_record.opened else {
                         continue;
                     };
-                    let Some(found) = pick(&opened.name, record) else {
+                    let Ok(record) = stored_record.record::<R>() else {
                         continue;
                     };
-                    if picked.len() == limit {
+                    let Some(value) = pick(&decrypted_record.name, record) else {
+                        continue;
+                    };
+                    if values.len() == limit {
                         return Ok(Page {
-                            picked,
+                            picked: values,
                             has_more: true,
                         });
                     }
-                    picked.push(found);
+                    values.push(value);
                 }
                 if Instant::now() >= deadline {
                     return Err(RegistryError::Late);
                 }
             }
         });
-        reading.await.map_err(io::Error::other)?
+        read_task.await.map_err(io::Error::other)?
     }
 
     /// Returns the first few on-demand records in a folder, from this node's applied state. The cost is
@@ -135,11 +137,13 @@ impl Registry {
             (folder, None),
             FIRST_PAGE_NAME_KEYS,
         )?;
-        let stored = || read.iter().filter_map(|(_, stored)| stored.as_ref());
+        let stored_records = || read.iter().filter_map(|(_, record)| record.as_ref());
         Ok(Page {
             // A record whose key is not loaded here yet still exists for other nodes.
-            has_more: read.len() == FIRST_PAGE_NAME_KEYS || stored().any(StoredRecord::lacks_keys),
-            picked: stored().filter_map(|stored| stored.record().ok()).collect(),
+            has_more: read.len() == FIRST_PAGE_NAME_KEYS || stored_records().any(StoredRecord::lacks_keys),
+            picked: stored_records()
+                .filter_map(|record| record.record().ok())
+                .collect(),
         })
     }
 
@@ -151,26 +155,26 @@ impl Registry {
         name: &str,
     ) -> io::Result<(NameKey, Option<StoredRecord>)> {
         let layout = Layout::of::<R>(keyring, namespace);
-        let place = layout.name_key(R::KIND, name);
+        let name_key = layout.name_key(R::KIND, name);
         // Every write of an in-memory record creates the counter. Without a counter, any row here is
         // illegitimate.
-        if !R::ARE_MANY && view.secret_at(&stored::counter(place.store))?.is_none() {
-            return Ok((place, None));
+        if !R::ARE_MANY && view.secret_at(&stored::counter(name_key.store))?.is_none() {
+            return Ok((name_key, None));
         }
         let mut cached_revision = None;
-        let held = |secret| {
-            let cached = self.opened_lately.0.get(&secret)?;
-            cached_revision = Some(cached.sealed_revision);
-            Some(cached)
+        let cache_lookup = |secret| {
+            let cached_record = self.opened_lately.0.get(&secret)?;
+            cached_revision = Some(cached_record.sealed_revision);
+            Some(cached_record)
         };
-        let stored = StoredRecord::find(view, layout, place, held)?;
-        if let Some(stored) = &stored
-            && stored.opened.is_ok()
-            && cached_revision != Some(stored.sealed_revision)
+        let stored_record = StoredRecord::find(view, layout, name_key, cache_lookup)?;
+        if let Some(stored_record) = &stored_record
+            && stored_record.opened.is_ok()
+            && cached_revision != Some(stored_record.sealed_revision)
         {
-            self.opened_lately.insert(stored);
+            self.opened_lately.insert(stored_record);
         }
-        Ok((place, stored))
+        Ok((name_key, stored_record))
     }
 
     #[doc(hidden)]
@@ -186,12 +190,12 @@ impl Registry {
 }
 
 fn to_lookup<R: Record>(
-    place: NameKey,
-    stored: Option<StoredRecord>,
+    name_key: NameKey,
+    stored_record: Option<StoredRecord>,
 ) -> Result<RecordLookup<R>, RegistryError> {
     Ok(RecordLookup {
-        unchanged: stored::unchanged(place, stored.as_ref()),
-        record: stored.as_ref().map(StoredRecord::record).transpose()?,
+        unchanged: stored::unchanged(name_key, stored_record.as_ref()),
+        record: stored_record.as_ref().map(StoredRecord::record).transpose()?,
     })
 }
 
@@ -202,23 +206,23 @@ pub(super) fn read_batch(
     layout: Layout<'_>,
     kind: &str,
     (folder, after): (&str, Option<NameHmac>),
-    at_once: usize,
+    batch_size: usize,
 ) -> io::Result<Vec<(NameHmac, Option<StoredRecord>)>> {
-    let (store, beginning) = (layout.store(folder), layout.kind_prefix(kind));
-    let places = view.list_name_keys_after(SYSTEM_NAMESPACE, store, &beginning, after, at_once)?;
-    let open = |(name, at): (NameHmac, NameKeySecrets)| {
-        let place = NameKey {
+    let (store, kind_prefix) = (layout.store(folder), layout.kind_prefix(kind));
+    let rows = view.list_name_keys_after(SYSTEM_NAMESPACE, store, &kind_prefix, after, batch_size)?;
+    let open = |(name, row): (NameHmac, NameKeySecrets)| {
+        let name_key = NameKey {
             namespace: SYSTEM_NAMESPACE,
             store,
             name,
         };
-        let stored = match at.secret {
-            Some(secret) => StoredRecord::decrypt(view, layout, (place, secret), None)?,
+        let stored_record = match row.secret {
+            Some(secret) => StoredRecord::decrypt(view, layout, (name_key, secret), None)?,
             None => None,
         };
-        Ok((name, stored))
+        Ok((name, stored_record))
     };
-    places.into_iter().map(open).collect()
+    rows.into_iter().map(open).collect()
 }
 
 impl RecordCache {
@@ -228,9 +232,9 @@ impl RecordCache {
         self.0.clear();
     }
 
-    fn insert(&self, stored: &StoredRecord) {
+    fn insert(&self, record: &StoredRecord) {
         self.0
-            .insert(stored.secret, stored.clone(), stored.memory_bytes());
+            .insert(record.secret, record.clone(), record.memory_bytes());
     }
 }
 

@@ -124,13 +124,13 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Arc<Records>, RegistryError> {
         let keyring = self.sealer.keyring()?;
-        if let Some(present) = self.cached_if_current(namespace, &keyring)? {
-            return Ok(present);
+        if let Some(records) = self.cached_if_current(namespace, &keyring)? {
+            return Ok(records);
         }
-        let _turn = self.lock_for_loading(namespace, deadline).await?;
+        let _guard = self.lock_for_loading(namespace, deadline).await?;
         // Another task may have loaded them while this one waited.
         match self.cached_if_current(namespace, &keyring)? {
-            Some(present) => Ok(present),
+            Some(records) => Ok(records),
             None => self.read(namespace, keyring, deadline).await,
         }
     }
@@ -143,7 +143,7 @@ impl Registry {
         deadline: Instant,
     ) -> Result<Arc<Records>, RegistryError> {
         let keyring = self.sealer.keyring()?;
-        let _turn = self.lock_for_loading(namespace, deadline).await?;
+        let _guard = self.lock_for_loading(namespace, deadline).await?;
         self.read(namespace, keyring, deadline).await
     }
 
@@ -171,9 +171,9 @@ impl Registry {
     ) -> Result<MutexGuard<'_, ()>, RegistryError> {
         let mut hasher = DefaultHasher::new();
         namespace.as_str().hash(&mut hasher);
-        let reading = &self.reading[hasher.finish() as usize % self.reading.len()];
-        let turn = timeout_at(deadline, reading.lock()).await;
-        turn.map_err(|_| RegistryError::Late)
+        let mutex = &self.reading[hasher.finish() as usize % self.reading.len()];
+        let guard = timeout_at(deadline, mutex.lock()).await;
+        guard.map_err(|_| RegistryError::Late)
     }
 
     /// Returns the cached snapshot if it is still current.
@@ -182,11 +182,11 @@ impl Registry {
         namespace: &NamespacePath,
         keyring: &Keyring,
     ) -> io::Result<Option<Arc<Records>>> {
-        let Some(held) = self.cached(namespace) else {
+        let Some(snapshot) = self.cached(namespace) else {
             return Ok(None);
         };
-        let is_present = held.is_current_in(&self.cluster.view(), keyring)?;
-        Ok(is_present.then_some(held))
+        let is_present = snapshot.is_current_in(&self.cluster.view(), keyring)?;
+        Ok(is_present.then_some(snapshot))
     }
 
     /// Returns the records in `view`, which this node must already have reported as applied.
@@ -196,21 +196,24 @@ impl Registry {
         keyring: &Arc<Keyring>,
         namespace: &NamespacePath,
     ) -> io::Result<Arc<Records>> {
-        let held = self.cached(namespace);
-        if let Some(held) = &held
-            && held.is_current_in(view, keyring)?
+        let snapshot = self.cached(namespace);
+        if let Some(snapshot) = &snapshot
+            && snapshot.is_current_in(view, keyring)?
         {
-            return Ok(held.clone());
+            return Ok(snapshot.clone());
         }
-        let held = self.with_written(held);
-        Records::read_since(view, keyring.clone(), namespace, held.as_ref()).map(Arc::new)
+        let previous = self.with_written(snapshot);
+        Records::read_since(view, keyring.clone(), namespace, previous.as_ref()).map(Arc::new)
     }
 
     /// Pairs a cached snapshot with the secrets written since, if those are known.
-    fn with_written(&self, held: Option<Arc<Records>>) -> Option<(Arc<Records>, Option<BTreeSet<SecretId>>)> {
-        let held = held?;
-        let written = self.written.since(&self.cluster, held.index());
-        Some((held, written))
+    fn with_written(
+        &self,
+        snapshot: Option<Arc<Records>>,
+    ) -> Option<(Arc<Records>, Option<BTreeSet<SecretId>>)> {
+        let snapshot = snapshot?;
+        let written_secrets = self.written.since(&self.cluster, snapshot.index());
+        Some((snapshot, written_secrets))
     }
 
     async fn read(
@@ -248,14 +251,14 @@ impl Registry {
         {
             return Err(RegistryError::Late);
         }
-        let held = self.with_written(self.cached(namespace));
+        let previous = self.with_written(self.cached(namespace));
         let (cluster, namespace) = (self.cluster.clone(), namespace.clone());
-        let reading = tokio::task::spawn_blocking(move || {
+        let read_task = tokio::task::spawn_blocking(move || {
             cluster.read("the authorization records", |_| {
-                Records::read_since(&view, keyring.clone(), &namespace, held.as_ref())
+                Records::read_since(&view, keyring.clone(), &namespace, previous.as_ref())
             })
         });
-        Ok(reading.await.map_err(io::Error::other)??)
+        Ok(read_task.await.map_err(io::Error::other)??)
     }
 
     fn cached(&self, namespace: &NamespacePath) -> Option<Arc<Records>> {

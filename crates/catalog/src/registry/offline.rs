@@ -20,18 +20,18 @@ pub fn stored_records<R: Record>(
     let store = layout.store("");
     let mut records = Vec::new();
     for (name, row) in view.list_name_keys(SYSTEM_NAMESPACE, store)? {
-        let place = NameKey {
+        let name_key = NameKey {
             namespace: SYSTEM_NAMESPACE,
             store,
             name,
         };
         if let Some(secret) = row.secret
-            && let Some(stored) = StoredRecord::decrypt(view, layout, (place, secret), None)?
-            && let Ok(opened) = &stored.opened
-            && opened.kind == R::KIND
-            && let Ok(record) = stored.record::<R>()
+            && let Some(stored_record) = StoredRecord::decrypt(view, layout, (name_key, secret), None)?
+            && let Ok(decrypted_record) = &stored_record.opened
+            && decrypted_record.kind == R::KIND
+            && let Ok(record) = stored_record.record::<R>()
         {
-            records.push((opened.name.clone(), record));
+            records.push((decrypted_record.name.clone(), record));
         }
     }
     Ok(records)

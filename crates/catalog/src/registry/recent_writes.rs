@@ -50,7 +50,7 @@ impl RecentWrites {
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
-        let is_after = |&&(written, _): &&(u64, SecretId)| written > index;
+        let is_after = |&&(write_index, _): &&(u64, SecretId)| write_index > index;
         let after = lately.secrets.iter().rev().take_while(is_after);
         (index >= lately.complete_after).then(|| after.map(|&(_, secret)| secret).collect())
     }

@@ -60,8 +60,8 @@ impl DecryptedRecord {
 
     /// The inverse of [`Self::encode`].
     pub(super) fn decode(bytes: Zeroizing<Vec<u8>>) -> Result<Self, DecryptError> {
-        let beginning = codec::decode_prefix::<(String, String)>(&bytes);
-        let ((kind, name), content_at) = beginning.map_err(|_| DecryptError::Malformed)?;
+        let header = codec::decode_prefix::<(String, String)>(&bytes);
+        let ((kind, name), content_at) = header.map_err(|_| DecryptError::Malformed)?;
         Ok(Self {
             kind,
             name,

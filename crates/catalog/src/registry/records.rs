@@ -78,25 +78,30 @@ const EMPTY_BYTES: usize = 4096;
 impl Records {
     /// Reads the records, reusing those that were decrypted before and are unchanged.
     ///
-    /// `held` is the previous snapshot, with the secrets written since, if those are known.
+    /// `previous` is the last snapshot, with the secrets written since, if those are known.
     pub(super) fn read_since(
         view: &StateView,
         keyring: Arc<Keyring>,
         namespace: &NamespacePath,
-        held: Option<&(Arc<Self>, Option<BTreeSet<SecretId>>)>,
+        previous: Option<&(Arc<Self>, Option<BTreeSet<SecretId>>)>,
     ) -> io::Result<Self> {
-        let records = match held {
-            Some((held, Some(written)))
-                if held.counter.is_some()
-                    && held.keyring.is_same_as(&keyring)
-                    && written.len() <= held.stored.len() + FULL_RELOAD_MARGIN =>
+        let records = match previous {
+            Some((snapshot, Some(written_secrets)))
+                if snapshot.counter.is_some()
+                    && snapshot.keyring.is_same_as(&keyring)
+                    && written_secrets.len() <= snapshot.stored.len() + FULL_RELOAD_MARGIN =>
             {
-                held.updated(view, written)
+                snapshot.updated(view, written_secrets)
             }
-            held => Self::read(view, keyring, namespace, held.map(|(held, _)| &**held)),
+            previous => Self::read(
+                view,
+                keyring,
+                namespace,
+                previous.map(|(snapshot, _)| &**snapshot),
+            ),
         }?;
-        if let Some((held, _)) = held {
-            records.inherit_indexes(held);
+        if let Some((snapshot, _)) = previous {
+            records.inherit_indexes(snapshot);
         }
         Ok(records)
     }
@@ -116,10 +121,10 @@ impl Records {
     ) -> impl Iterator<Item = (NameHmac, Option<*const DecryptedRecord>)> {
         self.stored
             .iter()
-            .filter_map(move |(name, stored)| match &stored.opened {
-                Ok(opened) => {
-                    let is_input = kinds.iter().any(|kind| *kind == opened.kind);
-                    is_input.then_some((*name, Some(Arc::as_ptr(opened))))
+            .filter_map(move |(name, record)| match &record.opened {
+                Ok(decrypted_record) => {
+                    let is_input = kinds.iter().any(|kind| *kind == decrypted_record.kind);
+                    is_input.then_some((*name, Some(Arc::as_ptr(decrypted_record))))
                 }
                 Err(_) => Some((*name, None)),
             })
@@ -139,32 +144,32 @@ impl Records {
                 .sum::<usize>()
     }
 
-    /// Updates the snapshot to a later state. `written` must include every secret written in between.
-    fn updated(&self, view: &StateView, written: &BTreeSet<SecretId>) -> io::Result<Self> {
+    /// Updates the snapshot to a later state. `written_secrets` must include every secret written in between.
+    fn updated(&self, view: &StateView, written_secrets: &BTreeSet<SecretId>) -> io::Result<Self> {
         let layout = Layout {
             keyring: &self.keyring,
             namespace: &self.namespace,
             are_many: false,
         };
-        let (mut all, mut gone) = (self.stored.clone(), BTreeSet::new());
-        for &secret in written {
-            let place = view.secret(&secret)?.and_then(|record| record.place);
-            let is_here = |place: &NameKey| {
-                let here = &self.counter_place;
-                (place.namespace, place.store) == (here.namespace, here.store)
+        let (mut records, mut removed_secrets) = (self.stored.clone(), BTreeSet::new());
+        for &secret in written_secrets {
+            let name_key = view.secret(&secret)?.and_then(|record| record.place);
+            let is_in_store = |name_key: &NameKey| {
+                let counter_key = &self.counter_place;
+                (name_key.namespace, name_key.store) == (counter_key.namespace, counter_key.store)
             };
-            let Some(place) = place.filter(is_here) else {
-                gone.insert(secret);
+            let Some(name_key) = name_key.filter(is_in_store) else {
+                removed_secrets.insert(secret);
                 continue;
             };
-            if place != self.counter_place
-                && let Some(stored) =
-                    StoredRecord::decrypt(view, layout, (place, secret), self.stored.get(&place.name))?
+            if name_key != self.counter_place
+                && let Some(record) =
+                    StoredRecord::decrypt(view, layout, (name_key, secret), self.stored.get(&name_key.name))?
             {
-                all.insert(place.name, stored);
+                records.insert(name_key.name, record);
             }
         }
-        all.retain(|_, stored| !gone.contains(&stored.secret));
+        records.retain(|_, record| !removed_secrets.contains(&record.secret));
         let counter = match view.secret_at(&self.counter_place)? {
             Some(counter) => Counter::read(view, counter)?,
             None => None,
@@ -174,7 +179,7 @@ impl Records {
             self.keyring.clone(),
             &self.namespace,
             counter,
-            all,
+            records,
         ))
     }
 
@@ -183,15 +188,15 @@ impl Records {
         keyring: Arc<Keyring>,
         namespace: &NamespacePath,
         counter: Option<Counter>,
-        mut stored: BTreeMap<NameHmac, StoredRecord>,
+        mut records: BTreeMap<NameHmac, StoredRecord>,
     ) -> Self {
         // Every write of a record creates the counter. Without a counter, any row here is illegitimate.
         if counter.is_none() {
-            stored.clear();
+            records.clear();
         }
-        for (secret, error) in stored
+        for (secret, error) in records
             .values()
-            .filter_map(|at| Some((at.secret, at.opened.as_ref().err()?)))
+            .filter_map(|record| Some((record.secret, record.opened.as_ref().err()?)))
         {
             tracing::error!(target: LOG_TARGET, %secret, %error, "cannot decrypt an authorization record");
         }
@@ -202,9 +207,9 @@ impl Records {
             counter,
             index: view.applied_index().unwrap_or(0),
             same_after: AtomicU64::new(NEVER),
-            lack_keys: stored.values().any(StoredRecord::lacks_keys),
-            plaintext_bytes: stored.values().map(StoredRecord::plaintext_bytes).sum(),
-            stored,
+            lack_keys: records.values().any(StoredRecord::lacks_keys),
+            plaintext_bytes: records.values().map(StoredRecord::plaintext_bytes).sum(),
+            stored: records,
             derived: BoundedCache::new(DERIVED_BYTES_MAX),
             indexes: Mutex::default(),
         }
@@ -215,36 +220,33 @@ impl Records {
         self.index
     }
 
-    /// Scans all records, and decrypts those that `held` does not have.
+    /// Scans all records, and decrypts those that `snapshot` does not have.
     fn read(
         view: &StateView,
         keyring: Arc<Keyring>,
         namespace: &NamespacePath,
-        held: Option<&Self>,
+        snapshot: Option<&Self>,
     ) -> io::Result<Self> {
         let layout = Layout {
             keyring: &keyring,
             namespace,
             are_many: false,
         };
-        let counter_place = stored::counter(keyring.record_store(namespace));
-        let (mut counter, mut all) = (None, BTreeMap::new());
-        for (name, at) in view.list_name_keys(SYSTEM_NAMESPACE, counter_place.store)? {
-            let Some(secret) = at.secret else { continue };
-            let place = NameKey {
-                name,
-                ..counter_place
-            };
-            if place == counter_place {
+        let counter_key = stored::counter(keyring.record_store(namespace));
+        let (mut counter, mut records) = (None, BTreeMap::new());
+        for (name, row) in view.list_name_keys(SYSTEM_NAMESPACE, counter_key.store)? {
+            let Some(secret) = row.secret else { continue };
+            let name_key = NameKey { name, ..counter_key };
+            if name_key == counter_key {
                 counter = Counter::read(view, secret)?;
                 continue;
             }
-            let held = held.and_then(|held| held.stored.get(&name));
-            if let Some(stored) = StoredRecord::decrypt(view, layout, (place, secret), held)? {
-                all.insert(name, stored);
+            let cached_record = snapshot.and_then(|snapshot| snapshot.stored.get(&name));
+            if let Some(record) = StoredRecord::decrypt(view, layout, (name_key, secret), cached_record)? {
+                records.insert(name, record);
             }
         }
-        Ok(Self::new(view, keyring.clone(), namespace, counter, all))
+        Ok(Self::new(view, keyring.clone(), namespace, counter, records))
     }
 
     /// Whether the snapshot matches the state, and `keyring` could decrypt no more of it.
@@ -284,12 +286,12 @@ impl Records {
     /// The names of all records of a kind, in byte order.
     pub fn names<R: Record>(&self) -> Vec<String> {
         const { assert!(!R::ARE_MANY, "use `Registry::page` for on-demand kinds") };
-        let opened = self
+        let records = self
             .stored
             .values()
-            .filter_map(|stored| stored.opened.as_ref().ok());
-        let of_kind = opened.filter(|opened| opened.kind == R::KIND);
-        let mut names: Vec<String> = of_kind.map(|opened| opened.name.clone()).collect();
+            .filter_map(|record| record.opened.as_ref().ok());
+        let records = records.filter(|record| record.kind == R::KIND);
+        let mut names: Vec<String> = records.map(|record| record.name.clone()).collect();
         names.sort_unstable();
         names
     }
@@ -320,11 +322,11 @@ impl Records {
     pub fn unchanged_record<R: Record>(&self, name: &str) -> Precondition {
         const { assert!(!R::ARE_MANY, "use `Registry::look` for on-demand kinds") };
         let name = self.keyring.record(&self.namespace, R::KIND, name);
-        let place = NameKey {
+        let name_key = NameKey {
             name,
             ..self.counter_place
         };
-        stored::unchanged(place, self.stored.get(&name))
+        stored::unchanged(name_key, self.stored.get(&name))
     }
 
     /// Returns the namespace's one value of type `T`, and rebuilds it only after a record of these kinds changed.
@@ -345,21 +347,21 @@ impl Records {
     }
 
     /// Returns a value that was derived from this snapshot and cached under `key`. Calls `make` if there is
-    /// none or `will_do` rejects it.
+    /// none or `is_reusable` rejects it.
     pub fn derived<T: Any + Send + Sync, E>(
         &self,
         key: &str,
-        will_do: impl FnOnce(&T) -> bool,
+        is_reusable: impl FnOnce(&T) -> bool,
         make: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let kept = self.derived.get(key).and_then(|kept| kept.downcast::<T>().ok());
-        if let Some(kept) = kept.filter(|kept| will_do(kept)) {
-            return Ok(kept);
+        let cached_value = self.derived.get(key).and_then(|value| value.downcast::<T>().ok());
+        if let Some(value) = cached_value.filter(|value| is_reusable(value)) {
+            return Ok(value);
         }
-        let made = Arc::new(make()?);
+        let value = Arc::new(make()?);
         self.derived
-            .insert(key.to_owned(), made.clone(), key.len() + size_of::<T>());
-        Ok(made)
+            .insert(key.to_owned(), value.clone(), key.len() + size_of::<T>());
+        Ok(value)
     }
 }
 

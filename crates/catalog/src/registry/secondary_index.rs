@@ -65,11 +65,11 @@ impl Registry {
     ) -> Result<Vec<String>, RegistryError> {
         const { assert!(R::ARE_MANY, "use `Records` for in-memory kinds") };
         let cache_key = (namespace.clone(), R::KIND);
-        let shared = self
+        let shared_index = self
             .indexes
             .get_or_insert_with(cache_key.clone(), 0, Arc::default);
-        let locking = timeout_at(deadline, shared.clone().lock_owned());
-        let mut index = locking.await.map_err(|_| RegistryError::Late)?;
+        let lock_future = timeout_at(deadline, shared_index.clone().lock_owned());
+        let mut index = lock_future.await.map_err(|_| RegistryError::Late)?;
         let view = self.cluster.view();
         let applied_index = view.applied_index().unwrap_or(0);
         // Once the index is reported as applied, all changes up to it have been reported too.
@@ -78,25 +78,25 @@ impl Registry {
         }
         let keyring = self.sealer.keyring_as_of(applied_index, deadline).await?;
         let key = hash(Layout::of::<R>(&keyring, namespace), key);
-        let written = index
+        let written_secrets = index
             .applied_index
             .and_then(|since| self.written.since(&self.cluster, since));
         let (cluster, namespace) = (self.cluster.clone(), namespace.clone());
         // The task finishes even after a timeout, so that a retry finds the index built.
-        let updating = tokio::task::spawn_blocking(move || {
+        let update_task = tokio::task::spawn_blocking(move || {
             let layout = Layout::of::<R>(&keyring, &namespace);
-            cluster.read("records", |_| match &written {
-                Some(written) => index.update::<R>(&view, layout, written),
+            cluster.read("records", |_| match &written_secrets {
+                Some(secrets) => index.update::<R>(&view, layout, secrets),
                 None => index.rebuild::<R>(&view, layout),
             })?;
             index.applied_index = Some(applied_index);
             Ok::<_, RegistryError>(index)
         });
-        let updated = timeout_at(deadline, updating)
+        let join_result = timeout_at(deadline, update_task)
             .await
             .map_err(|_| RegistryError::Late)?;
-        let index = updated.map_err(io::Error::other)??;
-        self.indexes.insert(cache_key, shared, index.memory_bytes());
+        let index = join_result.map_err(io::Error::other)??;
+        self.indexes.insert(cache_key, shared_index, index.memory_bytes());
         let secrets = index.by_key.get(&key).into_iter().flatten().take(limit);
         Ok(secrets.map(|secret| index.records[secret].0.clone()).collect())
     }
@@ -112,8 +112,8 @@ impl SecondaryIndex {
                 return Ok(());
             };
             after = Some(*last);
-            for stored in batch.iter().filter_map(|(_, stored)| stored.as_ref()) {
-                self.insert::<R>(layout, stored);
+            for record in batch.iter().filter_map(|(_, record)| record.as_ref()) {
+                self.insert::<R>(layout, record);
             }
         }
     }
@@ -123,29 +123,29 @@ impl SecondaryIndex {
         &mut self,
         view: &StateView,
         layout: Layout<'_>,
-        written: &BTreeSet<SecretId>,
+        written_secrets: &BTreeSet<SecretId>,
     ) -> io::Result<()> {
         let (store, kind_prefix) = (layout.store(R::FOLDER), layout.kind_prefix(R::KIND));
-        for &secret in written {
+        for &secret in written_secrets {
             self.remove(secret);
-            let place = view.secret(&secret)?.and_then(|record| record.place);
-            let place = place.filter(|place| {
-                (place.namespace, place.store) == (SYSTEM_NAMESPACE, store)
-                    && place.name.0.starts_with(&kind_prefix)
+            let name_key = view.secret(&secret)?.and_then(|record| record.place);
+            let name_key = name_key.filter(|name_key| {
+                (name_key.namespace, name_key.store) == (SYSTEM_NAMESPACE, store)
+                    && name_key.name.0.starts_with(&kind_prefix)
             });
-            if let Some(place) = place
-                && let Some(stored) = StoredRecord::find(view, layout, place, |_| None)?
+            if let Some(name_key) = name_key
+                && let Some(record) = StoredRecord::find(view, layout, name_key, |_| None)?
             {
-                self.insert::<R>(layout, &stored);
+                self.insert::<R>(layout, &record);
             }
         }
         Ok(())
     }
 
     /// A corrupt record is skipped, as in a listing.
-    fn insert<R: IndexedRecord>(&mut self, layout: Layout<'_>, stored: &StoredRecord) {
-        self.remove(stored.secret);
-        let (Ok(opened), Ok(record)) = (&stored.opened, stored.record::<R>()) else {
+    fn insert<R: IndexedRecord>(&mut self, layout: Layout<'_>, stored_record: &StoredRecord) {
+        self.remove(stored_record.secret);
+        let (Ok(decrypted_record), Ok(record)) = (&stored_record.opened, stored_record.record::<R>()) else {
             return;
         };
         let keys: Vec<NameHmac> = record.index_keys().iter().map(|key| hash(layout, key)).collect();
@@ -153,10 +153,11 @@ impl SecondaryIndex {
             return;
         }
         for key in &keys {
-            self.by_key.entry(*key).or_default().insert(stored.secret);
+            self.by_key.entry(*key).or_default().insert(stored_record.secret);
         }
         self.key_count += keys.len();
-        self.records.insert(stored.secret, (opened.name.clone(), keys));
+        self.records
+            .insert(stored_record.secret, (decrypted_record.name.clone(), keys));
     }
 
     fn remove(&mut self, secret: SecretId) {

@@ -27,38 +27,38 @@ pub(super) struct StoredRecord {
 }
 
 impl StoredRecord {
-    /// Reads and decrypts the record with this name key, if there is one. `held` supplies a cached copy.
+    /// Reads and decrypts the record with this name key, if there is one. `cache_lookup` supplies a cached copy.
     pub(super) fn find(
         view: &StateView,
         layout: Layout<'_>,
-        place: NameKey,
-        held: impl FnOnce(SecretId) -> Option<Self>,
+        name_key: NameKey,
+        cache_lookup: impl FnOnce(SecretId) -> Option<Self>,
     ) -> io::Result<Option<Self>> {
-        match view.secret_at(&place)? {
-            Some(secret) => Self::decrypt(view, layout, (place, secret), held(secret).as_ref()),
+        match view.secret_at(&name_key)? {
+            Some(secret) => Self::decrypt(view, layout, (name_key, secret), cache_lookup(secret).as_ref()),
             None => Ok(None),
         }
     }
 
-    /// Reads and decrypts a record. The cached copy `held` is reused if the record is unchanged.
+    /// Reads and decrypts a record. `cached_record` is reused if the record is unchanged.
     pub(super) fn decrypt(
         view: &StateView,
         layout: Layout<'_>,
-        (place, secret): (NameKey, SecretId),
-        held: Option<&Self>,
+        (name_key, secret): (NameKey, SecretId),
+        cached_record: Option<&Self>,
     ) -> io::Result<Option<Self>> {
         let Some(record) = view.secret(&secret)? else {
             return Ok(None);
         };
         let (revision, sealed_revision) = (record.revision, record.sealed_revision);
-        let is_same = |held: &&Self| held.secret == secret && held.sealed_revision == sealed_revision;
-        let opened = match held.filter(is_same).map(|held| &held.opened) {
-            Some(Ok(opened)) => Ok(opened.clone()),
-            _ => Self::value(view, layout.keyring, secret, &record)?.and_then(|opened| {
+        let is_same = |copy: &&Self| copy.secret == secret && copy.sealed_revision == sealed_revision;
+        let content = match cached_record.filter(is_same).map(|copy| &copy.opened) {
+            Some(Ok(content)) => Ok(content.clone()),
+            _ => Self::value(view, layout.keyring, secret, &record)?.and_then(|content| {
                 // The name key is not authenticated, so check it against the decrypted kind and name.
-                let is_its_own = layout.name_hmac(&opened.kind, &opened.name) == place.name;
+                let is_its_own = layout.name_hmac(&content.kind, &content.name) == name_key.name;
                 is_its_own
-                    .then(|| Arc::new(opened))
+                    .then(|| Arc::new(content))
                     .ok_or(DecryptError::Malformed)
             }),
         };
@@ -66,14 +66,14 @@ impl StoredRecord {
             secret,
             revision,
             sealed_revision,
-            opened,
+            opened: content,
         }))
     }
 
     /// Returns the record, parsed as `R`.
     pub(super) fn record<R: Record>(&self) -> Result<Arc<R>, CorruptRecordError> {
-        let opened = self.opened.as_ref().map_err(|error| CorruptRecordError(*error))?;
-        opened.as_record()
+        let content = self.opened.as_ref().map_err(|error| CorruptRecordError(*error))?;
+        content.as_record()
     }
 
     /// Estimates the memory of the plaintext, its parsed form and the index entries that point to it.
@@ -82,7 +82,7 @@ impl StoredRecord {
     }
 
     pub(super) fn plaintext_bytes(&self) -> usize {
-        self.opened.as_ref().map_or(0, |opened| opened.as_bytes().len())
+        self.opened.as_ref().map_or(0, |content| content.as_bytes().len())
     }
 
     /// Whether the record was encrypted with a key that this node has not loaded.
@@ -103,38 +103,41 @@ impl StoredRecord {
         let (Some(value), Some(digest)) = (view.encrypted_value(&secret, number)?, digest) else {
             return Ok(Err(DecryptError::Malformed));
         };
-        let opened = keyring.decrypt_record(secret, record.sealed_revision, &value, &digest);
-        Ok(opened.and_then(DecryptedRecord::decode))
+        let plaintext = keyring.decrypt_record(secret, record.sealed_revision, &value, &digest);
+        Ok(plaintext.and_then(DecryptedRecord::decode))
     }
 }
 
 /// Returns the precondition that a record is unchanged, or still absent.
-pub(super) fn unchanged(place: NameKey, stored: Option<&StoredRecord>) -> Precondition {
-    match stored {
+pub(super) fn unchanged(name_key: NameKey, stored_record: Option<&StoredRecord>) -> Precondition {
+    match stored_record {
         Some(StoredRecord { secret, revision, .. }) => Precondition::Unchanged {
             secret: *secret,
             revision: *revision,
         },
-        None => Precondition::StillThere { place, secret: None },
+        None => Precondition::StillThere {
+            place: name_key,
+            secret: None,
+        },
     }
 }
 
-/// Builds the operation that stores `record` in place of `stored`.
+/// Builds the operation that stores `record` in place of `existing`.
 pub(super) fn put_operation(
     keyring: &Keyring,
-    place: NameKey,
-    stored: Option<&StoredRecord>,
+    name_key: NameKey,
+    existing: Option<&StoredRecord>,
     record: &DecryptedRecord,
 ) -> Operation {
-    let (secret, before) = match stored {
-        Some(stored) => (stored.secret, stored.sealed_revision),
+    let (secret, before) = match existing {
+        Some(existing) => (existing.secret, existing.sealed_revision),
         None => (SecretId(random_bytes()), 0),
     };
     let (value, digest) = keyring.encrypt_record(secret, before + 1, record.as_bytes());
     Operation::Put(Put {
-        place,
+        place: name_key,
         secret,
-        create: stored.is_none().then(|| Create {
+        create: existing.is_none().then(|| Create {
             // The record's name is inside the value.
             name: Ciphertext::nothing(),
             metadata: None,
@@ -204,7 +207,7 @@ impl<'a> Layout<'a> {
     /// Returns the key prefix of an on-demand kind.
     pub(super) fn kind_prefix(&self, kind: &str) -> [u8; KIND_BYTES] {
         let kind = self.keyring.record(self.namespace, kind, "");
-        std::array::from_fn(|at| kind.0[at])
+        std::array::from_fn(|index| kind.0[index])
     }
 }
 

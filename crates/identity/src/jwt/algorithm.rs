@@ -76,8 +76,9 @@ impl FromStr for Algorithm {
     type Err = UnknownAlgorithm;
 
     fn from_str(name: &str) -> Result<Self, UnknownAlgorithm> {
-        let mut all = Self::ALL.into_iter();
-        all.find(|algorithm| algorithm.name() == name)
+        let mut algorithms = Self::ALL.into_iter();
+        algorithms
+            .find(|algorithm| algorithm.name() == name)
             .ok_or(UnknownAlgorithm)
     }
 }

@@ -13,13 +13,13 @@ impl Claims {
         claims.is_object().then_some(Self(claims))
     }
 
-    /// A claim by name or, if `place` starts with a slash, by JSON pointer ([RFC
+    /// A claim by name or, if `path` starts with a slash, by JSON pointer ([RFC
     /// 6901](https://www.rfc-editor.org/rfc/rfc6901)). `null` counts as absent.
-    pub fn get(&self, place: &str) -> Option<&Value> {
-        if place.starts_with('/') {
-            self.0.pointer(place).filter(|value| !value.is_null())
+    pub fn get(&self, path: &str) -> Option<&Value> {
+        if path.starts_with('/') {
+            self.0.pointer(path).filter(|value| !value.is_null())
         } else {
-            self.named(place)
+            self.named(path)
         }
     }
 
@@ -80,29 +80,32 @@ pub enum Comparison {
 
 impl Comparison {
     /// Whether any of the claim's values matches any expected value.
-    pub fn finds(self, wanted: &Value, claimed: &Value) -> bool {
-        let is_one = |claimed: &Value| {
-            as_list(wanted)
+    pub fn finds(self, expected: &Value, actual: &Value) -> bool {
+        let is_one = |actual: &Value| {
+            as_list(expected)
                 .iter()
-                .any(|wanted| self.matches_one(wanted, claimed))
+                .any(|expected| self.matches_one(expected, actual))
         };
-        as_list(claimed).iter().any(is_one)
+        as_list(actual).iter().any(is_one)
     }
 
-    fn matches_one(self, wanted: &Value, claimed: &Value) -> bool {
-        match (self, wanted, claimed) {
+    fn matches_one(self, expected: &Value, actual: &Value) -> bool {
+        match (self, expected, actual) {
             (Self::Glob, Value::String(glob), Value::String(text)) => matches_glob(glob, text),
             (Self::Glob, ..) => false,
             // Numbers are compared by value, so 1 equals 1.0.
-            (Self::Same, Value::Number(wanted), Value::Number(claimed)) => numbers_equal(wanted, claimed),
-            (Self::Same, Value::String(_) | Value::Bool(_), _) => wanted == claimed,
+            (Self::Same, Value::Number(expected), Value::Number(actual)) => numbers_equal(expected, actual),
+            (Self::Same, Value::String(_) | Value::Bool(_), _) => expected == actual,
             (Self::Same, ..) => false,
         }
     }
 }
 
-fn numbers_equal(one: &Number, other: &Number) -> bool {
-    one == other || one.as_f64().is_some_and(|number| Some(number) == other.as_f64())
+fn numbers_equal(first: &Number, other: &Number) -> bool {
+    first == other
+        || first
+            .as_f64()
+            .is_some_and(|number| Some(number) == other.as_f64())
 }
 
 #[cfg(test)]
@@ -140,7 +143,7 @@ mod tests {
 
     #[test]
     fn one_of_the_values_is_enough() {
-        for (wanted, claimed, same, glob) in [
+        for (expected, claimed, same, glob) in [
             (json!("a"), json!("a"), true, true),
             (json!(["a", "b"]), json!("b"), true, true),
             (json!("b"), json!(["a", "b"]), true, true),
@@ -153,14 +156,14 @@ mod tests {
             (json!({"a": 1}), json!({"a": 1}), false, false),
         ] {
             assert_eq!(
-                Comparison::Same.finds(&wanted, &claimed),
+                Comparison::Same.finds(&expected, &claimed),
                 same,
-                "{wanted} {claimed}"
+                "{expected} {claimed}"
             );
             assert_eq!(
-                Comparison::Glob.finds(&wanted, &claimed),
+                Comparison::Glob.finds(&expected, &claimed),
                 glob,
-                "{wanted} {claimed}"
+                "{expected} {claimed}"
             );
         }
     }

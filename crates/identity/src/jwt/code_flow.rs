@@ -116,7 +116,7 @@ impl Client<'_> {
         let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&attempt.verifier));
         let scopes = scope_parameter(scopes);
         let max_age = attempt.max_age_s.to_string();
-        let mut said = vec![
+        let mut parameters = vec![
             ("client_id", self.id),
             ("code_challenge", &challenge),
             ("code_challenge_method", "S256"),
@@ -127,9 +127,9 @@ impl Client<'_> {
             ("state", state),
         ];
         if attempt.max_age_s > 0 {
-            said.push(("max_age", &max_age));
+            parameters.push(("max_age", &max_age));
         }
-        Ok(address.with_query(&said))
+        Ok(address.with_query(&parameters))
     }
 
     /// Exchanges an authorization code for tokens. The token endpoint gets at least 20 s, even past the deadline.
@@ -140,13 +140,13 @@ impl Client<'_> {
         code: &str,
         deadline: Instant,
     ) -> Result<TokenEndpointResponse, FlowError> {
-        let said = [
+        let parameters = [
             ("grant_type", "authorization_code"),
             ("code", code),
             ("redirect_uri", &attempt.redirect_uri),
             ("code_verifier", &attempt.verifier),
         ];
-        self.request_tokens(providers, &said, deadline).await
+        self.request_tokens(providers, &parameters, deadline).await
     }
 
     /// Starts a device flow login.
@@ -171,11 +171,11 @@ impl Client<'_> {
         device_code: &str,
         deadline: Instant,
     ) -> Result<TokenEndpointResponse, FlowError> {
-        let said = [
+        let parameters = [
             ("grant_type", "urn:ietf:params:oauth:grant-type:device_code"),
             ("device_code", device_code),
         ];
-        self.request_tokens(providers, &said, deadline).await
+        self.request_tokens(providers, &parameters, deadline).await
     }
 
     /// Verifies the ID token and returns its claims. `attempt` is `None` for the device flow. If `audiences`
@@ -190,39 +190,39 @@ impl Client<'_> {
     ) -> Result<Claims, FlowError> {
         let keys = VerificationKeys::Published(self.at.clone());
         let jwt = Jwt::read(&tokens.id_token).map_err(VerifyError::from);
-        let verified = match jwt {
+        let verification = match jwt {
             Ok(jwt) => providers.verify(&jwt, &keys, self.algorithms, deadline).await,
             Err(error) => Err(error),
         };
-        let claims = verified.map_err(|error| match error {
+        let claims = verification.map_err(|error| match error {
             VerifyError::Provider(error) => FlowError::Provider(error),
             VerifyError::Jwt(error) => FlowError::Token(error.to_string()),
         })?;
-        let wrong = |why: &str| FlowError::Token(why.to_owned());
+        let token_error = |reason: &str| FlowError::Token(reason.to_owned());
         let expected = ExpectedClaims {
             issuer: self.at.issuer(),
             audiences,
             ..ExpectedClaims::default()
         };
-        let checked = expected.check(&claims, now_s);
-        checked.map_err(|error: ClaimsError| FlowError::Token(error.to_string()))?;
+        let validation = expected.check(&claims, now_s);
+        validation.map_err(|error: ClaimsError| FlowError::Token(error.to_string()))?;
         claims
             .require_expiry()
-            .map_err(|error| wrong(&error.to_string()))?;
+            .map_err(|error| token_error(&error.to_string()))?;
         if claims.text("sub").is_none_or(str::is_empty) {
-            return Err(wrong("the subject (sub) claim is missing"));
+            return Err(token_error("the subject (sub) claim is missing"));
         }
         if !self.is_issued_to_client(&claims) {
-            return Err(wrong("it was issued for another client (aud, azp)"));
+            return Err(token_error("it was issued for another client (aud, azp)"));
         }
         if let Some(attempt) = attempt {
             if claims.text("nonce") != Some(&attempt.nonce) {
-                return Err(wrong("invalid id_token nonce"));
+                return Err(token_error("invalid id_token nonce"));
             }
-            let proved = claims.named("auth_time").and_then(serde_json::Value::as_i64);
+            let auth_time_s = claims.named("auth_time").and_then(serde_json::Value::as_i64);
             let latest = now_s - i64::from(attempt.max_age_s) - CLOCK_SKEW_S;
-            if attempt.max_age_s > 0 && proved.is_none_or(|proved| proved < latest) {
-                return Err(wrong("auth_time is beyond max age"));
+            if attempt.max_age_s > 0 && auth_time_s.is_none_or(|auth_time_s| auth_time_s < latest) {
+                return Err(token_error("auth_time is beyond max age"));
             }
         }
         Ok(claims)
@@ -241,10 +241,13 @@ impl Client<'_> {
         let Some(site) = endpoints.user_info.filter(|_| !access_token.is_empty()) else {
             return Ok(None);
         };
-        let with = |request: RequestBuilder| request.bearer_auth(access_token);
-        let answer = providers.calls().ask(&site, Method::GET, with, deadline).await?;
-        let answer = answer.succeeded(&site)?;
-        let claims = serde_json::from_slice(&answer).ok().and_then(Claims::new);
+        let configure = |request: RequestBuilder| request.bearer_auth(access_token);
+        let response = providers
+            .calls()
+            .ask(&site, Method::GET, configure, deadline)
+            .await?;
+        let body = response.succeeded(&site)?;
+        let claims = serde_json::from_slice(&body).ok().and_then(Claims::new);
         let claims = claims.filter(|claims| claims.text("sub") == Some(subject));
         let claims =
             claims.ok_or_else(|| site.invalid_response("the userinfo is not about the requested subject"))?;
@@ -259,7 +262,7 @@ impl Client<'_> {
             (Some(false), _) | (_, []) => false,
             (Some(true), [_]) => true,
             (Some(true), audiences) => audiences.contains(&self.id),
-            (None, [one]) => *one == self.id,
+            (None, [audience]) => *audience == self.id,
             (None, _) => false,
         }
     }
@@ -267,13 +270,14 @@ impl Client<'_> {
     async fn request_tokens(
         &self,
         providers: &ProviderCache,
-        said: &[(&str, &str)],
+        parameters: &[(&str, &str)],
         deadline: Instant,
     ) -> Result<TokenEndpointResponse, FlowError> {
         let endpoints = providers.endpoints(self.at, deadline).await?;
         let site = self.endpoint(endpoints.token.clone(), "it has no token endpoint")?;
         let deadline = deadline.max(Instant::now() + TOKEN_ENDPOINT_TIMEOUT);
-        self.post(providers, &endpoints, &site, said, deadline).await
+        self.post(providers, &endpoints, &site, parameters, deadline)
+            .await
     }
 
     /// Sends an authenticated request to the issuer.
@@ -289,24 +293,28 @@ impl Client<'_> {
         parameters: &[(&str, &str)],
         deadline: Instant,
     ) -> Result<T, FlowError> {
-        let in_form = providers
+        let secret_in_form = providers
             .secret_in_form(self.at)
             .unwrap_or(endpoints.wants_secret_in_body);
-        let mut answer = self.send(providers, site, parameters, in_form, deadline).await?;
-        if may_reject_client(&answer) {
-            let second = self.send(providers, site, parameters, !in_form, deadline).await?;
+        let mut response = self
+            .send(providers, site, parameters, secret_in_form, deadline)
+            .await?;
+        if may_reject_client(&response) {
+            let second = self
+                .send(providers, site, parameters, !secret_in_form, deadline)
+                .await?;
             if !may_reject_client(&second) {
-                providers.set_secret_in_form(self.at, !in_form);
-                answer = second;
+                providers.set_secret_in_form(self.at, !secret_in_form);
+                response = second;
             } else {
                 self.log_rejection(site, &second, parameters);
             }
         }
-        self.log_rejection(site, &answer, parameters);
-        if let Some(refusal) = oauth_error_code(&answer) {
-            return Err(FlowError::Refused(refusal));
+        self.log_rejection(site, &response, parameters);
+        if let Some(error_code) = oauth_error_code(&response) {
+            return Err(FlowError::Refused(error_code));
         }
-        Ok(answer.read(site)?)
+        Ok(response.read(site)?)
     }
 
     async fn send(
@@ -318,7 +326,7 @@ impl Client<'_> {
         deadline: Instant,
     ) -> Result<ProviderResponse, ProviderError> {
         let form = self.form(parameters, secret_in_form);
-        let with = |request: RequestBuilder| {
+        let configure = |request: RequestBuilder| {
             let request = request
                 .header(CONTENT_TYPE, "application/x-www-form-urlencoded")
                 .body(Bytes::from_owner(form));
@@ -327,19 +335,27 @@ impl Client<'_> {
             }
             request.basic_auth(&*form_encode(self.id), Some(&*form_encode(self.secret)))
         };
-        let answer = providers.calls().ask(site, Method::POST, with, deadline).await;
-        answer.inspect_err(
+        let response = providers
+            .calls()
+            .ask(site, Method::POST, configure, deadline)
+            .await;
+        response.inspect_err(
             |error| tracing::warn!(target: LOG_TARGET, %error, "a request to an OIDC provider failed"),
         )
     }
 
     /// Logs why the issuer rejected a request. Some issuers quote the request, so its secrets are removed.
-    fn log_rejection(&self, site: &ProviderUrl, answer: &ProviderResponse, parameters: &[(&str, &str)]) {
-        let error = oauth_error_code(answer).unwrap_or_default();
-        if answer.status.is_success() || matches!(error, "authorization_pending" | "slow_down") {
+    fn log_rejection(
+        &self,
+        site: &ProviderUrl,
+        http_response: &ProviderResponse,
+        parameters: &[(&str, &str)],
+    ) {
+        let error = oauth_error_code(http_response).unwrap_or_default();
+        if http_response.status.is_success() || matches!(error, "authorization_pending" | "slow_down") {
             return;
         }
-        let response = serde_json::from_slice::<ErrorResponse>(&answer.body).ok();
+        let response = serde_json::from_slice::<ErrorResponse>(&http_response.body).ok();
         let description = response.and_then(|response| response.error_description);
         let mut description = Zeroizing::new(description.unwrap_or_default());
         // The client secret comes first: the caller chooses the code, and could otherwise split it.
@@ -354,20 +370,20 @@ impl Client<'_> {
             description = Zeroizing::new(description.replace(form_encode(secret).as_str(), "*"));
         }
         let description: String = description.chars().take(DESCRIPTION_CHARACTERS_MAX).collect();
-        let (host, status) = (site.host(), answer.status.as_u16());
+        let (host, status) = (site.host(), http_response.status.as_u16());
         tracing::warn!(target: LOG_TARGET, %host, status, error, ?description, "an OIDC provider rejected a request");
     }
 
     /// With basic authentication the form must not name the client: Okta takes that for a second credential.
     fn form(&self, parameters: &[(&str, &str)], secret_in_form: bool) -> Zeroizing<String> {
-        let mut said = parameters.to_vec();
+        let mut pairs = parameters.to_vec();
         if secret_in_form {
-            said.extend([("client_id", self.id), ("client_secret", self.secret)]);
+            pairs.extend([("client_id", self.id), ("client_secret", self.secret)]);
         }
         let pair_bytes_max = |(name, text): &(&str, &str)| ENCODED_BYTES_MAX * (name.len() + text.len()) + 2;
-        let bytes_max = said.iter().map(pair_bytes_max).sum();
+        let bytes_max = pairs.iter().map(pair_bytes_max).sum();
         let mut form = Zeroizing::new(String::with_capacity(bytes_max));
-        Serializer::new(&mut *form).extend_pairs(said);
+        Serializer::new(&mut *form).extend_pairs(pairs);
         form
     }
 
@@ -420,23 +436,21 @@ struct ErrorResponse {
     error_description: Option<String>,
 }
 
-fn oauth_error_code(answer: &ProviderResponse) -> Option<&'static str> {
-    if answer.status.is_success() {
+fn oauth_error_code(response: &ProviderResponse) -> Option<&'static str> {
+    if response.status.is_success() {
         return None;
     }
-    let response: ErrorResponse = serde_json::from_slice(&answer.body).ok()?;
-    OAUTH_ERROR_CODES
-        .into_iter()
-        .find(|known| *known == response.error)
+    let response: ErrorResponse = serde_json::from_slice(&response.body).ok()?;
+    OAUTH_ERROR_CODES.into_iter().find(|code| *code == response.error)
 }
 
 /// Whether an error may be about the client's authentication and not about the grant.
-fn may_reject_client(answer: &ProviderResponse) -> bool {
-    match answer.status {
+fn may_reject_client(response: &ProviderResponse) -> bool {
+    match response.status {
         StatusCode::UNAUTHORIZED => true,
         StatusCode::BAD_REQUEST | StatusCode::FORBIDDEN => {
             matches!(
-                oauth_error_code(answer),
+                oauth_error_code(response),
                 None | Some("invalid_client" | "invalid_request" | "unauthorized_client")
             )
         }
@@ -450,6 +464,6 @@ fn scope_parameter(scopes: &[String]) -> String {
         .iter()
         .map(String::as_str)
         .filter(|scope| *scope != "openid");
-    let all: Vec<&str> = std::iter::once("openid").chain(others).collect();
-    all.join(" ")
+    let all_scopes: Vec<&str> = std::iter::once("openid").chain(others).collect();
+    all_scopes.join(" ")
 }

@@ -71,11 +71,12 @@ impl Claims {
 impl ExpectedClaims<'_> {
     /// Validates the claims at the Unix time `now_s`.
     pub fn check(&self, claims: &Claims, now_s: i64) -> Result<(), ClaimsError> {
-        let says = |name: &str, expected: &str| expected.is_empty() || claims.text(name) == Some(expected);
-        if !says("iss", self.issuer) {
+        let claim_matches =
+            |name: &str, expected: &str| expected.is_empty() || claims.text(name) == Some(expected);
+        if !claim_matches("iss", self.issuer) {
             return Err(ClaimsError::Issuer);
         }
-        if !says("sub", self.subject) {
+        if !claim_matches("sub", self.subject) {
             return Err(ClaimsError::Subject);
         }
         let audiences = claims.audiences().ok_or(ClaimsError::Audience)?;
@@ -87,32 +88,39 @@ impl ExpectedClaims<'_> {
     }
 
     fn check_times(&self, claims: &Claims, now_s: i64) -> Result<(), ClaimsError> {
-        let (issued, begins) = (time_claim_s(claims, "iat")?, time_claim_s(claims, "nbf")?);
-        let ends = time_claim_s(claims, "exp")?;
-        let usual = |said_s: i64, usual_s| if said_s == 0 { usual_s } else { said_s.max(0) };
+        let (issued_at_s, valid_from_s) = (time_claim_s(claims, "iat")?, time_claim_s(claims, "nbf")?);
+        let expires_at_s = time_claim_s(claims, "exp")?;
+        let leeway_s = |configured_s: i64, usual_s| {
+            if configured_s == 0 {
+                usual_s
+            } else {
+                configured_s.max(0)
+            }
+        };
         let Leeways {
             expiration_s,
             not_before_s,
             clock_skew_s,
         } = self.leeways;
-        let latest_start = issued.max(begins);
-        let ends = ends.or_else(|| Some(latest_start?.saturating_add(usual(expiration_s, 150))));
-        let Some(ends) = ends else {
+        let latest_start = issued_at_s.max(valid_from_s);
+        let expires_at_s =
+            expires_at_s.or_else(|| Some(latest_start?.saturating_add(leeway_s(expiration_s, 150))));
+        let Some(expires_at_s) = expires_at_s else {
             return if self.may_be_timeless {
                 Ok(())
             } else {
                 Err(ClaimsError::Timeless)
             };
         };
-        let before_end = || ends.saturating_sub(usual(not_before_s, 150));
-        let begins = begins.or(issued).unwrap_or_else(before_end);
-        let skew_s = usual(clock_skew_s, 60);
+        let before_end = || expires_at_s.saturating_sub(leeway_s(not_before_s, 150));
+        let valid_from_s = valid_from_s.or(issued_at_s).unwrap_or_else(before_end);
+        let skew_s = leeway_s(clock_skew_s, 60);
         let (early, late) = (now_s.saturating_sub(skew_s), now_s.saturating_add(skew_s));
-        if late < begins {
+        if late < valid_from_s {
             Err(ClaimsError::NotYet)
-        } else if early > ends {
+        } else if early > expires_at_s {
             Err(ClaimsError::Expired)
-        } else if issued.is_some_and(|issued| late < issued) {
+        } else if issued_at_s.is_some_and(|issued_at_s| late < issued_at_s) {
             Err(ClaimsError::FromTheFuture)
         } else {
             Ok(())
@@ -122,10 +130,10 @@ impl ExpectedClaims<'_> {
 
 /// A time claim in whole seconds. 0 counts as absent.
 fn time_claim_s(claims: &Claims, name: &'static str) -> Result<Option<i64>, ClaimsError> {
-    let Some(said) = claims.named(name) else {
+    let Some(claim) = claims.named(name) else {
         return Ok(None);
     };
-    let seconds = match said {
+    let seconds = match claim {
         Value::Number(number) => number
             .as_i64()
             .or_else(|| number.as_f64().map(|seconds| seconds as i64)),

@@ -85,7 +85,7 @@ impl PublicKey {
 
     /// Like [`Self::check_pem_entries`], but rejects an entry with several keys, because all but its first would be ignored.
     pub fn require_one_per_entry(entries: &[String]) -> Result<(), String> {
-        let problems = Self::check_pem_entries(entries).map_err(|fault| fault.to_string())?;
+        let problems = Self::check_pem_entries(entries).map_err(|error| error.to_string())?;
         problems.into_iter().next().map_or(Ok(()), Err)
     }
 
@@ -110,7 +110,7 @@ impl PublicKey {
     /// Whether this key is a candidate for a token with this algorithm and key ID.
     pub(super) fn is_candidate_for(&self, algorithm: Algorithm, id: Option<&str>) -> bool {
         let is_meant = match (&self.id, id) {
-            (Some(own), Some(id)) => own == id,
+            (Some(key_id), Some(id)) => key_id == id,
             _ => true,
         };
         is_meant && self.only.is_none_or(|only| only == algorithm) && self.material.supports(algorithm)
@@ -118,7 +118,7 @@ impl PublicKey {
 
     /// Verifies a signature.
     pub(super) fn verify_signature(&self, algorithm: Algorithm, message: &[u8], signature: &[u8]) -> bool {
-        let by = |parameters: &'static dyn VerificationAlgorithm, key: &[u8]| {
+        let verify_with = |parameters: &'static dyn VerificationAlgorithm, key: &[u8]| {
             let key = UnparsedPublicKey::new(parameters, key);
             key.verify(message, signature).is_ok()
         };
@@ -131,9 +131,9 @@ impl PublicKey {
                 let parameters = rsa_parameters(algorithm);
                 parameters.is_some_and(|parameters| key.verify(parameters, message, signature).is_ok())
             }
-            (KeyMaterial::P256(key), Algorithm::Es256) => by(&ECDSA_P256_SHA256_FIXED, key),
-            (KeyMaterial::P384(key), Algorithm::Es384) => by(&ECDSA_P384_SHA384_FIXED, key),
-            (KeyMaterial::Ed25519(key), Algorithm::EdDsa) => by(&ED25519, key),
+            (KeyMaterial::P256(key), Algorithm::Es256) => verify_with(&ECDSA_P256_SHA256_FIXED, key),
+            (KeyMaterial::P384(key), Algorithm::Es384) => verify_with(&ECDSA_P384_SHA384_FIXED, key),
+            (KeyMaterial::Ed25519(key), Algorithm::EdDsa) => verify_with(&ED25519, key),
             _ => false,
         }
     }
@@ -218,11 +218,11 @@ struct Jwk {
 impl KeyMaterial {
     /// `None` if the modulus is shorter than 2048 bits or longer than 8192.
     fn rsa(modulus: &[u8], exponent: &[u8]) -> Option<Self> {
-        let stripped = |number: &[u8]| {
+        let strip_zeros = |number: &[u8]| {
             let zeros = number.iter().take_while(|byte| **byte == 0).count();
             number[zeros..].to_vec()
         };
-        let (modulus, exponent) = (stripped(modulus), stripped(exponent));
+        let (modulus, exponent) = (strip_zeros(modulus), strip_zeros(exponent));
         let first_bits = modulus.first()?.ilog2() as usize + 1;
         let bits = (modulus.len() - 1) * 8 + first_bits;
         (RSA_BITS.contains(&bits) && !exponent.is_empty()).then_some(Self::Rsa { modulus, exponent })

@@ -142,9 +142,12 @@ impl ProviderCache {
     ) -> Result<Claims, VerifyError> {
         match keys {
             VerificationKeys::Given(keys) => Ok(jwt.verify(keys, algorithms)?),
-            VerificationKeys::Published(at) => self.verify_published(jwt, at, algorithms, deadline).await,
-            VerificationKeys::AnyPublished(all) => {
-                self.verify_any_published(jwt, all, algorithms, deadline).await
+            VerificationKeys::Published(key_source) => {
+                self.verify_published(jwt, key_source, algorithms, deadline).await
+            }
+            VerificationKeys::AnyPublished(key_sources) => {
+                self.verify_any_published(jwt, key_sources, algorithms, deadline)
+                    .await
             }
         }
     }
@@ -152,23 +155,23 @@ impl ProviderCache {
     async fn verify_published(
         &self,
         jwt: &Jwt<'_>,
-        at: &KeySource,
+        key_source: &KeySource,
         algorithms: &[Algorithm],
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
-        let source = self.entry_for(at);
-        let held = source.cached_or_fetch(deadline).await?;
-        match jwt.verify(&held.keys, algorithms) {
+        let source = self.entry_for(key_source);
+        let key_set = source.cached_or_fetch(deadline).await?;
+        match jwt.verify(&key_set.keys, algorithms) {
             // The key may have been published after the last fetch.
             Err(JwtError::UnknownKey) => {
-                let later = source.fetch_newer_than(Some(held.read), deadline).await?;
+                let later = source.fetch_newer_than(Some(key_set.read), deadline).await?;
                 Ok(jwt.verify(&later.keys, algorithms)?)
             }
             Err(JwtError::Signature) if !source.was_just_fetched() => {
-                let later = source.fetch_newer_than(Some(held.read), deadline).await;
+                let later = source.fetch_newer_than(Some(key_set.read), deadline).await;
                 Ok(jwt.verify(&later.map_err(|_| JwtError::Signature)?.keys, algorithms)?)
             }
-            verified => Ok(verified?),
+            verification => Ok(verification?),
         }
     }
 
@@ -177,18 +180,18 @@ impl ProviderCache {
     async fn verify_any_published(
         &self,
         jwt: &Jwt<'_>,
-        all: &[KeySource],
+        key_sources: &[KeySource],
         algorithms: &[Algorithm],
         deadline: Instant,
     ) -> Result<Claims, VerifyError> {
         let mut attempts = FuturesUnordered::new();
-        for at in all {
-            if let Some(held) = self.entry_for(at).valid_keys()
-                && let Ok(claims) = jwt.verify(&held.keys, algorithms)
+        for key_source in key_sources {
+            if let Some(key_set) = self.entry_for(key_source).valid_keys()
+                && let Ok(claims) = jwt.verify(&key_set.keys, algorithms)
             {
                 return Ok(claims);
             }
-            attempts.push(self.verify_published(jwt, at, algorithms, deadline));
+            attempts.push(self.verify_published(jwt, key_source, algorithms, deadline));
         }
         let mut failure = VerifyError::Jwt(JwtError::UnknownKey);
         while let Some(result) = attempts.next().await {
@@ -204,89 +207,103 @@ impl ProviderCache {
 
     /// Whether the JWT's key is cached. If not, verifying it causes a request to the provider.
     pub fn hold_key_of(&self, jwt: &Jwt<'_>, keys: &VerificationKeys) -> bool {
-        let holds = |at: &KeySource| {
-            self.entry_for(at)
+        let has_key = |key_source: &KeySource| {
+            self.entry_for(key_source)
                 .cached_keys()
-                .is_some_and(|held| jwt.matches_any_key(&held.keys))
+                .is_some_and(|key_set| jwt.matches_any_key(&key_set.keys))
         };
         match keys {
             VerificationKeys::Given(_) => true,
-            VerificationKeys::Published(at) => holds(at),
-            VerificationKeys::AnyPublished(all) => all.iter().any(holds),
+            VerificationKeys::Published(key_source) => has_key(key_source),
+            VerificationKeys::AnyPublished(key_sources) => key_sources.iter().any(has_key),
         }
     }
 
     /// An issuer's endpoints.
-    pub async fn endpoints(&self, at: &KeySource, deadline: Instant) -> Result<Endpoints, ProviderError> {
-        let held = self.entry_for(at).cached_or_fetch(deadline).await?;
-        let endpoints = held.endpoints.clone();
-        endpoints.ok_or_else(|| at.url().invalid_response("it is not an OpenID Connect issuer"))
+    pub async fn endpoints(
+        &self,
+        key_source: &KeySource,
+        deadline: Instant,
+    ) -> Result<Endpoints, ProviderError> {
+        let key_set = self.entry_for(key_source).cached_or_fetch(deadline).await?;
+        let endpoints = key_set.endpoints.clone();
+        endpoints.ok_or_else(|| {
+            key_source
+                .url()
+                .invalid_response("it is not an OpenID Connect issuer")
+        })
     }
 
     /// Checks that a provider is reachable and publishes a valid key set.
-    pub async fn check(&self, at: &KeySource, deadline: Instant) -> Result<(), ProviderError> {
-        self.entry_for(at).cached_or_fetch(deadline).await.map(drop)
+    pub async fn check(&self, key_source: &KeySource, deadline: Instant) -> Result<(), ProviderError> {
+        self.entry_for(key_source)
+            .cached_or_fetch(deadline)
+            .await
+            .map(drop)
     }
 
     /// How the issuer last accepted the client secret: in the form, or by basic authentication.
-    pub(super) fn secret_in_form(&self, at: &KeySource) -> Option<bool> {
-        let source = self.entry_for(at);
+    pub(super) fn secret_in_form(&self, key_source: &KeySource) -> Option<bool> {
+        let source = self.entry_for(key_source);
         *source
             .secret_in_form
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn set_secret_in_form(&self, at: &KeySource, in_form: bool) {
-        let source = self.entry_for(at);
+    pub(super) fn set_secret_in_form(&self, key_source: &KeySource, secret_in_form: bool) {
+        let source = self.entry_for(key_source);
         *source
             .secret_in_form
             .lock()
-            .unwrap_or_else(PoisonError::into_inner) = Some(in_form);
+            .unwrap_or_else(PoisonError::into_inner) = Some(secret_in_form);
     }
 
-    fn entry_for(&self, at: &KeySource) -> Arc<ProviderEntry> {
-        if let Some(source) = self.sources.get(at) {
+    fn entry_for(&self, key_source: &KeySource) -> Arc<ProviderEntry> {
+        if let Some(source) = self.sources.get(key_source) {
             return source;
         }
         let source = Arc::new(ProviderEntry {
-            at: at.clone(),
+            at: key_source.clone(),
             calls: self.calls.clone(),
             held: RwLock::default(),
             asking: Turn::default(),
             waiting: Semaphore::new(WAITERS_MAX),
             secret_in_form: Mutex::default(),
         });
-        self.sources
-            .get_or_insert_with(at.clone(), KEY_SET_BYTES + at.url().heap_bytes(), || source)
+        self.sources.get_or_insert_with(
+            key_source.clone(),
+            KEY_SET_BYTES + key_source.url().heap_bytes(),
+            || source,
+        )
     }
 }
 
 impl ProviderEntry {
     async fn cached_or_fetch(self: &Arc<Self>, deadline: Instant) -> Result<Arc<CachedKeys>, ProviderError> {
         match self.valid_keys() {
-            Some(held) => Ok(held),
+            Some(key_set) => Ok(key_set),
             None => self.fetch_newer_than(None, deadline).await,
         }
     }
 
     /// Whether a request is in flight or began within [`REPLACED_KEY_INTERVAL`].
     fn was_just_fetched(&self) -> bool {
-        let Ok(asked) = self.asking.try_lock() else {
+        let Ok(last_fetch) = self.asking.try_lock() else {
             return true;
         };
-        asked
+        last_fetch
             .begun
-            .is_some_and(|begun| begun.elapsed() < REPLACED_KEY_INTERVAL)
+            .is_some_and(|started_at| started_at.elapsed() < REPLACED_KEY_INTERVAL)
     }
 
     /// The cached keys unless they have expired. Starts a background refresh if they are due for one.
     fn valid_keys(self: &Arc<Self>) -> Option<Arc<CachedKeys>> {
-        let held = self
+        let key_set = self
             .cached_keys()
-            .filter(|held| held.read.elapsed() < EXPIRE_AFTER)?;
-        if held.read.elapsed() >= REFRESH_AFTER && self.asking.try_lock().is_ok() {
-            let (source, read) = (self.clone(), held.read);
+            .filter(|key_set| key_set.read.elapsed() < EXPIRE_AFTER)?;
+        if key_set.read.elapsed() >= REFRESH_AFTER && self.asking.try_lock().is_ok() {
+            let (source, read) = (self.clone(), key_set.read);
             let refresh = async move {
                 source
                     .fetch_newer_than(Some(read), Instant::now() + REFRESH_TIMEOUT)
@@ -294,51 +311,51 @@ impl ProviderEntry {
             };
             tokio::spawn(refresh.in_current_span());
         }
-        Some(held)
+        Some(key_set)
     }
 
-    /// Returns keys that were fetched after `known`, either by a concurrent login or by a new request.
+    /// Returns keys that were fetched after `fetched_after`, either by a concurrent login or by a new request.
     async fn fetch_newer_than(
         &self,
-        known: Option<Instant>,
+        fetched_after: Option<Instant>,
         deadline: Instant,
     ) -> Result<Arc<CachedKeys>, ProviderError> {
         let site = self.at.url();
-        let waiting = self.waiting.try_acquire();
-        let _waiting = waiting.map_err(|_| site.error(ProviderErrorKind::Busy))?;
-        let asking = timeout_at(deadline, self.asking.lock()).await;
-        let mut asked = asking.map_err(|_| site.error(ProviderErrorKind::Late))?;
-        let is_later = |held: &Arc<CachedKeys>| match known {
-            Some(known) => held.read > known,
-            None => held.read.elapsed() < EXPIRE_AFTER,
+        let permit = self.waiting.try_acquire();
+        let _permit = permit.map_err(|_| site.error(ProviderErrorKind::Busy))?;
+        let guard = timeout_at(deadline, self.asking.lock()).await;
+        let mut last_fetch = guard.map_err(|_| site.error(ProviderErrorKind::Late))?;
+        let is_later = |key_set: &Arc<CachedKeys>| match fetched_after {
+            Some(fetched_after) => key_set.read > fetched_after,
+            None => key_set.read.elapsed() < EXPIRE_AFTER,
         };
-        if let Some(held) = self.cached_keys().filter(is_later) {
-            return Ok(held);
+        if let Some(key_set) = self.cached_keys().filter(is_later) {
+            return Ok(key_set);
         }
         // Logins that waited for a failed fetch share its error instead of repeating it.
-        if let Some((failed, error)) = &asked.failed
-            && failed.elapsed() < FETCH_INTERVAL_MIN
+        if let Some((failed_at, error)) = &last_fetch.failed
+            && failed_at.elapsed() < FETCH_INTERVAL_MIN
         {
             return Err(error.clone());
         }
-        if let Some(begun) = asked.begun {
-            sleep_until(begun + FETCH_INTERVAL_MIN).await;
+        if let Some(started_at) = last_fetch.begun {
+            sleep_until(started_at + FETCH_INTERVAL_MIN).await;
         }
         let now = Instant::now();
-        *asked = LastFetch {
+        *last_fetch = LastFetch {
             begun: Some(now),
             failed: None,
         };
         let read = timeout_at(deadline, self.at.fetch_keys(&self.calls, deadline)).await;
         match read.unwrap_or_else(|_| Err(site.error(ProviderErrorKind::Late))) {
-            Ok(held) => {
-                let held = Arc::new(held);
-                *self.held.write().unwrap_or_else(PoisonError::into_inner) = Some(held.clone());
-                Ok(held)
+            Ok(key_set) => {
+                let key_set = Arc::new(key_set);
+                *self.held.write().unwrap_or_else(PoisonError::into_inner) = Some(key_set.clone());
+                Ok(key_set)
             }
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot fetch the keys of an identity provider");
-                asked.failed = Some((Instant::now(), error.clone()));
+                last_fetch.failed = Some((Instant::now(), error.clone()));
                 Err(error)
             }
         }
@@ -416,24 +433,24 @@ impl Endpoints {
             token_endpoint_auth_methods_supported: Vec<String>,
         }
         let configuration = site.below(".well-known/openid-configuration");
-        let answer = calls.get(&configuration, deadline).await?;
-        let answer = answer.succeeded(&configuration)?;
-        let said: DiscoveryDocument = serde_json::from_slice(&answer)
+        let response = calls.get(&configuration, deadline).await?;
+        let body = response.succeeded(&configuration)?;
+        let document: DiscoveryDocument = serde_json::from_slice(&body)
             .map_err(|_| site.invalid_response("it is not an OpenID Connect discovery document"))?;
-        if said.issuer != issuer {
+        if document.issuer != issuer {
             return Err(site.invalid_response("its issuer differs from the configured one"));
         }
-        let at = |address: Option<String>| address.and_then(|address| site.elsewhere(&address));
-        let jwks = at(Some(said.jwks_uri));
+        let endpoint_url = |address: Option<String>| address.and_then(|address| site.elsewhere(&address));
+        let jwks = endpoint_url(Some(document.jwks_uri));
         let jwks =
             jwks.ok_or_else(|| site.invalid_response("its jwks_uri is invalid or downgrades HTTPS to HTTP"))?;
-        let ways = said.token_endpoint_auth_methods_supported;
-        let has_way = |way: &str| ways.iter().any(|known| known == way);
+        let auth_methods = document.token_endpoint_auth_methods_supported;
+        let has_way = |method: &str| auth_methods.iter().any(|candidate| candidate == method);
         let endpoints = Self {
-            authorization: at(said.authorization_endpoint),
-            token: at(said.token_endpoint),
-            user_info: at(said.userinfo_endpoint),
-            device_authorization: at(said.device_authorization_endpoint),
+            authorization: endpoint_url(document.authorization_endpoint),
+            token: endpoint_url(document.token_endpoint),
+            user_info: endpoint_url(document.userinfo_endpoint),
+            device_authorization: endpoint_url(document.device_authorization_endpoint),
             wants_secret_in_body: has_way("client_secret_post") && !has_way("client_secret_basic"),
         };
         Ok((jwks, endpoints))

@@ -86,18 +86,18 @@ struct PooledClient {
 
 impl ProviderUrl {
     /// Parses a URL and a CA bundle in PEM. An empty bundle means the system's trust store.
-    pub fn new(address: &str, authority: &str) -> Result<Self, ProviderUrlError> {
+    pub fn new(address: &str, ca_bundle: &str) -> Result<Self, ProviderUrlError> {
         let url = Url::parse(address.trim()).map_err(|_| ProviderUrlError::Address)?;
         if !matches!(url.scheme(), "https" | "http") || !url.has_host() {
             return Err(ProviderUrlError::Address);
         }
-        let authority = authority.trim();
-        if !authority.is_empty() {
-            trust_from_bundle(authority).map_err(|_| ProviderUrlError::Authority)?;
+        let ca_bundle = ca_bundle.trim();
+        if !ca_bundle.is_empty() {
+            trust_from_bundle(ca_bundle).map_err(|_| ProviderUrlError::Authority)?;
         }
         Ok(Self {
             url,
-            authority: (!authority.is_empty()).then(|| authority.into()),
+            authority: (!ca_bundle.is_empty()).then(|| ca_bundle.into()),
             revision: 0,
         })
     }
@@ -131,9 +131,9 @@ impl ProviderUrl {
     }
 
     /// This URL with additional query parameters.
-    pub(super) fn with_query(&self, said: &[(&str, &str)]) -> String {
+    pub(super) fn with_query(&self, parameters: &[(&str, &str)]) -> String {
         let mut url = self.url.clone();
-        url.query_pairs_mut().extend_pairs(said);
+        url.query_pairs_mut().extend_pairs(parameters);
         url.into()
     }
 
@@ -152,8 +152,8 @@ impl ProviderUrl {
         self.url.as_str().len() + self.authority.as_deref().map_or(0, str::len)
     }
 
-    pub(super) fn invalid_response(&self, why: &'static str) -> ProviderError {
-        self.error(ProviderErrorKind::Unusable(why))
+    pub(super) fn invalid_response(&self, reason: &'static str) -> ProviderError {
+        self.error(ProviderErrorKind::Unusable(reason))
     }
 
     /// The host and port.
@@ -165,10 +165,10 @@ impl ProviderUrl {
         }
     }
 
-    pub(super) fn error(&self, fault: ProviderErrorKind) -> ProviderError {
+    pub(super) fn error(&self, kind: ProviderErrorKind) -> ProviderError {
         ProviderError {
             host: self.host().into(),
-            fault,
+            fault: kind,
         }
     }
 
@@ -193,7 +193,7 @@ impl fmt::Display for ProviderErrorKind {
             }
             Self::Status(status) => write!(f, "responded with {status}"),
             Self::TooLong => write!(f, "sent a response of more than {RESPONSE_BYTES_MAX} bytes"),
-            Self::Unusable(why) => write!(f, "sent an invalid response: {why}"),
+            Self::Unusable(reason) => write!(f, "sent an invalid response: {reason}"),
         }
     }
 }
@@ -244,31 +244,31 @@ impl ProviderClients {
         self.ask(site, Method::GET, |request| request, deadline).await
     }
 
-    /// Sends a request. `with` adds headers and a body.
+    /// Sends a request. `configure` adds headers and a body.
     pub async fn ask(
         &self,
         site: &ProviderUrl,
         method: Method,
-        with: impl FnOnce(RequestBuilder) -> RequestBuilder,
+        configure: impl FnOnce(RequestBuilder) -> RequestBuilder,
         deadline: Instant,
     ) -> Result<ProviderResponse, ProviderError> {
         let provider = self.client_for(site)?;
-        let waiting = provider.waiting.try_acquire();
-        let _waiting = waiting.map_err(|_| site.error(ProviderErrorKind::Busy))?;
-        let left = deadline.saturating_duration_since(Instant::now());
+        let permit = provider.waiting.try_acquire();
+        let _permit = permit.map_err(|_| site.error(ProviderErrorKind::Busy))?;
+        let timeout = deadline.saturating_duration_since(Instant::now());
         let request = provider.http.request(method, site.url.clone());
-        let request = with(request.header(ACCEPT, ACCEPTED_TYPES)).timeout(left);
-        let unanswered = |error: reqwest::Error| {
+        let request = configure(request.header(ACCEPT, ACCEPTED_TYPES)).timeout(timeout);
+        let transport_error = |error: reqwest::Error| {
             if error.is_timeout() {
                 return site.error(ProviderErrorKind::Late);
             }
             site.error(ProviderErrorKind::Unreachable(outbound::describe(error).into()))
         };
-        let response = request.send().await.map_err(unanswered)?;
+        let response = request.send().await.map_err(transport_error)?;
         let status = response.status();
         let body = outbound::read_body(response, RESPONSE_BYTES_MAX)
             .await
-            .map_err(unanswered)?;
+            .map_err(transport_error)?;
         let body = body.ok_or_else(|| site.error(ProviderErrorKind::TooLong))?;
         Ok(ProviderResponse { status, body })
     }
@@ -295,7 +295,7 @@ impl ProviderClients {
 
 fn build_client(site: &ProviderUrl) -> Result<Client, String> {
     let trust = match &site.authority {
-        Some(authority) => trust_from_bundle(authority).map_err(|fault| fault.to_string())?,
+        Some(ca_bundle) => trust_from_bundle(ca_bundle).map_err(|error| error.to_string())?,
         None => ServerTrust::system(),
     };
     let http = outbound::server_client_builder(&site.url, trust).build();
@@ -303,10 +303,14 @@ fn build_client(site: &ProviderUrl) -> Result<Client, String> {
 }
 
 fn trust_from_bundle(bundle: &str) -> Result<ServerTrust, PemFault> {
-    let certificates = pem::parse_certificates(bundle).or_else(|fault| {
+    let certificates = pem::parse_certificates(bundle).or_else(|error| {
         // A stored bundle may contain blocks that `check_ca_bundle` rejects. Its plain certificates keep working.
-        let plain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();
-        plain.ok().filter(|plain| !plain.is_empty()).ok_or(fault)
+        let plain_certificates: Result<Vec<_>, _> =
+            CertificateDer::pem_slice_iter(bundle.as_bytes()).collect();
+        plain_certificates
+            .ok()
+            .filter(|certificates| !certificates.is_empty())
+            .ok_or(error)
     })?;
     ServerTrust::only(certificates)
 }

@@ -68,7 +68,7 @@ impl Signer {
 
     /// Signs a JWT with an arbitrary header, which need not match the key.
     pub fn sign_with(&self, header: &Value, claims: &str) -> String {
-        let signed = format!(
+        let signing_input = format!(
             "{}.{}",
             URL_SAFE_NO_PAD.encode(header.to_string()),
             URL_SAFE_NO_PAD.encode(claims)
@@ -76,17 +76,22 @@ impl Signer {
         let random = SystemRandom::new();
         let signature = match &self.key {
             Key::Ec(key) => {
-                let signature = key.sign(&random, signed.as_bytes()).expect("a signature");
+                let signature = key.sign(&random, signing_input.as_bytes()).expect("a signature");
                 signature.as_ref().to_vec()
             }
             Key::Rsa(key) => {
                 let mut signature = vec![0; key.public().modulus_len()];
-                key.sign(&RSA_PKCS1_SHA256, &random, signed.as_bytes(), &mut signature)
-                    .expect("a signature");
+                key.sign(
+                    &RSA_PKCS1_SHA256,
+                    &random,
+                    signing_input.as_bytes(),
+                    &mut signature,
+                )
+                .expect("a signature");
                 signature
             }
         };
-        format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature))
+        format!("{signing_input}.{}", URL_SAFE_NO_PAD.encode(signature))
     }
 
     /// The public key as a JWK.
@@ -114,7 +119,7 @@ impl Signer {
         let base64 = STANDARD.encode(der);
         let lines: Vec<&str> = (0..base64.len())
             .step_by(64)
-            .map(|at| &base64[at..base64.len().min(at + 64)])
+            .map(|offset| &base64[offset..base64.len().min(offset + 64)])
             .collect();
         format!(
             "-----BEGIN PUBLIC KEY-----\n{}\n-----END PUBLIC KEY-----\n",

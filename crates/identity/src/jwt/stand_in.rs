@@ -66,30 +66,30 @@ impl Reply {
 
 impl MockProviderServer {
     /// Starts a server without TLS.
-    pub async fn start<A, F>(answer: A) -> Self
+    pub async fn start<A, F>(handler: A) -> Self
     where
         A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
-        Self::listen(None, answer).await
+        Self::listen(None, handler).await
     }
 
     /// Starts a server with a self-signed certificate.
-    pub async fn start_with_tls<A, F>(answer: A) -> Self
+    pub async fn start_with_tls<A, F>(handler: A) -> Self
     where
         A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
     {
-        let own = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()]);
-        let own = own.expect("a certificate");
-        Self::start_with_certificate(&own.cert, &own.signing_key, answer).await
+        let certified_key = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()]);
+        let certified_key = certified_key.expect("a certificate");
+        Self::start_with_certificate(&certified_key.cert, &certified_key.signing_key, handler).await
     }
 
     /// Starts a server that presents this certificate.
     pub async fn start_with_certificate<A, F>(
         certificate: &rcgen::Certificate,
         key: &rcgen::KeyPair,
-        answer: A,
+        handler: A,
     ) -> Self
     where
         A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
@@ -105,7 +105,7 @@ impl MockProviderServer {
             .expect("a certificate and its key");
         Self::listen(
             Some((TlsAcceptor::from(Arc::new(tls)), certificate.pem())),
-            answer,
+            handler,
         )
         .await
     }
@@ -115,7 +115,7 @@ impl MockProviderServer {
         self.asked.load(Ordering::SeqCst)
     }
 
-    async fn listen<A, F>(tls: Option<(TlsAcceptor, String)>, answer: A) -> Self
+    async fn listen<A, F>(tls: Option<(TlsAcceptor, String)>, handler: A) -> Self
     where
         A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Reply> + Send + 'static,
@@ -123,20 +123,20 @@ impl MockProviderServer {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let scheme = if tls.is_some() { "https" } else { "http" };
-        let (acceptor, authority) = tls.unzip();
-        let asked = Arc::new(AtomicUsize::new(0));
-        let counted = asked.clone();
-        let listening = tokio::spawn(async move {
+        let (acceptor, ca_pem) = tls.unzip();
+        let request_count = Arc::new(AtomicUsize::new(0));
+        let counter = request_count.clone();
+        let accept_task = tokio::spawn(async move {
             // Dropping the set aborts the connections together with the listener.
             let mut connections = JoinSet::new();
             while let Ok((stream, _)) = listener.accept().await {
-                let (acceptor, answer, asked) = (acceptor.clone(), answer.clone(), counted.clone());
+                let (acceptor, handler, counter) = (acceptor.clone(), handler.clone(), counter.clone());
                 connections.spawn(async move {
                     match acceptor {
-                        None => serve(stream, answer, asked).await,
+                        None => serve(stream, handler, counter).await,
                         Some(acceptor) => {
                             if let Ok(stream) = acceptor.accept(stream).await {
-                                serve(stream, answer, asked).await;
+                                serve(stream, handler, counter).await;
                             }
                         }
                     }
@@ -145,9 +145,9 @@ impl MockProviderServer {
         });
         Self {
             url: format!("{scheme}://{address}"),
-            authority: authority.unwrap_or_default(),
-            asked,
-            listening,
+            authority: ca_pem.unwrap_or_default(),
+            asked: request_count,
+            listening: accept_task,
         }
     }
 }
@@ -160,19 +160,19 @@ impl Drop for MockProviderServer {
 
 async fn serve<A, F>(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    answer: A,
-    asked: Arc<AtomicUsize>,
+    handler: A,
+    request_count: Arc<AtomicUsize>,
 ) where
     A: Fn(ProviderRequest) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Reply> + Send + 'static,
 {
     let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-        let answer = answer.clone();
-        asked.fetch_add(1, Ordering::SeqCst);
+        let handler = handler.clone();
+        request_count.fetch_add(1, Ordering::SeqCst);
         async move {
             let (head, body) = request.into_parts();
             let authorization = head.headers.get("authorization");
-            let authorization = authorization.and_then(|said| said.to_str().ok());
+            let authorization = authorization.and_then(|header| header.to_str().ok());
             let body = body
                 .collect()
                 .await
@@ -185,7 +185,7 @@ async fn serve<A, F>(
                 headers: head.headers.clone(),
                 body: String::from_utf8_lossy(&body).into_owned(),
             };
-            let reply = answer(question).await;
+            let reply = handler(question).await;
             let mut response = Response::builder().status(reply.status);
             if let Some(location) = reply.location {
                 response = response.header("location", location);

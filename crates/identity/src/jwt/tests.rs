@@ -289,11 +289,11 @@ async fn a_hung_provider_delays_no_other_login() {
 async fn discovery_finds_an_issuers_keys() {
     let signer = Signer::new("a");
     let set = MockKeySet::keys(&[&signer]).to_string();
-    let said = Arc::new(Mutex::new(json!({})));
-    let told = said.clone();
+    let document = Arc::new(Mutex::new(json!({})));
+    let served_document = document.clone();
     let provider = MockProviderServer::start_with_tls(move |question: ProviderRequest| {
         let reply = match question.path.as_str() {
-            "/realm/.well-known/openid-configuration" => told.lock().unwrap().to_string(),
+            "/realm/.well-known/openid-configuration" => served_document.lock().unwrap().to_string(),
             "/keys" => set.clone(),
             path => panic!("{path} was requested"),
         };
@@ -323,7 +323,7 @@ async fn discovery_finds_an_issuers_keys() {
         (json!({"issuer": issuer, "jwks_uri": "file:///etc/passwd"}), false),
         (json!({"issuer": issuer}), false),
     ] {
-        *said.lock().unwrap() = configuration.clone();
+        *document.lock().unwrap() = configuration.clone();
         let providers = ProviderCache::default();
         let at = published(&provider.authority);
         let verified = verify_cached(&providers, &VerificationKeys::Published(at.clone()), &jwt).await;
@@ -367,8 +367,8 @@ fn provider_urls_are_validated() {
 #[tokio::test]
 async fn an_id_token_must_be_issued_for_this_client() {
     let signer = Arc::new(Signer::rsa("one"));
-    let (said, keys) = (Arc::new(Mutex::new(json!({}))), MockKeySet::keys(&[&signer]));
-    let (told, url) = (said.clone(), Arc::new(Mutex::new(String::new())));
+    let (token_claims, keys) = (Arc::new(Mutex::new(json!({}))), MockKeySet::keys(&[&signer]));
+    let (served_claims, url) = (token_claims.clone(), Arc::new(Mutex::new(String::new())));
     let own = url.clone();
     let provider = MockProviderServer::start(move |question: ProviderRequest| {
         let url = own.lock().unwrap().clone();
@@ -381,7 +381,7 @@ async fn an_id_token_must_be_issued_for_this_client() {
             ("GET", "/keys") => keys.clone(),
             ("POST", "/token") => {
                 assert!(question.body.contains("client_secret=secret") && question.authorization.is_empty());
-                json!({"id_token": signer.sign(&told.lock().unwrap())})
+                json!({"id_token": signer.sign(&served_claims.lock().unwrap())})
             }
             (method, path) => panic!("{method} {path}"),
         };
@@ -413,7 +413,7 @@ async fn an_id_token_must_be_issued_for_this_client() {
         for (name, value) in changed {
             claims[*name] = value.clone();
         }
-        *said.lock().unwrap() = claims;
+        *token_claims.lock().unwrap() = claims;
         let tokens = client
             .exchange(&providers, &attempt, "code", test_deadline())
             .await

@@ -60,15 +60,15 @@ impl<'a> Jwt<'a> {
         if text.len() > BYTES_MAX {
             return Err(JwtError::TooLong);
         }
-        let (signed, signature) = text.rsplit_once('.').ok_or(JwtError::Malformed)?;
-        let (header, payload) = signed.split_once('.').ok_or(JwtError::Malformed)?;
+        let (signing_input, signature) = text.rsplit_once('.').ok_or(JwtError::Malformed)?;
+        let (header, payload) = signing_input.split_once('.').ok_or(JwtError::Malformed)?;
         let header = decode_base64url(header).ok_or(JwtError::Malformed)?;
         let header: Header = serde_json::from_slice(&header).map_err(|_| JwtError::Malformed)?;
         if header.crit.is_some() {
             return Err(JwtError::Critical);
         }
         Ok(Self {
-            signed,
+            signed: signing_input,
             payload,
             signature: decode_base64url(signature).ok_or(JwtError::Malformed)?,
             algorithm: header.alg.parse().map_err(|_| JwtError::Algorithm)?,
@@ -82,12 +82,12 @@ impl<'a> Jwt<'a> {
             return Err(JwtError::Algorithm);
         }
         let (algorithm, id) = (self.algorithm, self.key_id.as_deref());
-        let mut suiting = keys
+        let mut candidates = keys
             .iter()
             .filter(|key| key.is_candidate_for(algorithm, id))
             .peekable();
-        let is_named = id.is_some() && suiting.peek().is_some();
-        if suiting.any(|key| key.verify_signature(algorithm, self.signed.as_bytes(), &self.signature)) {
+        let is_named = id.is_some() && candidates.peek().is_some();
+        if candidates.any(|key| key.verify_signature(algorithm, self.signed.as_bytes(), &self.signature)) {
             self.unverified()
         } else if is_named {
             Err(JwtError::Signature)

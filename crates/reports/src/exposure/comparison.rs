@@ -66,11 +66,11 @@ impl<'a> FieldReader<'a> {
         let access = self.access.filter(|_| self.is_mounted(&secret.name));
         let access = access.ok_or(StatusReason::NotPermitted)?;
         // A policy can allow the active version and deny older ones.
-        for requested in [
+        for requested_version in [
             None,
             Some(version).filter(|_| secret.active_version() != Some(version)),
         ] {
-            let may_read = output.block_on(access.may_read(&secret.name, requested));
+            let may_read = output.block_on(access.may_read(&secret.name, requested_version));
             if !may_read.map_err(|_| StatusReason::NotCompared)? {
                 return Err(StatusReason::NotPermitted);
             }
@@ -86,8 +86,8 @@ impl<'a> FieldReader<'a> {
 
     /// The secret's non-secret fields. If its metadata cannot be read, every field is secret.
     pub fn non_secret_paths(&self, secret: &CurrentSecret) -> NonSecretPaths {
-        let metadata = secret.metadata.as_ref().and_then(|encrypted| {
-            let json = SecretMetadata::open(self.snapshot.keyring(), secret.id, encrypted).ok()?;
+        let metadata = secret.metadata.as_ref().and_then(|ciphertext| {
+            let json = SecretMetadata::open(self.snapshot.keyring(), secret.id, ciphertext).ok()?;
             SecretMetadata::read(&json).ok()
         });
         metadata.as_ref().map(NonSecretPaths::of).unwrap_or_default()

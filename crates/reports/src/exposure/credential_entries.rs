@@ -21,7 +21,7 @@ pub(super) fn recorded_secret_id(details: &PlainRecord) -> Option<&str> {
 
 /// The principal of the auth key with which an entry enrolls a device.
 pub(super) fn enrolling_key(details: &PlainRecord) -> Option<&str> {
-    issued_principal(details).filter(|issued| issued.starts_with("device:"))?;
+    issued_principal(details).filter(|principal| principal.starts_with("device:"))?;
     details
         .identity
         .as_ref()?
@@ -32,26 +32,26 @@ pub(super) fn enrolling_key(details: &PlainRecord) -> Option<&str> {
 }
 
 /// The accessor of the secret ID that an entry creates.
-pub(super) fn created_secret_id<'a>(found: &FoundEntry, details: &'a PlainRecord) -> Option<&'a str> {
-    accessor_in(found, details, Action::Grant, SECRET_ID)
+pub(super) fn created_secret_id<'a>(hit: &FoundEntry, details: &'a PlainRecord) -> Option<&'a str> {
+    accessor_in(hit, details, Action::Grant, SECRET_ID)
 }
 
 /// The accessor of the wrapping token that an entry creates.
-pub(super) fn created_wrapping_token<'a>(found: &FoundEntry, details: &'a PlainRecord) -> Option<&'a str> {
-    accessor_in(found, details, Action::Grant, WRAPPING_TOKEN)
+pub(super) fn created_wrapping_token<'a>(hit: &FoundEntry, details: &'a PlainRecord) -> Option<&'a str> {
+    accessor_in(hit, details, Action::Grant, WRAPPING_TOKEN)
 }
 
 /// The accessor of the wrapping token that an entry unwraps or rewraps.
-pub(super) fn spent_wrapping_token<'a>(found: &FoundEntry, details: &'a PlainRecord) -> Option<&'a str> {
-    let accessor = accessor_in(found, details, Action::Redeem, WRAPPING_TOKEN)?;
+pub(super) fn spent_wrapping_token<'a>(hit: &FoundEntry, details: &'a PlainRecord) -> Option<&'a str> {
+    let accessor = accessor_in(hit, details, Action::Redeem, WRAPPING_TOKEN)?;
     // Spending a use of the caller's own token is a `redeem` too, with the detail of its request.
-    let own_lease = details.asked.as_ref().and_then(|asked| asked.token.as_ref());
-    (own_lease != found.entry.lease.map(|lease| lease.to_string()).as_ref()).then_some(accessor)
+    let caller_lease = details.asked.as_ref().and_then(|request| request.token.as_ref());
+    (caller_lease != hit.entry.lease.map(|lease| lease.to_string()).as_ref()).then_some(accessor)
 }
 
 /// How a row names the credential that an entry creates. A secret ID can be revoked only through its role.
-pub(super) fn credential_name(found: &FoundEntry, details: &PlainRecord) -> Option<String> {
-    let Some(accessor) = created_secret_id(found, details) else {
+pub(super) fn credential_name(hit: &FoundEntry, details: &PlainRecord) -> Option<String> {
+    let Some(accessor) = created_secret_id(hit, details) else {
         return issued_principal(details).map(str::to_owned);
     };
     let path = request_path(details);
@@ -63,9 +63,9 @@ pub(super) fn credential_name(found: &FoundEntry, details: &PlainRecord) -> Opti
 
 /// The path of a request to Vault's API, from the root namespace.
 pub(super) fn request_path(details: &PlainRecord) -> Option<String> {
-    let asked = details.asked.as_ref()?;
-    let path = asked.path.trim_end_matches('/');
-    Some(match &asked.namespace {
+    let request = details.asked.as_ref()?;
+    let path = request.path.trim_end_matches('/');
+    Some(match &request.namespace {
         Some(namespace) => format!("{namespace}/{path}"),
         None => path.to_owned(),
     })
@@ -84,14 +84,11 @@ pub(super) fn without_prefix(identity: &str) -> &str {
 }
 
 fn accessor_in<'a>(
-    found: &FoundEntry,
+    hit: &FoundEntry,
     details: &'a PlainRecord,
     action: Action,
     prefix: &str,
 ) -> Option<&'a str> {
-    let detail = details
-        .detail
-        .as_deref()
-        .filter(|_| found.entry.action == action)?;
+    let detail = details.detail.as_deref().filter(|_| hit.entry.action == action)?;
     detail.strip_prefix(prefix)
 }

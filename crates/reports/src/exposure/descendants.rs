@@ -63,20 +63,20 @@ const CREATING_ACTIONS: [Action; 4] = [Action::Grant, Action::Login, Action::Ope
 
 impl Descendants {
     pub fn find(exposure: &Exposure, output: &mut ReportOutput) -> Result<Self, ReportError> {
-        let mut all = Self::default();
-        let is_token = all.scan_callers(exposure, None, output)?;
+        let mut descendants = Self::default();
+        let is_token = descendants.scan_callers(exposure, None, output)?;
         if let Some(accessor) = exposure.accessor().filter(|_| !is_token) {
-            all.add_indirect_root(exposure, accessor, output)?;
+            descendants.add_indirect_root(exposure, accessor, output)?;
         }
         for _ in 1..GENERATIONS_MAX {
-            let generation = mem::take(&mut all.next);
+            let generation = mem::take(&mut descendants.next);
             if generation == Generation::default() {
                 break;
             }
-            all.scan_generation(exposure, generation, output)?;
+            descendants.scan_generation(exposure, generation, output)?;
         }
-        all.is_truncated |= all.next != Generation::default();
-        Ok(all)
+        descendants.is_truncated |= descendants.next != Generation::default();
+        Ok(descendants)
     }
 
     fn scan_generation(
@@ -97,20 +97,21 @@ impl Descendants {
                 &selector,
                 output,
                 SEARCH_PROGRESS,
-                &mut |found, details, _| {
-                    self.add_created(found, details);
+                &mut |hit, details, _| {
+                    self.add_created(hit, details);
                     Ok(())
                 },
             )?;
         }
-        let mut wrapping = mem::take(&mut self.wrapping);
-        let mut follow = |found: &FoundEntry, details: &PlainRecord| self.add_created(found, details);
+        let mut wrapping_tokens = mem::take(&mut self.wrapping);
+        let mut follow = |hit: &FoundEntry, details: &PlainRecord| self.add_created(hit, details);
         if !generation.rewrapped.is_empty() {
-            let spent = wrapping.find_uses(exposure, generation.rewrapped, output, &mut follow)?;
-            generation.spent.extend(spent);
+            let spent_tokens =
+                wrapping_tokens.find_uses(exposure, generation.rewrapped, output, &mut follow)?;
+            generation.spent.extend(spent_tokens);
         }
-        wrapping.find_contents(exposure, generation.spent, output, &mut follow)?;
-        self.wrapping = wrapping;
+        wrapping_tokens.find_contents(exposure, generation.spent, output, &mut follow)?;
+        self.wrapping = wrapping_tokens;
         Ok(())
     }
 
@@ -134,22 +135,22 @@ impl Descendants {
             &callers,
             output,
             progress,
-            &mut |found, details, _| {
+            &mut |hit, details, _| {
                 // The token of a login has the identity of that login, so it is found without its principal. A role can
                 // have millions of them.
                 let has_same_identity = is_identity
-                    && found.entry.action == Action::Login
+                    && hit.entry.action == Action::Login
                     && details.principal != exposure.identity;
                 if is_own_creation(&exposure.identity, details) {
                     is_token = true;
                 } else if !has_same_identity {
-                    self.add_request(found, details);
+                    self.add_request(hit, details);
                 }
                 Ok(())
             },
         )?;
-        let pruned = coverage.pruned.iter().map(|period| period.until_ms);
-        self.pruned_until_ms = self.pruned_until_ms.max(pruned.max());
+        let pruned_until_ms = coverage.pruned.iter().map(|period| period.until_ms);
+        self.pruned_until_ms = self.pruned_until_ms.max(pruned_until_ms.max());
         Ok(is_token)
     }
 
@@ -161,7 +162,7 @@ impl Descendants {
         output: &mut ReportOutput,
     ) -> Result<(), ReportError> {
         let accessors = BTreeSet::from([accessor.to_owned()]);
-        let mut wrapping = mem::take(&mut self.wrapping);
+        let mut wrapping_tokens = mem::take(&mut self.wrapping);
         let (mut has_creation, mut has_login) = (false, false);
         for selector in exchange_selectors(&exposure.history, &accessors, iter::empty()) {
             let selector = selector.with_actions(&[Action::Grant, Action::Login]);
@@ -170,9 +171,9 @@ impl Descendants {
                 &selector,
                 output,
                 SEARCH_PROGRESS,
-                &mut |found, _, _| {
-                    has_creation |= found.entry.action == Action::Grant;
-                    has_login |= found.entry.action == Action::Login;
+                &mut |hit, _, _| {
+                    has_creation |= hit.entry.action == Action::Grant;
+                    has_login |= hit.entry.action == Action::Login;
                     Ok(())
                 },
             )?;
@@ -184,33 +185,34 @@ impl Descendants {
             }
         } else {
             // This also finds a secret ID that is older than the index.
-            let mut follow = |found: &FoundEntry, details: &PlainRecord| self.add_created(found, details);
-            let spent = wrapping.find_uses(exposure, accessors, output, &mut follow)?;
-            self.next.spent.extend(spent);
+            let mut follow = |hit: &FoundEntry, details: &PlainRecord| self.add_created(hit, details);
+            let spent_tokens = wrapping_tokens.find_uses(exposure, accessors, output, &mut follow)?;
+            self.next.spent.extend(spent_tokens);
         }
-        self.is_root_indirect = self.secret_ids.contains(accessor) || !wrapping.command_times_ms().is_empty();
-        self.wrapping = wrapping;
+        self.is_root_indirect =
+            self.secret_ids.contains(accessor) || !wrapping_tokens.command_times_ms().is_empty();
+        self.wrapping = wrapping_tokens;
         Ok(())
     }
 
     /// Adds what a request of the identity or a descendant gave it.
-    fn add_request(&mut self, found: &FoundEntry, details: &PlainRecord) {
+    fn add_request(&mut self, hit: &FoundEntry, details: &PlainRecord) {
         let is_rewrap = || {
-            let asked = details.asked.as_ref();
-            asked.is_some_and(|asked| {
-                asked.path.starts_with("sys/wrapping/") && asked.path != "sys/wrapping/wrap"
+            let request = details.asked.as_ref();
+            request.is_some_and(|request| {
+                request.path.starts_with("sys/wrapping/") && request.path != "sys/wrapping/wrap"
             })
         };
         let (accessors, accessor) = match (
-            spent_wrapping_token(found, details),
-            created_wrapping_token(found, details),
+            spent_wrapping_token(hit, details),
+            created_wrapping_token(hit, details),
         ) {
             (Some(accessor), _) => (&mut self.next.spent, accessor),
             (_, Some(accessor)) if is_rewrap() => (&mut self.next.rewrapped, accessor),
-            _ if Unfollowed::ACTIONS.contains(&found.entry.action) => {
-                return self.unfollowed.add_auth_request(found, details);
+            _ if Unfollowed::ACTIONS.contains(&hit.entry.action) => {
+                return self.unfollowed.add_auth_request(hit, details);
             }
-            _ => return self.add_created(found, details),
+            _ => return self.add_created(hit, details),
         };
         if accessors.len() < DESCENDANTS_MAX {
             accessors.insert(accessor.to_owned());
@@ -220,21 +222,21 @@ impl Descendants {
     }
 
     /// Adds the credential that an entry creates.
-    fn add_created(&mut self, found: &FoundEntry, details: &PlainRecord) {
-        if let Some(accessor) = created_secret_id(found, details) {
+    fn add_created(&mut self, hit: &FoundEntry, details: &PlainRecord) {
+        if let Some(accessor) = created_secret_id(hit, details) {
             self.add_secret_id(accessor);
             if recorded_secret_id(details).is_none() {
-                let name = credential_name(found, details).unwrap_or_default();
+                let name = credential_name(hit, details).unwrap_or_default();
                 self.unfollowed.secret_ids.add(name);
             }
-        } else if let Some(issued) = issued_principal(details) {
-            if let Ok(principal) = issued.parse()
+        } else if let Some(principal_text) = issued_principal(details) {
+            if let Ok(principal) = principal_text.parse()
                 && self.has_capacity()
-                && self.principals.insert(issued.to_owned())
+                && self.principals.insert(principal_text.to_owned())
             {
                 self.next.principals.push(principal);
             }
-        } else if details.identity.is_none() && found.entry.action != Action::Redeem {
+        } else if details.identity.is_none() && hit.entry.action != Action::Redeem {
             let detail = details.detail.as_deref().unwrap_or_default();
             self.unfollowed.unnamed_tokens += u64::from(detail.starts_with("token "));
         }

@@ -82,9 +82,9 @@ impl Field {
 impl NonSecretPaths {
     pub fn of(metadata: &SecretMetadata) -> Self {
         let tags = metadata.tags.iter();
-        let tagged = tags.filter_map(|tag| tag.strip_prefix(NON_SECRET_FIELDS)?.strip_prefix('='));
+        let tag_lists = tags.filter_map(|tag| tag.strip_prefix(NON_SECRET_FIELDS)?.strip_prefix('='));
         let custom = metadata.custom.get(NON_SECRET_FIELDS).map(String::as_str);
-        let paths = tagged
+        let paths = tag_lists
             .chain(custom)
             .flat_map(|list| list.split(','))
             .map(str::trim);
@@ -95,20 +95,23 @@ impl NonSecretPaths {
         let mut rests = self
             .0
             .iter()
-            .filter_map(|marked| path.strip_prefix(marked.as_str()));
+            .filter_map(|prefix| path.strip_prefix(prefix.as_str()));
         rests.any(|rest| rest.is_empty() || rest.starts_with('.'))
     }
 }
 
 impl UnchangedFields {
-    /// Adds the fields of `in_use` that have a value from `exposed`, also if it moved to another field.
-    pub fn add(&mut self, exposed: &Fields, in_use: &Fields, non_secret: &NonSecretPaths) {
-        let by_path: HashSet<_> = exposed
+    /// Adds the fields of `in_use` that have a value from `exposed_fields`, also if it moved to another field.
+    pub fn add(&mut self, exposed_fields: &Fields, in_use: &Fields, non_secret: &NonSecretPaths) {
+        let by_path: HashSet<_> = exposed_fields
             .0
             .iter()
             .map(|field| (&*field.path, field.text()))
             .collect();
-        let secret_fields = exposed.0.iter().filter(|field| !non_secret.contains(&field.path));
+        let secret_fields = exposed_fields
+            .0
+            .iter()
+            .filter(|field| !non_secret.contains(&field.path));
         // Unrelated fields often share these.
         let is_distinctive = |text: &&str| !["", "null", "true", "false"].contains(text);
         let secret_values: HashSet<_> = secret_fields.map(Field::text).filter(is_distinctive).collect();

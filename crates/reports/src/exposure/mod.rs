@@ -159,31 +159,31 @@ impl Exposure {
                 selector,
                 output,
                 progress,
-                &mut |found, details, output| {
-                    if self.source_of(descendants, found, details) == Some(source) {
-                        tally.add(found, details, output)?;
+                &mut |hit, details, output| {
+                    if self.source_of(descendants, hit, details) == Some(source) {
+                        tally.add(hit, details, output)?;
                     }
                     Ok(())
                 },
             )
         };
         // A search for the accessor of anything but a token would warn that it is unknown.
-        let by_descendants = self.activity.with_principals(descendants.principals());
+        let descendant_activity = self.activity.with_principals(descendants.principals());
         let mut coverage = if descendants.is_root_indirect {
-            scan(Source::Descendant, &by_descendants, 200..1000)?
+            scan(Source::Descendant, &descendant_activity, 200..1000)?
         } else {
             scan(Source::Identity, &self.activity, 200..800)?
         };
         if !descendants.is_root_indirect && descendants.principal_count() > 0 {
-            coverage.merge(scan(Source::Descendant, &by_descendants, 800..1000)?);
+            coverage.merge(scan(Source::Descendant, &descendant_activity, 800..1000)?);
         }
         for selector in descendants.exchanges(&self.activity) {
             scan(Source::Exchange, &selector, 1000..1000)?;
         }
-        let by_anyone = self.activity.with_index_keys(None);
+        let all_activity = self.activity.with_index_keys(None);
         for time_ms in descendants.wrapping.command_times_ms() {
             if self.period_ms.contains(&time_ms) {
-                let selector = by_anyone.with_period(Some(time_ms), Some(time_ms + 1));
+                let selector = all_activity.with_period(Some(time_ms), Some(time_ms + 1));
                 scan(Source::WrappingToken, &selector, 1000..1000)?;
             }
         }
@@ -193,14 +193,14 @@ impl Exposure {
     fn source_of(
         &self,
         descendants: &Descendants,
-        found: &FoundEntry,
+        hit: &FoundEntry,
         details: &PlainRecord,
     ) -> Option<Source> {
         let is_of_secret_id = recorded_secret_id(details).is_some_and(|accessor| {
-            let is_login = found.entry.action == Action::Login;
+            let is_login = hit.entry.action == Action::Login;
             descendants.secret_ids().contains(accessor) && (is_login || self.accessor() == Some(accessor))
         });
-        if descendants.wrapping.includes(found) {
+        if descendants.wrapping.includes(hit) {
             Some(Source::WrappingToken)
         } else if is_of_secret_id || enrolling_key(details).is_some_and(|key| descendants.contains(key)) {
             Some(Source::Exchange)

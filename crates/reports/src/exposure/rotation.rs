@@ -53,11 +53,11 @@ impl<'a> Assessor<'a> {
         }
         // A deleted secret may have been written again with the same password.
         let live = secret.filter(|secret| !secret.is_deleted);
-        let recreated = match live {
+        let recreated_secret = match live {
             Some(_) => None,
             None => CurrentSecret::by_name(self.snapshot, secret.map_or(name, |secret| &secret.name))?,
         };
-        let successor = live.or(recreated.as_ref());
+        let successor = live.or(recreated_secret.as_ref());
         let in_use = successor.map(|successor| self.versions_in_use(successor));
         let in_use = in_use.transpose()?.unwrap_or_default();
         let record = secret.map(|secret| self.snapshot.view().version(&secret.id, version));
@@ -83,9 +83,9 @@ impl<'a> Assessor<'a> {
                 false => Assessment::unknown(StatusReason::Staged),
             });
         }
-        let exposed = (secret, version);
+        let exposed_version = (secret, version);
         if let Some(reason) = self.compare(
-            exposed,
+            exposed_version,
             (successor, &in_use[..]),
             &mut assessment.unchanged,
             output,
@@ -117,17 +117,23 @@ impl<'a> Assessor<'a> {
         if !has_all || !(1..=COMPARED_VERSIONS_MAX).contains(&versions.len()) {
             return Ok(unknown);
         }
-        let mut all = Assessment::new(ValueStatus::Destroyed);
+        let mut overall = Assessment::new(ValueStatus::Destroyed);
         for version in versions {
-            let one = self.version(&secret.name, Some(secret), version.version, output)?;
-            match one.status {
+            let assessment = self.version(&secret.name, Some(secret), version.version, output)?;
+            match assessment.status {
                 ValueStatus::Active | ValueStatus::SameValue => return Ok(unknown),
-                ValueStatus::Unknown => return Ok(one),
-                status => (all.status, all.reason) = (all.status.min(status), all.reason.or(one.reason)),
+                ValueStatus::Unknown => return Ok(assessment),
+                status => {
+                    (overall.status, overall.reason) =
+                        (overall.status.min(status), overall.reason.or(assessment.reason))
+                }
             }
-            all.unchanged.non_secret.extend(one.unchanged.non_secret);
+            overall
+                .unchanged
+                .non_secret
+                .extend(assessment.unchanged.non_secret);
         }
-        Ok(all)
+        Ok(overall)
     }
 
     /// Why the comparisons stopped early, if they did.
@@ -144,16 +150,16 @@ impl<'a> Assessor<'a> {
         Ok(versions)
     }
 
-    /// The first version in use whose digest is that of `exposed`. This needs no decryption.
+    /// The first version in use whose digest is that of `exposed_record`. This needs no decryption.
     fn find_copy(
         &self,
-        exposed: &VersionRecord,
+        exposed_record: &VersionRecord,
         secret: &CurrentSecret,
         in_use: &[Version],
     ) -> Result<Option<Version>, ReportError> {
         for &version in in_use.iter().take(COMPARED_VERSIONS_MAX) {
             let record = self.snapshot.view().version(&secret.id, version)?;
-            if record.is_some_and(|record| record.digest == exposed.digest) {
+            if record.is_some_and(|record| record.digest == exposed_record.digest) {
                 return Ok(Some(version));
             }
         }
@@ -165,10 +171,10 @@ impl<'a> Assessor<'a> {
         &mut self,
         (secret, version): (&CurrentSecret, Version),
         (successor, in_use): (&CurrentSecret, &[Version]),
-        unchanged: &mut UnchangedFields,
+        unchanged_fields: &mut UnchangedFields,
         output: &mut ReportOutput,
     ) -> Result<Option<StatusReason>, ReportError> {
-        let exposed = match self.reader.read(secret, version, output) {
+        let exposed_fields = match self.reader.read(secret, version, output) {
             Ok(fields) => fields,
             Err(reason) => return Ok(Some(reason)),
         };
@@ -176,10 +182,10 @@ impl<'a> Assessor<'a> {
         for &version in in_use.iter().take(COMPARED_VERSIONS_MAX) {
             output.keep_alive()?;
             match self.reader.read(successor, version, output) {
-                Ok(fields) => unchanged.add(&exposed, &fields, &non_secret),
+                Ok(fields) => unchanged_fields.add(&exposed_fields, &fields, &non_secret),
                 Err(reason) => return Ok(Some(reason)),
             }
-            if !unchanged.secret.is_empty() {
+            if !unchanged_fields.secret.is_empty() {
                 return Ok(Some(match successor.active_version() == Some(version) {
                     true => StatusReason::UnchangedFields,
                     false => StatusReason::Staged,
@@ -238,16 +244,16 @@ impl Assessment {
             StatusReason::NoActiveVersion => "the secret has no active version".to_owned(),
             _ => "not compared".to_owned(),
         });
-        let marked =
+        let non_secret_note =
             (!non_secret.is_empty()).then(|| format!("unchanged, marked not secret: {}", list(non_secret)));
-        Vec::from_iter(reason.into_iter().chain(marked)).join("; ")
+        Vec::from_iter(reason.into_iter().chain(non_secret_note)).join("; ")
     }
 }
 
 fn list(paths: &BTreeSet<String>) -> String {
-    let listed: Vec<&str> = paths.iter().take(LISTED_FIELDS_MAX).map(String::as_str).collect();
-    match paths.len() - listed.len() {
-        0 => listed.join(", "),
-        more => format!("{} and {more} more", listed.join(", ")),
+    let first_paths: Vec<&str> = paths.iter().take(LISTED_FIELDS_MAX).map(String::as_str).collect();
+    match paths.len() - first_paths.len() {
+        0 => first_paths.join(", "),
+        more => format!("{} and {more} more", first_paths.join(", ")),
     }
 }

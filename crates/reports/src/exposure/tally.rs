@@ -77,13 +77,13 @@ impl<'a> Tally<'a> {
     pub fn new(
         snapshot: &'a LogSnapshot,
         mounts: &'a MountDirectory,
-        wrapping: &'a WrappingTokens,
+        wrapping_tokens: &'a WrappingTokens,
         assessor: Assessor<'a>,
     ) -> Self {
         Self {
             snapshot,
             mounts,
-            wrapping,
+            wrapping: wrapping_tokens,
             assessor,
             rows: BTreeMap::new(),
             early_batches: 0,
@@ -94,28 +94,28 @@ impl<'a> Tally<'a> {
     /// Counts a successful request, unless it neither discloses nor changes anything.
     pub fn add(
         &mut self,
-        found: &FoundEntry,
+        hit: &FoundEntry,
         details: &PlainRecord,
         output: &mut ReportOutput,
     ) -> Result<(), ReportError> {
-        let entry = &found.entry;
+        let entry = &hit.entry;
         // An export leaves a receipt for each of its secrets. They share one row.
         let receipt = details.detail.as_deref().and_then(ExportReceipt::from_detail);
         let receipt = receipt.filter(|_| entry.action == Action::AuditRead);
         let name = details.full_name().filter(|_| receipt.is_none());
-        let wrapping = self.wrapping;
-        let spent = spent_wrapping_token(found, details);
-        let unwrapped = spent.and_then(|accessor| wrapping.credential_in(accessor));
-        let (credential, lease) = match unwrapped {
-            Some(unwrapped) => (Some(unwrapped.name.clone()), unwrapped.lease),
-            None => (credential_name(found, details), entry.lease),
+        let wrapping_tokens = self.wrapping;
+        let spent_token = spent_wrapping_token(hit, details);
+        let wrapped_credential = spent_token.and_then(|accessor| wrapping_tokens.credential_in(accessor));
+        let (credential, lease) = match wrapped_credential {
+            Some(credential) => (Some(credential.name.clone()), credential.lease),
+            None => (credential_name(hit, details), entry.lease),
         };
-        let kind = match (spent, unwrapped) {
+        let kind = match (spent_token, wrapped_credential) {
             (_, Some(_)) => Some(ExposureKind::Credential),
             (Some(_), None) => Some(ExposureKind::Change),
             (None, None) => kind_of(entry.action, details.detail.as_deref(), credential.is_some()),
         };
-        let Some(kind) = kind.filter(|_| !is_bookkeeping(found, details)) else {
+        let Some(kind) = kind.filter(|_| !is_bookkeeping(hit, details)) else {
             return Ok(());
         };
         let is_valid = match kind {
@@ -140,7 +140,7 @@ impl<'a> Tally<'a> {
             path,
             version: entry.version.filter(|_| name.is_some()),
             action: entry.action,
-            secret: found.secret.filter(|_| name.is_some()),
+            secret: hit.secret.filter(|_| name.is_some()),
             subject: detail.filter(|_| is_named_by_detail).map(str::to_owned),
         };
         let requests = self.rows.entry(key).or_insert_with(|| Requests {
@@ -247,8 +247,8 @@ impl<'a> Tally<'a> {
             }
             _ => {}
         }
-        let renamed = current.filter(|secret| Some(&secret.name) != requests.name.as_ref());
-        row.current_path = renamed.map(|secret| self.mounts.path_of(&secret.name));
+        let renamed_secret = current.filter(|secret| Some(&secret.name) != requests.name.as_ref());
+        row.current_path = renamed_secret.map(|secret| self.mounts.path_of(&secret.name));
         row.kind = key.kind;
         row.action = action_name(key.action).to_owned();
         row.path = key.path;
@@ -295,7 +295,7 @@ impl Totals {
             count(self.reads),
             count(self.reads_to_rotate)
         )];
-        let counted = [
+        let counts = [
             (
                 self.reads_not_permitted,
                 "Versions that were not compared, because you may not read them",
@@ -313,8 +313,8 @@ impl Totals {
                 "Rows of credentials that must be revoked",
             ),
         ];
-        let counted = counted.into_iter().filter(|(count, _)| *count > 0);
-        notices.extend(counted.map(|(count, text)| format!("{text}: {count}.")));
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        notices.extend(counts.map(|(count, text)| format!("{text}: {count}.")));
         if self.has_backup {
             let notice =
                 "It took a backup. Together with the seal key, that discloses every secret of that time.";
@@ -325,12 +325,12 @@ impl Totals {
 }
 
 /// Whether an entry only accompanies another one that describes the request.
-fn is_bookkeeping(found: &FoundEntry, details: &PlainRecord) -> bool {
+fn is_bookkeeping(hit: &FoundEntry, details: &PlainRecord) -> bool {
     let detail = details.detail.as_deref().filter(|_| details.name.is_none());
     let is_of_key =
         detail.is_some_and(|detail| KEY_BOOKKEEPING.iter().any(|start| detail.starts_with(start)));
-    let may_be_internal = found.entry.action != Action::AuditRead && issued_principal(details).is_none();
-    is_of_key || (may_be_internal && found.entry.is_internal())
+    let may_be_internal = hit.entry.action != Action::AuditRead && issued_principal(details).is_none();
+    is_of_key || (may_be_internal && hit.entry.is_internal())
 }
 
 /// The kind of row for an entry. `None` for a request that neither discloses a value nor changes anything.

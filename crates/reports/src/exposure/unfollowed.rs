@@ -32,19 +32,19 @@ impl Unfollowed {
     pub const ACTIONS: [Action; 3] = [Action::Put, Action::Configure, Action::Info];
 
     /// Notes a request to an auth method that can give a way to log in.
-    pub fn add_auth_request(&mut self, found: &FoundEntry, details: &PlainRecord) {
-        let Some(asked) = &details.asked else {
+    pub fn add_auth_request(&mut self, hit: &FoundEntry, details: &PlainRecord) {
+        let Some(request) = &details.asked else {
             return;
         };
         // Tokens are followed. A login writes its entity, which is no credential.
-        let is_auth_method = asked.path.starts_with("auth/") && !asked.path.starts_with("auth/token/");
-        let is_login = asked.token.is_none() && asked.policies.is_empty();
-        if !is_auth_method || is_login || found.entry.is_internal() {
+        let is_auth_method = request.path.starts_with("auth/") && !request.path.starts_with("auth/token/");
+        let is_login = request.token.is_none() && request.policies.is_empty();
+        if !is_auth_method || is_login || hit.entry.is_internal() {
             return;
         }
-        let examples = match found.entry.action {
+        let examples = match hit.entry.action {
             Action::Put | Action::Configure => &mut self.auth_changes,
-            Action::Info if asked.path.trim_end_matches('/').ends_with("/role-id") => &mut self.role_ids,
+            Action::Info if request.path.trim_end_matches('/').ends_with("/role-id") => &mut self.role_ids,
             _ => return,
         };
         examples.add(request_path(details).unwrap_or_default());

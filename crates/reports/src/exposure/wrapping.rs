@@ -66,25 +66,25 @@ impl WrappingTokens {
     ) -> Result<BTreeSet<String>, ReportError> {
         let selector = exposure.history.with_index_keys(None);
         let selector = selector.with_actions(&[Action::Grant, Action::Redeem]);
-        let (mut spent, mut spending_requests) = (BTreeSet::new(), BTreeSet::new());
-        let mut visit = |found: &FoundEntry, details: &PlainRecord, _: &mut ReportOutput| {
-            if let Some(accessor) = spent_wrapping_token(found, details) {
-                if accessors.contains(accessor) && self.add_command(found) {
-                    spent.insert(accessor.to_owned());
+        let (mut spent_tokens, mut spending_requests) = (BTreeSet::new(), BTreeSet::new());
+        let mut visit = |hit: &FoundEntry, details: &PlainRecord, _: &mut ReportOutput| {
+            if let Some(accessor) = spent_wrapping_token(hit, details) {
+                if accessors.contains(accessor) && self.add_command(hit) {
+                    spent_tokens.insert(accessor.to_owned());
                     spending_requests.insert(details.request_id.clone());
                 }
-            } else if let Some(accessor) = created_wrapping_token(found, details)
+            } else if let Some(accessor) = created_wrapping_token(hit, details)
                 && (accessors.contains(accessor) || spending_requests.contains(&details.request_id))
-                && self.add_command(found)
+                && self.add_command(hit)
             {
                 accessors.insert(accessor.to_owned());
-            } else if created_secret_id(found, details).is_some_and(|accessor| accessors.contains(accessor)) {
-                follow(found, details);
+            } else if created_secret_id(hit, details).is_some_and(|accessor| accessors.contains(accessor)) {
+                follow(hit, details);
             }
             Ok(())
         };
         scan_log(&exposure.snapshot, &selector, output, SEARCH_PROGRESS, &mut visit)?;
-        Ok(spent)
+        Ok(spent_tokens)
     }
 
     /// Finds what these tokens contained, and passes each entry that created a wrapped credential to `follow`.
@@ -100,29 +100,30 @@ impl WrappingTokens {
             return Ok(());
         }
         // The wrapping token that each request created, and the time of the oldest.
-        let (mut by_request, mut oldest_ms) = (BTreeMap::<String, String>::new(), u64::MAX);
-        let mut visit = |found: &FoundEntry, details: &PlainRecord, _: &mut ReportOutput| {
-            if let Some(accessor) = created_wrapping_token(found, details) {
+        let (mut token_by_request, mut oldest_ms) = (BTreeMap::<String, String>::new(), u64::MAX);
+        let mut visit = |hit: &FoundEntry, details: &PlainRecord, _: &mut ReportOutput| {
+            if let Some(accessor) = created_wrapping_token(hit, details) {
                 if self.contents.len() < CONTENTS_MAX && accessors.remove(accessor) {
-                    by_request.insert(details.request_id.clone(), accessor.to_owned());
+                    token_by_request.insert(details.request_id.clone(), accessor.to_owned());
                     self.contents.insert(accessor.to_owned(), Content::Data);
-                    oldest_ms = found.entry.time_ms;
+                    oldest_ms = hit.entry.time_ms;
                 }
-            } else if let Some(accessor) = by_request.get(&details.request_id) {
-                if let Some(former) = spent_wrapping_token(found, details) {
-                    accessors.extend((!self.contents.contains_key(former)).then(|| former.to_owned()));
+            } else if let Some(accessor) = token_by_request.get(&details.request_id) {
+                if let Some(old_accessor) = spent_wrapping_token(hit, details) {
+                    accessors
+                        .extend((!self.contents.contains_key(old_accessor)).then(|| old_accessor.to_owned()));
                     self.contents
-                        .insert(accessor.clone(), Content::Rewrapped(former.to_owned()));
-                } else if found.entry.action != Action::Redeem
-                    && let Some(name) = credential_name(found, details)
+                        .insert(accessor.clone(), Content::Rewrapped(old_accessor.to_owned()));
+                } else if hit.entry.action != Action::Redeem
+                    && let Some(name) = credential_name(hit, details)
                 {
-                    let lease = found.entry.lease;
+                    let lease = hit.entry.lease;
                     let content = Content::Credential(WrappedCredential { name, lease });
                     self.contents.insert(accessor.clone(), content);
-                    follow(found, details);
+                    follow(hit, details);
                 }
             }
-            let is_past = found.entry.time_ms.saturating_add(REQUEST_DURATION_MAX_MS) < oldest_ms;
+            let is_past = hit.entry.time_ms.saturating_add(REQUEST_DURATION_MAX_MS) < oldest_ms;
             Ok(match accessors.is_empty() && is_past {
                 true => ControlFlow::Break(()),
                 false => ControlFlow::Continue(()),
@@ -151,7 +152,7 @@ impl WrappingTokens {
         for _ in 0..self.contents.len() {
             match self.contents.get(accessor)? {
                 Content::Credential(credential) => return Some(credential),
-                Content::Rewrapped(former) => accessor = former,
+                Content::Rewrapped(old_accessor) => accessor = old_accessor,
                 Content::Data => return None,
             }
         }
@@ -164,19 +165,19 @@ impl WrappingTokens {
     }
 
     /// Whether an entry belongs to one of those commands.
-    pub fn includes(&self, found: &FoundEntry) -> bool {
-        self.commands.contains_key(&command_of(found))
+    pub fn includes(&self, hit: &FoundEntry) -> bool {
+        self.commands.contains_key(&command_of(hit))
     }
 
-    fn add_command(&mut self, found: &FoundEntry) -> bool {
+    fn add_command(&mut self, hit: &FoundEntry) -> bool {
         self.is_truncated |= self.commands.len() >= COMMANDS_MAX;
         if !self.is_truncated {
-            self.commands.insert(command_of(found), found.entry.time_ms);
+            self.commands.insert(command_of(hit), hit.entry.time_ms);
         }
         !self.is_truncated
     }
 }
 
-fn command_of(found: &FoundEntry) -> (u64, u32) {
-    (found.entry.key.index, found.entry.key.position)
+fn command_of(hit: &FoundEntry) -> (u64, u32) {
+    (hit.entry.key.index, hit.entry.key.position)
 }

@@ -190,8 +190,11 @@ mod tests {
                 format!(r#"{{"action": ["operate", "put"], "secret": ["*"], "{key}": ["marked"]}}"#);
             let (actions, unusable) = allowed(&[&misspelt, good]);
             assert_eq!((actions, unusable.len()), (vec![Action::Get], 1), "{key}");
-            let said = unusable[0].to_string();
-            assert!(said.contains("misspelled") && !said.contains("marked"), "{said}");
+            let message = unusable[0].to_string();
+            assert!(
+                message.contains("misspelled") && !message.contains("marked"),
+                "{message}"
+            );
         }
     }
 
@@ -211,8 +214,8 @@ mod tests {
             ),
             (r#"{"action": ["operate"], "secret": ["dev/*"]}"#, false),
         ] {
-            let given = if is_given { vec![Action::Operate] } else { vec![] };
-            assert_eq!(allowed(&[rule]), (given, vec![]), "{rule}");
+            let expected = if is_given { vec![Action::Operate] } else { vec![] };
+            assert_eq!(allowed(&[rule]), (expected, vec![]), "{rule}");
         }
     }
 

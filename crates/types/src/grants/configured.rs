@@ -68,9 +68,9 @@ impl GrantsTable {
         })?;
         match table.check() {
             Ok(()) => Ok(table),
-            Err(unusable) => Err(FileContentError {
-                line: unusable.line_in_toml(text, &[]),
-                reason: unusable.reason,
+            Err(error) => Err(FileContentError {
+                line: error.line_in_toml(text, &[]),
+                reason: error.reason,
             }),
         }
     }
@@ -85,9 +85,9 @@ impl GrantsTable {
         })?;
         match table.check() {
             Ok(()) => Ok(table),
-            Err(unusable) => Err(FileContentError {
-                line: line_in_json(&unusable.key, text),
-                reason: unusable.reason,
+            Err(error) => Err(FileContentError {
+                line: line_in_json(&error.key, text),
+                reason: error.reason,
             }),
         }
     }
@@ -100,17 +100,17 @@ impl GrantsTable {
     /// Whether any principal has any permission, and whether any has `operate`. The table must be valid.
     pub fn permission_summary(&self) -> (bool, bool) {
         let grants = self.resolve().unwrap_or_default();
-        let gives = |right: fn(&Grants) -> bool| grants.values().any(|grants| right(grants));
+        let any_grants = |right: fn(&Grants) -> bool| grants.values().any(|grants| right(grants));
         (
-            gives(|grants| !grants.is_empty()),
-            gives(|grants| grants.allows_cluster(Action::Operate)),
+            any_grants(|grants| !grants.is_empty()),
+            any_grants(|grants| grants.allows_cluster(Action::Operate)),
         )
     }
 
     /// Warnings about principals whose names could be mistaken for others, with their lines in `text`. Such a
     /// name may be intended. The warnings do not quote it, because they are logged.
     pub fn misleading_names(&self, text: &str) -> Vec<FileContentError> {
-        let fault = |key: &String| {
+        let warning_for = |key: &String| {
             let (_, name) = key.split_once(':')?;
             let character = u32::from(misleading_character(name)?);
             Some(FileContentError {
@@ -121,22 +121,22 @@ impl GrantsTable {
                 ),
             })
         };
-        self.0.keys().filter_map(fault).collect()
+        self.0.keys().filter_map(warning_for).collect()
     }
 
     fn resolve(&self) -> Result<BTreeMap<Principal, Arc<Grants>>, GrantsTableError> {
-        let resolved = self.0.iter().map(|(key, rules)| {
-            let unusable = |reason: String| GrantsTableError {
+        let entries = self.0.iter().map(|(key, rules)| {
+            let table_error = |reason: String| GrantsTableError {
                 key: key.clone(),
                 reason,
             };
             let principal = key
                 .parse()
-                .map_err(|error| unusable(format!("a key is not a principal: {error}")))?;
-            let grants = Grants::from_written(rules).map_err(|error| unusable(error.to_string()))?;
+                .map_err(|error| table_error(format!("a key is not a principal: {error}")))?;
+            let grants = Grants::from_written(rules).map_err(|error| table_error(error.to_string()))?;
             Ok((principal, Arc::new(grants)))
         });
-        resolved.collect()
+        entries.collect()
     }
 
     fn digest(&self) -> String {
@@ -147,30 +147,30 @@ impl GrantsTable {
 }
 
 impl GrantsTableError {
-    /// The 1-based line of the offending key in `text`, where the table is nested under the keys `below`.
-    pub fn line_in_toml(&self, text: &str, below: &[&str]) -> Option<usize> {
-        line_in_toml(&self.key, text, below)
+    /// The 1-based line of the offending key in `text`, where the table is nested under the keys `parent_keys`.
+    pub fn line_in_toml(&self, text: &str, parent_keys: &[&str]) -> Option<usize> {
+        line_in_toml(&self.key, text, parent_keys)
     }
 }
 
-fn line_in_toml(key: &str, text: &str, below: &[&str]) -> Option<usize> {
+fn line_in_toml(key: &str, text: &str, parent_keys: &[&str]) -> Option<usize> {
     let document = DeTable::parse(text).ok()?;
     let mut table = document.get_ref();
-    for name in below {
+    for name in parent_keys {
         let (_, value) = table.iter().find(|(key, _)| key.get_ref() == name)?;
         let DeValue::Table(inner) = value.get_ref() else {
             return None;
         };
         table = inner;
     }
-    let (key, _) = table.iter().find(|(known, _)| *known.get_ref() == key)?;
+    let (key, _) = table.iter().find(|(candidate, _)| *candidate.get_ref() == key)?;
     Some(line_at(text, key.span().start))
 }
 
 fn line_in_json(key: &str, text: &str) -> Option<usize> {
     let key = serde_json::to_string(key).ok()?;
-    let mut found = text.match_indices(&key);
-    let (position, _) = found.find(|(position, _)| {
+    let mut occurrences = text.match_indices(&key);
+    let (position, _) = occurrences.find(|(position, _)| {
         let behind = &text[position + key.len()..];
         behind.trim_start().starts_with(':')
     })?;
@@ -196,39 +196,39 @@ impl ConfiguredGrants {
                 warning: None,
             },
         };
-        let configured = Self {
+        let grants = Self {
             state: RwLock::new(state),
         };
-        configured.reload(table);
-        configured
+        grants.reload(table);
+        grants
     }
 
     /// Activates a new table, or keeps the old one and records the error.
     pub fn reload(&self, table: Result<GrantsTable, String>) -> GrantsStatus {
-        let resolved = table.and_then(|table| {
-            let grants = table.resolve().map_err(|unusable| unusable.to_string())?;
+        let new_table = table.and_then(|table| {
+            let grants = table.resolve().map_err(|error| error.to_string())?;
             Ok((grants, table.digest()))
         });
         let mut state = self
             .state
             .write()
             .unwrap_or_else(|poisoned| poisoned.into_inner());
-        let allowed = resolved.and_then(|(grants, digest)| {
+        let new_table = new_table.and_then(|(grants, digest)| {
             lockout::check(&state.grants, &grants)?;
             Ok((grants, digest))
         });
-        match allowed {
+        match new_table {
             Ok((grants, digest)) => {
-                let lost = lockout::lost_permissions(&state.grants, &state.lost, &grants);
+                let lost_permissions = lockout::lost_permissions(&state.grants, &state.lost, &grants);
                 let status = GrantsStatus {
                     digest,
                     load_error: None,
-                    warning: lockout::warning(&lost),
+                    warning: lockout::warning(&lost_permissions),
                 };
                 *state = State {
                     grants,
                     has_read: true,
-                    lost,
+                    lost: lost_permissions,
                     status,
                 }
             }
@@ -252,13 +252,13 @@ impl ConfiguredGrants {
     /// The union of the grants of a device or key and of its tags.
     pub fn of_tagged(&self, principal: &Principal, tags: &Tags) -> Arc<Grants> {
         let state = self.state.read().unwrap_or_else(|poisoned| poisoned.into_inner());
-        let own = state.grants.get(principal);
-        let of_tags = tags.iter().map(|tag| state.grants.get(&Principal::tagged(tag)));
-        let several: Vec<_> = of_tags.flatten().chain(own).collect();
+        let principal_grants = state.grants.get(principal);
+        let tag_grants = tags.iter().map(|tag| state.grants.get(&Principal::tagged(tag)));
+        let several: Vec<_> = tag_grants.flatten().chain(principal_grants).collect();
         match &several[..] {
             [] => Arc::default(),
             // The common case: one tag and no grants of its own.
-            [one] => Arc::clone(one),
+            [grants] => Arc::clone(grants),
             several => Arc::new(Grants::together(several.iter().map(|grants| &***grants))),
         }
     }
@@ -288,19 +288,22 @@ fn parse_error(message: &str) -> String {
         return redact_quoted(message);
     };
     let key = rest.split('`').next().unwrap_or_default();
-    let resembles = |known: &&str| {
+    let is_similar = |known_key: &&str| {
         key.to_ascii_lowercase()
-            .starts_with(&known[..COMMON_PREFIX_BYTES])
+            .starts_with(&known_key[..COMMON_PREFIX_BYTES])
     };
     let is_typo = key.len() <= TYPO_BYTES_MAX
         && key.bytes().all(|byte| byte.is_ascii_alphabetic())
-        && KEYS.iter().any(resembles);
-    let named = if is_typo {
+        && KEYS.iter().any(is_similar);
+    let quoted_key = if is_typo {
         format!(" `{key}`")
     } else {
         String::new()
     };
-    format!("unknown field{named}; a rule has the keys {}", KEYS.join(", "))
+    format!(
+        "unknown field{quoted_key}; a rule has the keys {}",
+        KEYS.join(", ")
+    )
 }
 
 #[cfg(test)]
@@ -434,10 +437,10 @@ mod tests {
             (GrantsTable::from_toml(toml), toml, &[2, 3][..]),
             (GrantsTable::from_json(json), json, &[2]),
         ] {
-            let found = table.unwrap().misleading_names(text);
-            let told: Vec<_> = found.iter().filter_map(|fault| fault.line).collect();
-            assert_eq!(told, lines, "{found:?}");
-            assert!(found[0].reason.contains("U+200B"), "{found:?}");
+            let warnings = table.unwrap().misleading_names(text);
+            let warning_lines: Vec<_> = warnings.iter().filter_map(|fault| fault.line).collect();
+            assert_eq!(warning_lines, lines, "{warnings:?}");
+            assert!(warnings[0].reason.contains("U+200B"), "{warnings:?}");
         }
     }
 

@@ -24,10 +24,10 @@ pub struct ListWalk {
 
 impl ListWalk {
     /// The walk of a caller who sees either the whole name or nothing.
-    pub(super) fn all_or_nothing(is_shown: bool) -> Self {
+    pub(super) fn all_or_nothing(is_visible: bool) -> Self {
         Self {
-            shows_secret: is_shown,
-            shows_anything: is_shown,
+            shows_secret: is_visible,
+            shows_anything: is_visible,
             denied_directory_bytes: Vec::new(),
         }
     }

@@ -17,9 +17,9 @@ type Table = BTreeMap<Principal, Arc<Grants>>;
 /// # Errors
 /// The message explains how to remove them on purpose.
 pub(super) fn check(before: &Table, after: &Table) -> Result<(), String> {
-    let mut had_rights = before.iter().filter(|(_, grants)| !grants.is_empty());
-    let has_rights = after.values().any(|grants| !grants.is_empty());
-    if !has_rights && had_rights.any(|(principal, _)| !after.contains_key(principal)) {
+    let mut previous_grantees = before.iter().filter(|(_, grants)| !grants.is_empty());
+    let has_permissions = after.values().any(|grants| !grants.is_empty());
+    if !has_permissions && previous_grantees.any(|(principal, _)| !after.contains_key(principal)) {
         return Err(
             "this would remove every principal's permissions; is the file complete? To do that on \
              purpose, keep each principal in the file with an empty list: \"cn:name\" = []"
@@ -33,20 +33,23 @@ pub(super) fn check(before: &Table, after: &Table) -> Result<(), String> {
 /// reloads.
 pub(super) fn lost_permissions(before: &Table, lost_before: &[Action], after: &Table) -> Vec<Action> {
     let is_given = |table: &Table, action| table.values().any(|grants| grants.allows_cluster(action));
-    let mut rights = vec![Action::Operate, Action::Audit];
-    rights.retain(|action| {
+    let mut permissions = vec![Action::Operate, Action::Audit];
+    permissions.retain(|action| {
         !is_given(after, *action) && (is_given(before, *action) || lost_before.contains(action))
     });
-    rights
+    permissions
 }
 
 /// The warning about lost permissions.
-pub(super) fn warning(lost: &[Action]) -> Option<String> {
-    let rights: Vec<String> = lost.iter().map(|right| format!("`{}`", right.as_str())).collect();
-    (!rights.is_empty()).then(|| {
+pub(super) fn warning(permissions: &[Action]) -> Option<String> {
+    let names: Vec<String> = permissions
+        .iter()
+        .map(|right| format!("`{}`", right.as_str()))
+        .collect();
+    (!names.is_empty()).then(|| {
         format!(
             "since a reload of the grants, no principal has the permission {} any more",
-            rights.join(" or ")
+            names.join(" or ")
         )
     })
 }
@@ -117,7 +120,7 @@ mod tests {
         let grants = ConfiguredGrants::new(read(before));
         assert_eq!(grants.status().warning, None);
         let operator = "cn:operator".parse().unwrap();
-        for (after, said) in [
+        for (after, expected) in [
             (without_operator, Some("`operate`")),
             // The warning persists across reloads.
             (without_operator, Some("`operate`")),
@@ -126,12 +129,12 @@ mod tests {
         ] {
             let status = grants.reload(read(after));
             assert_eq!(status.load_error, None, "{after}");
-            assert_eq!(grants.of(&operator).is_empty(), said.is_some(), "{after}");
-            match (status.warning, said) {
+            assert_eq!(grants.of(&operator).is_empty(), expected.is_some(), "{after}");
+            match (status.warning, expected) {
                 (None, None) => {}
-                (Some(warning), Some(said)) => {
+                (Some(warning), Some(permissions)) => {
                     assert!(
-                        warning.contains(&format!("the permission {said} any more")),
+                        warning.contains(&format!("the permission {permissions} any more")),
                         "{warning}"
                     );
                 }

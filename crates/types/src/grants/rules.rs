@@ -137,10 +137,10 @@ impl Grants {
     /// These grants plus every action on every secret in every store. For callers whose access to secrets a
     /// policy decision point authorizes.
     pub fn with_every_secret(&self) -> Self {
-        let about_secrets = |action: &Action| !action.is_cluster_wide();
+        let is_secret_action = |action: &Action| !action.is_cluster_wide();
         let mut grants = self.rules.to_vec();
         grants.push(Grant {
-            actions: Action::ALL.into_iter().filter(about_secrets).collect(),
+            actions: Action::ALL.into_iter().filter(is_secret_action).collect(),
             patterns: vec![Pattern::new(Pattern::EVERYTHING)],
             scope: RuleScope::Everywhere,
         });
@@ -161,7 +161,7 @@ impl Grants {
     /// Builds grants from the JSON values of Tailscale's capability `tailscale.com/cap/secrets`, and returns
     /// the skipped rules too. As in setec, unknown actions grant nothing.
     pub fn from_capability<'a>(values: impl IntoIterator<Item = &'a str>) -> (Self, Vec<InvalidRuleError>) {
-        let (mut grants, mut unusable) = (Vec::new(), Vec::new());
+        let (mut grants, mut invalid_rules) = (Vec::new(), Vec::new());
         for (value, position) in values.into_iter().zip(1..) {
             let is_beyond = position > ITEMS_MAX;
             let grant = if is_beyond {
@@ -171,19 +171,19 @@ impl Grants {
             };
             match grant {
                 Ok(grant) => grants.push(grant),
-                Err(error) => unusable.push(InvalidRuleError { position, error }),
+                Err(error) => invalid_rules.push(InvalidRuleError { position, error }),
             }
             if is_beyond {
                 break;
             }
         }
-        (Self::from_rules(grants), unusable)
+        (Self::from_rules(grants), invalid_rules)
     }
 
     /// Builds grants from the grants file's rules. Rejects unknown actions, and cluster-wide actions next to
     /// a narrow pattern.
-    pub fn from_written(written: &[WrittenGrant]) -> Result<Self, GrantError> {
-        Self::build(written, Strictness::Refuse)
+    pub fn from_written(rules: &[WrittenGrant]) -> Result<Self, GrantError> {
+        Self::build(rules, Strictness::Refuse)
     }
 
     /// Whether an action on this secret is allowed. Always false for `audit` and `operate`.
@@ -244,10 +244,10 @@ impl Grants {
             return SecretCoverage::All;
         }
         let first = patterns().next();
-        let folder = first.and_then(|pattern| pattern.as_str().strip_suffix(Pattern::EVERYTHING));
-        match folder.filter(|folder| folder.ends_with('/') && !folder.contains(Pattern::EVERYTHING)) {
-            Some(folder) if patterns().all(|pattern| Some(pattern) == first) => {
-                SecretCoverage::Below(folder.to_owned())
+        let prefix = first.and_then(|pattern| pattern.as_str().strip_suffix(Pattern::EVERYTHING));
+        match prefix.filter(|prefix| prefix.ends_with('/') && !prefix.contains(Pattern::EVERYTHING)) {
+            Some(prefix) if patterns().all(|pattern| Some(pattern) == first) => {
+                SecretCoverage::Below(prefix.to_owned())
             }
             _ => SecretCoverage::Some,
         }
@@ -274,9 +274,9 @@ impl Grants {
 
     /// Whether every action is allowed on every secret of the default mount.
     pub fn allows_every_secret(&self) -> bool {
-        let about_secrets = Action::ALL.into_iter();
-        let about_secrets: Vec<_> = about_secrets.filter(|action| !action.is_cluster_wide()).collect();
-        self.allow_on_every_secret(&about_secrets)
+        let actions = Action::ALL.into_iter();
+        let secret_actions: Vec<_> = actions.filter(|action| !action.is_cluster_wide()).collect();
+        self.allow_on_every_secret(&secret_actions)
     }
 
     /// Whether these actions are allowed on every secret of the default mount.
@@ -299,17 +299,19 @@ impl Grants {
     /// Whether these actions are allowed on every secret of whatever is mounted at a path, now or later.
     pub fn allow_on_whole_mount(&self, actions: &[Action], mount: &MountPath) -> bool {
         self.allow_on_whole(actions, |grant| match &grant.scope {
-            RuleScope::Mount(named) => named == mount,
+            RuleScope::Mount(rule_mount) => rule_mount == mount,
             RuleScope::Store(_) => false,
             RuleScope::Everywhere => true,
         })
     }
 
-    fn allow_on_whole(&self, actions: &[Action], applies: impl Fn(&Grant) -> bool) -> bool {
+    fn allow_on_whole(&self, actions: &[Action], is_in_scope: impl Fn(&Grant) -> bool) -> bool {
         let is_everything = |pattern: &Pattern| pattern.as_str() == Pattern::EVERYTHING;
         actions.iter().all(|action| {
             self.rules.iter().any(|grant| {
-                grant.actions.contains(action) && grant.patterns.iter().any(is_everything) && applies(grant)
+                grant.actions.contains(action)
+                    && grant.patterns.iter().any(is_everything)
+                    && is_in_scope(grant)
             })
         })
     }
@@ -317,10 +319,12 @@ impl Grants {
     /// Whether a rule applies to the store that has this storage name.
     fn applies(&self, grant: &Grant, namespace: &NamespacePath, store: &StoreName) -> bool {
         match &grant.scope {
-            RuleScope::Store(named) => names_store(named, namespace, store),
+            RuleScope::Store(rule_store) => names_store(rule_store, namespace, store),
             RuleScope::Mount(path) => {
-                let mounted = self.mounts.get(path);
-                mounted.is_some_and(|mounted| mounted.namespace == *namespace && mounted.store == *store)
+                let mount_store = self.mounts.get(path);
+                mount_store.is_some_and(|mount_store| {
+                    mount_store.namespace == *namespace && mount_store.store == *store
+                })
             }
             RuleScope::Everywhere => true,
         }
@@ -357,8 +361,8 @@ impl Grants {
     /// The 1-based position and the scope of each rule that has an action on secrets. The scope is `None` if the rule has no
     /// pattern, and so matches no secret.
     pub fn secret_rules(&self) -> impl Iterator<Item = (usize, Option<&RuleScope>)> {
-        let numbered = (1_usize..).zip(self.rules.iter());
-        numbered
+        let rules = (1_usize..).zip(self.rules.iter());
+        rules
             .filter(|(_, grant)| grant.actions.iter().any(|action| !action.is_cluster_wide()))
             .map(|(position, grant)| (position, (!grant.patterns.is_empty()).then_some(&grant.scope)))
     }
@@ -374,11 +378,11 @@ impl Grants {
         self.visible.is_none() && self.rules.iter().all(|grant| grant.actions.is_empty())
     }
 
-    fn build(written: &[WrittenGrant], strictness: Strictness) -> Result<Self, GrantError> {
-        if written.len() > ITEMS_MAX {
+    fn build(rules: &[WrittenGrant], strictness: Strictness) -> Result<Self, GrantError> {
+        if rules.len() > ITEMS_MAX {
             return Err(GrantError::TooMany);
         }
-        written
+        rules
             .iter()
             .map(|rule| Grant::build(rule, strictness))
             .collect::<Result<_, _>>()
@@ -421,19 +425,19 @@ impl Grant {
         }
     }
 
-    fn build(written: &WrittenGrant, strictness: Strictness) -> Result<Self, GrantError> {
-        if written.action.len().max(written.secret.len()) > ITEMS_MAX {
+    fn build(rule: &WrittenGrant, strictness: Strictness) -> Result<Self, GrantError> {
+        if rule.action.len().max(rule.secret.len()) > ITEMS_MAX {
             return Err(GrantError::TooMany);
         }
         let mut actions = Vec::new();
-        for text in &written.action {
+        for text in &rule.action {
             match Action::parse(text) {
                 Some(action) => actions.push(action),
                 None if strictness == Strictness::SkipUnknown => {}
                 None => return Err(GrantError::UnknownAction),
             }
         }
-        if written.mount.is_some() && actions.iter().any(|action| action.is_cluster_wide()) {
+        if rule.mount.is_some() && actions.iter().any(|action| action.is_cluster_wide()) {
             if strictness == Strictness::Refuse {
                 return Err(GrantError::Malformed(
                     "audit and operate apply to the whole cluster: grant them in a rule without `mount`"
@@ -444,8 +448,8 @@ impl Grant {
         }
         let grant = Self {
             actions,
-            patterns: written.secret.iter().map(Pattern::new).collect(),
-            scope: RuleScope::from_written(written)?,
+            patterns: rule.secret.iter().map(Pattern::new).collect(),
+            scope: RuleScope::from_written(rule)?,
         };
         if strictness == Strictness::Refuse
             && grant.is_limited()

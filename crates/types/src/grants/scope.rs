@@ -23,16 +23,16 @@ pub struct MountPath {
 }
 
 impl RuleScope {
-    pub(super) fn from_written(written: &WrittenGrant) -> Result<Self, GrantError> {
-        let malformed = |error: NameError| GrantError::Malformed(error.to_string());
-        let namespace = NamespacePath::new(written.namespace.as_str()).map_err(malformed)?;
-        match (written.store.as_deref(), written.mount.as_deref()) {
+    pub(super) fn from_written(rule: &WrittenGrant) -> Result<Self, GrantError> {
+        let grant_error = |error: NameError| GrantError::Malformed(error.to_string());
+        let namespace = NamespacePath::new(rule.namespace.as_str()).map_err(grant_error)?;
+        match (rule.store.as_deref(), rule.mount.as_deref()) {
             (Some(_), Some(_)) => Err(GrantError::Malformed(
                 "a rule may have either `store` or `mount`, not both".to_owned(),
             )),
             (Some(store), None) => Ok(Self::Store(StorePath {
                 namespace,
-                store: StoreName::new(store).map_err(malformed)?,
+                store: StoreName::new(store).map_err(grant_error)?,
             })),
             (None, Some(mount)) => MountPath::new(namespace, mount).map(Self::Mount),
             (None, None) if namespace == NamespacePath::root() => Ok(Self::Store(StorePath::setec())),
@@ -57,8 +57,8 @@ impl MountPath {
 }
 
 /// The path of the namespace that is stored under this name: `team` for `team~UUID`. `None` for the root namespace.
-pub fn path_of_stored_namespace(stored: &NamespacePath) -> Option<&str> {
-    stored.as_str().rsplit_once('~').map(|(path, _)| path)
+pub fn path_of_stored_namespace(storage_path: &NamespacePath) -> Option<&str> {
+    storage_path.as_str().rsplit_once('~').map(|(path, _)| path)
 }
 
 /// Whether the keys `namespace` and `store` of a rule name the store that has this storage name.

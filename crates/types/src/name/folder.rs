@@ -57,9 +57,9 @@ impl Folder {
         if matches!(name, "." | "..") {
             return Err(SecretPathError::Name("a name must not be `.` or `..`".to_owned()));
         }
-        let said = |error: NameError| SecretPathError::Name(error.to_string());
-        SecretName::new(name).map_err(said)?;
-        SecretName::new(format!("{}{name}", self.prefix)).map_err(said)
+        let name_error = |error: NameError| SecretPathError::Name(error.to_string());
+        SecretName::new(name).map_err(name_error)?;
+        SecretName::new(format!("{}{name}", self.prefix)).map_err(name_error)
     }
 
     /// Splits a secret name into its directory and last segment. `None` if a segment is empty, `.` or `..`.
@@ -68,10 +68,10 @@ impl Folder {
             Some((folder, name)) => (Some(folder), name),
             None => (None, secret.as_str()),
         };
-        let is_said =
+        let is_path =
             is_valid_segment(name) && folder.is_none_or(|folder| folder.split('/').all(is_valid_segment));
         let prefix = folder.map_or_else(String::new, |folder| format!("{folder}/"));
-        is_said.then_some((Self { prefix }, name))
+        is_path.then_some((Self { prefix }, name))
     }
 
     /// The prefix of all names in and below this directory, such as `a/b/`. Empty for the root.

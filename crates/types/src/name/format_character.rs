@@ -20,11 +20,11 @@ pub(super) fn needless_format_character(name: &str) -> Option<char> {
     let joins = |character: Option<char>| {
         character.is_some_and(|character| !character.is_ascii() && !is_format_character(character))
     };
-    let is_needless = |(at, character): &(usize, char)| {
+    let is_needless = |(offset, character): &(usize, char)| {
         is_format_character(*character) && {
-            let (before, after) = (&name[..*at], &name[at + character.len_utf8()..]);
-            let joined = joins(before.chars().next_back()) && joins(after.chars().next());
-            !(joined && JOINERS.contains(character))
+            let (before, after) = (&name[..*offset], &name[offset + character.len_utf8()..]);
+            let can_join = joins(before.chars().next_back()) && joins(after.chars().next());
+            !(can_join && JOINERS.contains(character))
         }
     };
     name.char_indices()

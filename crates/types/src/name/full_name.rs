@@ -157,8 +157,8 @@ impl StorePath {
     }
 
     /// Parses the result of [`Self::store_field`].
-    pub fn from_store_field(told: &str) -> Result<Self, NameError> {
-        let (namespace, store) = told.rsplit_once('/').unwrap_or(("", told));
+    pub fn from_store_field(field: &str) -> Result<Self, NameError> {
+        let (namespace, store) = field.rsplit_once('/').unwrap_or(("", field));
         Ok(Self {
             namespace: NamespacePath::new(namespace)?,
             store: StoreName::new(store)?,
@@ -178,8 +178,8 @@ impl StorePath {
 
     #[doc(hidden)]
     #[deprecated(note = "renamed to `from_store_field`")]
-    pub fn of_told(told: &str) -> Result<Self, NameError> {
-        Self::from_store_field(told)
+    pub fn of_told(field: &str) -> Result<Self, NameError> {
+        Self::from_store_field(field)
     }
 }
 
@@ -205,7 +205,7 @@ impl FullName {
             .iter()
             .find(|(_, part)| needless_format_character(part).is_some())
         {
-            Some((what, _)) => Err(NameError::FormatCharacter { what }),
+            Some((label, _)) => Err(NameError::FormatCharacter { what: label }),
             None => Ok(()),
         }
     }
@@ -219,18 +219,18 @@ impl FullName {
     }
 }
 
-fn validate_name<T: Deref<Target = str>>(what: &'static str, name: T) -> Result<T, NameError> {
+fn validate_name<T: Deref<Target = str>>(label: &'static str, name: T) -> Result<T, NameError> {
     if name.is_empty() {
-        return Err(NameError::Empty { what });
+        return Err(NameError::Empty { what: label });
     }
     if name.len() > LIMIT_BYTES {
         return Err(NameError::TooLong {
-            what,
+            what: label,
             size_bytes: name.len(),
         });
     }
     if name.chars().any(char::is_control) {
-        return Err(NameError::ControlCharacter { what });
+        return Err(NameError::ControlCharacter { what: label });
     }
     Ok(name)
 }
@@ -340,12 +340,12 @@ mod tests {
     #[test]
     fn the_store_field_is_omitted_for_the_default_mount() {
         assert_eq!(StorePath::setec().store_field(), None);
-        for told in ["kv_1a", "team/app~x7/kv_1a", "team/secret"] {
-            let store = StorePath::from_store_field(told).unwrap();
-            assert_eq!(store.store_field().as_deref(), Some(told));
+        for field in ["kv_1a", "team/app~x7/kv_1a", "team/secret"] {
+            let store = StorePath::from_store_field(field).unwrap();
+            assert_eq!(store.store_field().as_deref(), Some(field));
         }
-        for told in ["", "team/", "a//kv"] {
-            assert!(StorePath::from_store_field(told).is_err(), "{told}");
+        for field in ["", "team/", "a//kv"] {
+            assert!(StorePath::from_store_field(field).is_err(), "{field}");
         }
     }
 

@@ -69,19 +69,19 @@ fn pattern_and_name(input: &[u8]) -> Option<(&str, &str)> {
 /// name's first `n` characters.
 fn matches_by_the_definition(pattern: &str, name: &str) -> bool {
     let name: Vec<char> = name.chars().collect();
-    let mut reached = vec![false; name.len() + 1];
-    reached[0] = true;
-    for wanted in pattern.chars() {
+    let mut prefix_matches = vec![false; name.len() + 1];
+    prefix_matches[0] = true;
+    for symbol in pattern.chars() {
         let mut next = vec![false; name.len() + 1];
         for end in 0..=name.len() {
-            next[end] = match (wanted, end.checked_sub(1)) {
-                ('*', None) => reached[0],
-                ('*', Some(before)) => reached[end] || next[before],
+            next[end] = match (symbol, end.checked_sub(1)) {
+                ('*', None) => prefix_matches[0],
+                ('*', Some(before)) => prefix_matches[end] || next[before],
                 (_, None) => false,
-                (_, Some(before)) => reached[before] && name[before] == wanted,
+                (_, Some(before)) => prefix_matches[before] && name[before] == symbol,
             };
         }
-        reached = next;
+        prefix_matches = next;
     }
-    reached[name.len()]
+    prefix_matches[name.len()]
 }

@@ -11,8 +11,8 @@ use std::mem;
 /// or trailing space, or a look-alike from another script in a Latin word, such as Cyrillic U+043E in
 /// `operator`. A word entirely in another script is not misleading.
 pub fn misleading_character(name: &str) -> Option<char> {
-    let at_the_ends = [name.chars().next(), name.chars().next_back()];
-    let blank = at_the_ends.into_iter().flatten().find(|end| *end == ' ');
+    let end_characters = [name.chars().next(), name.chars().next_back()];
+    let blank = end_characters.into_iter().flatten().find(|end| *end == ' ');
     let mut words = name.split(|character: char| !character.is_alphanumeric());
     blank
         .or_else(|| needless_format_character(name))
@@ -23,11 +23,11 @@ pub fn misleading_character(name: &str) -> Option<char> {
 /// Finds other invisible characters and unusual white space. A variation selector is legitimate after an
 /// emoji, but not after ASCII.
 fn other_invisible_character(name: &str) -> Option<char> {
-    let ignored = CodePointSetData::new::<DefaultIgnorableCodePoint>();
+    let ignorable_set = CodePointSetData::new::<DefaultIgnorableCodePoint>();
     let mut before = ' ';
     name.chars().find(|character| {
         let follows_ascii = mem::replace(&mut before, *character).is_ascii();
-        let is_ignored = ignored.contains(*character) && !is_format_character(*character);
+        let is_ignored = ignorable_set.contains(*character) && !is_format_character(*character);
         (is_ignored && follows_ascii) || (character.is_whitespace() && *character != ' ')
     })
 }
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn look_alike_names_are_detected() {
-        for (name, found) in [
+        for (name, expected) in [
             ("oper\u{200b}ator", '\u{200b}'),
             ("oper\u{34f}ator", '\u{34f}'),
             ("an\u{a0}operator", '\u{a0}'),
@@ -63,7 +63,7 @@ mod tests {
             ("\u{43e}perator", '\u{43e}'),
             ("app://\u{391}pi", '\u{391}'),
         ] {
-            assert_eq!(misleading_character(name), Some(found), "{name:?}");
+            assert_eq!(misleading_character(name), Some(expected), "{name:?}");
         }
     }
 

@@ -40,8 +40,10 @@ pub fn matches_glob(glob: &str, text: &str) -> bool {
     };
     // Between two stars the leftmost match is always safe, because it leaves the most text for the rest.
     for piece in pieces {
-        let Some(at) = rest.find(piece) else { return false };
-        rest = &rest[at + piece.len()..];
+        let Some(offset) = rest.find(piece) else {
+            return false;
+        };
+        rest = &rest[offset + piece.len()..];
     }
     rest.ends_with(last)
 }
@@ -61,9 +63,9 @@ mod tests {
         match pattern.split_first() {
             None => name.is_empty(),
             Some(('*', rest)) => (0..=name.len()).any(|skip| naive(rest, &name[skip..])),
-            Some((wanted, rest)) => name
+            Some((expected, rest)) => name
                 .split_first()
-                .is_some_and(|(c, name)| c == wanted && naive(rest, name)),
+                .is_some_and(|(c, name)| c == expected && naive(rest, name)),
         }
     }
 

@@ -4,20 +4,20 @@ use super::tree::{NULL, Node};
 use std::collections::HashMap;
 
 /// Applies a patch to a value. Existing fields keep their order, and new ones follow them.
-pub(super) fn merged<'a>(present: Node<'a>, patch: Node<'a>) -> Node<'a> {
+pub(super) fn merged<'a>(target: Node<'a>, patch: Node<'a>) -> Node<'a> {
     let Node::Object(changes) = patch else {
         return patch;
     };
-    let present = match present {
+    let target_fields = match target {
         Node::Object(fields) => fields,
         Node::Other(_) => Vec::new(),
     };
-    let numbered = changes.into_iter().enumerate();
-    let mut changes: HashMap<_, _> = numbered
+    let changes = changes.into_iter().enumerate();
+    let mut changes: HashMap<_, _> = changes
         .map(|(number, (key, change))| (key, (number, change)))
         .collect();
-    let mut fields = Vec::with_capacity(present.len() + changes.len());
-    for (key, value) in present {
+    let mut fields = Vec::with_capacity(target_fields.len() + changes.len());
+    for (key, value) in target_fields {
         match changes.remove(&key) {
             None => fields.push((key, value)),
             Some((_, Node::Other(NULL))) => {}

@@ -129,8 +129,8 @@ impl Object {
         match std::str::from_utf8(value.as_bytes()) {
             Ok(text) => Self::from_single_field(TEXT, text),
             Err(_) => {
-                let encoded = Zeroizing::new(STANDARD.encode(value.as_bytes()));
-                Self::from_single_field(BASE64, &encoded)
+                let base64 = Zeroizing::new(STANDARD.encode(value.as_bytes()));
+                Self::from_single_field(BASE64, &base64)
             }
         }
     }
@@ -192,8 +192,8 @@ impl Object {
         let Node::Object(mut fields) = self.tree() else {
             unreachable!("an Object's tree is an object")
         };
-        match fields.iter_mut().find(|(known, _)| known.as_str() == name) {
-            Some((_, present)) => *present = Node::Other(value),
+        match fields.iter_mut().find(|(key, _)| key.as_str() == name) {
+            Some((_, existing)) => *existing = Node::Other(value),
             None => fields.push((
                 string::Key::parse(key).expect("the key was just quoted"),
                 Node::Other(value),
@@ -207,7 +207,7 @@ impl Object {
         let Node::Object(mut fields) = self.tree() else {
             return None;
         };
-        let position = fields.iter().position(|(known, _)| known.as_str() == name)?;
+        let position = fields.iter().position(|(key, _)| key.as_str() == name)?;
         fields.remove(position);
         Some(Self::from_node(&Node::Object(fields)))
     }

@@ -71,10 +71,10 @@ impl<'a> Scanner<'a> {
         let mut keys = HashSet::new();
         loop {
             self.skip_white_space();
-            let at = self.at;
-            let key = string::Key::parse(self.string()?).ok_or(ObjectError::Malformed { at })?;
+            let offset = self.at;
+            let key = string::Key::parse(self.string()?).ok_or(ObjectError::Malformed { at: offset })?;
             if !keys.insert(key) {
-                return Err(ObjectError::DuplicateKey { at });
+                return Err(ObjectError::DuplicateKey { at: offset });
             }
             self.skip_white_space();
             self.take(b':')?;
@@ -117,8 +117,8 @@ impl<'a> Scanner<'a> {
     /// Scans a number, `true`, `false` or `null`.
     fn literal(&mut self) -> Result<(), ObjectError> {
         let rest = &self.text[self.at..];
-        let ends = |byte: u8| !(byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.'));
-        let length = rest.bytes().position(ends).unwrap_or(rest.len());
+        let is_terminator = |byte: u8| !(byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.'));
+        let length = rest.bytes().position(is_terminator).unwrap_or(rest.len());
         // `IgnoredAny` validates a number's syntax without converting it.
         if serde_json::from_str::<serde::de::IgnoredAny>(&rest[..length]).is_err() {
             return Err(self.malformed());

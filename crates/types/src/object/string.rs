@@ -9,9 +9,9 @@ pub(super) fn length(text: &str) -> Option<usize> {
     if bytes.next()?.1 != b'"' {
         return None;
     }
-    while let Some((at, byte)) = bytes.next() {
+    while let Some((offset, byte)) = bytes.next() {
         match byte {
-            b'"' => return Some(at + 1),
+            b'"' => return Some(offset + 1),
             b'\\' => {
                 bytes.next()?;
             }
@@ -41,7 +41,7 @@ pub(super) fn unquoted(string: &str) -> Option<Zeroizing<String>> {
     let mut text = Zeroizing::new(String::with_capacity(inner.len()));
     for piece in pieces(inner) {
         match piece? {
-            Piece::Plain(plain) => text.push_str(plain),
+            Piece::Plain(literal) => text.push_str(literal),
             Piece::Escaped(character) => text.push(character),
         }
     }
@@ -49,18 +49,18 @@ pub(super) fn unquoted(string: &str) -> Option<Zeroizing<String>> {
 }
 
 /// Appends `text` as a quoted string.
-pub(super) fn quote(text: &str, into: &mut Vec<u8>) {
-    serde_json::to_writer(into, text).expect("serializing a string to memory cannot fail");
+pub(super) fn quote(text: &str, buffer: &mut Vec<u8>) {
+    serde_json::to_writer(buffer, text).expect("serializing a string to memory cannot fail");
 }
 
 /// An upper bound on the length of `text` when quoted.
 pub(super) fn quoted_bytes(text: &str) -> usize {
-    let escaped = text.bytes().map(|byte| match byte {
+    let escaped_sizes = text.bytes().map(|byte| match byte {
         ..0x20 => 6,
         b'"' | b'\\' => 2,
         _ => 1,
     });
-    escaped.sum::<usize>() + 2
+    escaped_sizes.sum::<usize>() + 2
 }
 
 /// An object's key. Keys are compared after decoding their escapes.
@@ -88,14 +88,14 @@ impl<'a> Key<'a> {
     }
 
     /// Appends the key as it was written.
-    pub(super) fn write(&self, into: &mut Vec<u8>) {
+    pub(super) fn write(&self, buffer: &mut Vec<u8>) {
         match self {
             Self::Plain(text) => {
-                into.push(b'"');
-                into.extend_from_slice(text.as_bytes());
-                into.push(b'"');
+                buffer.push(b'"');
+                buffer.extend_from_slice(text.as_bytes());
+                buffer.push(b'"');
             }
-            Self::Unescaped { raw, .. } => into.extend_from_slice(raw.as_bytes()),
+            Self::Unescaped { raw, .. } => buffer.extend_from_slice(raw.as_bytes()),
         }
     }
 
@@ -134,12 +134,12 @@ fn pieces(inner: &str) -> impl Iterator<Item = Option<Piece<'_>>> {
         if rest.is_empty() {
             return None;
         }
-        let Some(escaped) = rest.strip_prefix('\\') else {
-            let (plain, after) = rest.split_at(rest.find('\\').unwrap_or(rest.len()));
+        let Some(escape) = rest.strip_prefix('\\') else {
+            let (literal, after) = rest.split_at(rest.find('\\').unwrap_or(rest.len()));
             rest = after;
-            return Some(Some(Piece::Plain(plain)));
+            return Some(Some(Piece::Plain(literal)));
         };
-        let (character, after) = unescaped(escaped).unzip();
+        let (character, after) = unescaped(escape).unzip();
         rest = after.unwrap_or_default();
         Some(character.map(Piece::Escaped))
     })

@@ -22,21 +22,21 @@ pub(super) fn fields(object: &str) -> impl Iterator<Item = (Key<'_>, &str)> {
 
 /// The length of the value at the start of `text`.
 fn length(text: &str) -> usize {
-    let (mut at, mut depth) = (0, 0_usize);
-    while let Some(byte) = text.as_bytes().get(at) {
+    let (mut offset, mut depth) = (0, 0_usize);
+    while let Some(byte) = text.as_bytes().get(offset) {
         match byte {
             b'}' | b']' | b',' if depth == 0 => break,
             b'{' | b'[' => depth += 1,
             b'}' | b']' => depth -= 1,
             b'"' => {
-                at += string::length(&text[at..]).unwrap_or(text.len() - at);
+                offset += string::length(&text[offset..]).unwrap_or(text.len() - offset);
                 continue;
             }
             _ => {}
         }
-        at += 1;
+        offset += 1;
     }
-    at
+    offset
 }
 
 impl<'a> Node<'a> {
@@ -88,20 +88,20 @@ impl<'a> Node<'a> {
         }
     }
 
-    pub(super) fn write(&self, into: &mut Vec<u8>) {
+    pub(super) fn write(&self, buffer: &mut Vec<u8>) {
         match self {
-            Self::Other(text) => into.extend_from_slice(text.as_bytes()),
+            Self::Other(text) => buffer.extend_from_slice(text.as_bytes()),
             Self::Object(fields) => {
-                into.push(b'{');
+                buffer.push(b'{');
                 for (position, (key, value)) in fields.iter().enumerate() {
                     if position > 0 {
-                        into.push(b',');
+                        buffer.push(b',');
                     }
-                    key.write(into);
-                    into.push(b':');
-                    value.write(into);
+                    key.write(buffer);
+                    buffer.push(b':');
+                    value.write(buffer);
                 }
-                into.push(b'}');
+                buffer.push(b'}');
             }
         }
     }
