@@ -485,7 +485,7 @@ impl Cluster {
 /// The components of a running node.
 pub(crate) struct Inner {
     options: ClusterOptions,
-    started: Instant,
+    start_time: Instant,
     raft: RaftNode,
     store: Arc<Store>,
     clocks: Arc<dyn Clocks>,

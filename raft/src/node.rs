@@ -70,7 +70,7 @@ struct Inner {
     core: Arc<Core>,
     transport: Arc<Transport>,
     proposals: mpsc::Sender<proposing::QueuedProposal>,
-    figures: gauges::NodeGauges,
+    gauges: gauges::NodeGauges,
 }
 
 impl RaftNode {
@@ -99,7 +99,7 @@ impl RaftNode {
                 core,
                 transport,
                 proposals,
-                figures: gauges::NodeGauges::default(),
+                gauges: gauges::NodeGauges::default(),
             }),
         })
     }
@@ -261,11 +261,11 @@ impl RaftNode {
     pub fn show_metrics(&self) {
         let Inner { core, transport, .. } = &*self.inner;
         let status = core.status.borrow().clone();
-        self.inner.figures.update(&status);
+        self.inner.gauges.update(&status);
         let round_trips = core.distances.round_trips();
-        self.inner.figures.update_round_trips(&status, &round_trips);
+        self.inner.gauges.update_round_trips(&status, &round_trips);
         self.inner
-            .figures
+            .gauges
             .update_standby_lags(&status, &self.standby_lags());
         metric_definitions::election_timeout(core.election_timeout());
         if let Some(expires) = transport.network.expires() {
@@ -279,7 +279,7 @@ impl RaftNode {
     /// Subscribes to the number of times that a member rejected this node's snapshot as invalid. An increase
     /// means that the local state may be corrupt and should be scanned.
     pub fn snapshot_rejections(&self) -> watch::Receiver<u64> {
-        self.inner.core.doubts.subscribe()
+        self.inner.core.snapshot_rejections.subscribe()
     }
 
     /// Whether the cluster was bootstrapped as a development cluster.
@@ -297,7 +297,7 @@ impl RaftNode {
         deadline: Instant,
     ) -> Result<(), MembershipError> {
         let operation = async {
-            let _one_at_a_time = self.inner.core.changing.lock().await;
+            let _one_at_a_time = self.inner.core.membership_lock.lock().await;
             membership::change(&self.inner.core, change).await
         };
         timeout_at(deadline, operation).await.unwrap_or_else(|_| {

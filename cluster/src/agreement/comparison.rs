@@ -9,7 +9,7 @@ pub(super) type Digest = [u8; 32];
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct DigestComparison {
     /// Indexes at which this node matches a quorum.
-    pub(super) agreed: Vec<u64>,
+    pub(super) agreed_indexes: Vec<u64>,
     /// The first index at which a quorum agrees on a digest that differs from this node's.
     pub(super) alone_at: Option<u64>,
     /// The first index at which nodes differ and no digest has a quorum.
@@ -35,7 +35,7 @@ pub(super) fn compare_digests(
             *votes.entry(digest).or_default() += 1;
         }
         match votes.iter().find(|&(_, &count)| count >= majority) {
-            Some((&digest, _)) if digest == local_digest => comparison.agreed.push(index),
+            Some((&digest, _)) if digest == local_digest => comparison.agreed_indexes.push(index),
             Some(_) => comparison.alone_at = comparison.alone_at.or(Some(index)),
             None if votes.keys().any(|&digest| digest != local_digest) => {
                 comparison.undecided_at = comparison.undecided_at.or(Some(index));
@@ -63,12 +63,12 @@ mod tests {
         );
         let of_bad = compare_digests(&bad, &[good.clone(), good.clone()], 3, true);
         assert_eq!(of_bad.alone_at, Some(512));
-        assert_eq!(of_bad.agreed, [256]);
+        assert_eq!(of_bad.agreed_indexes, [256]);
         let of_good = compare_digests(&good, &[good.clone(), bad], 3, true);
         assert_eq!(
             of_good,
             DigestComparison {
-                agreed: vec![256, 512],
+                agreed_indexes: vec![256, 512],
                 ..DigestComparison::default()
             }
         );

@@ -71,7 +71,8 @@ impl DigestExchange {
             .map(|&voter| self.fetch_digests(voter, *agreed_index));
         let others: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
         let comparison = compare_digests(&local_digests, &others, voters.len(), voters.contains(&local_id));
-        metrics::counter!(metric_definitions::DIGESTS_COMPARED).increment(comparison.agreed.len() as u64);
+        metrics::counter!(metric_definitions::DIGESTS_COMPARED)
+            .increment(comparison.agreed_indexes.len() as u64);
         if let Some(index) = comparison.undecided_at {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
             tracing::error!(
@@ -85,7 +86,7 @@ impl DigestExchange {
                 "the state at index {index} differs from that of a majority of the nodes"
             )));
         }
-        *agreed_index = comparison.agreed.last().copied().unwrap_or(*agreed_index);
+        *agreed_index = comparison.agreed_indexes.last().copied().unwrap_or(*agreed_index);
         Ok(())
     }
 

@@ -57,13 +57,13 @@ pub(super) fn append(
             count: record.place_count,
             last_leaf: leaf,
         };
-        let leaf_index = block.first_leaf + machine.recorded;
+        let leaf_index = block.first_leaf + machine.audit_entry_count;
         machine.rows.chain_heads().set(path, head, leaf_index);
     }
     machine.growth.leaves.push(leaf);
     machine.meta.audit.bytes += block.builder.push(key, &record, identities);
     machine.meta.audit.records += 1;
-    machine.recorded += 1;
+    machine.audit_entry_count += 1;
     Ok(())
 }
 

@@ -119,7 +119,7 @@ pub(super) fn write_entry(
         time_ms: machine.now_ms(),
         action: stub.action,
         outcome,
-        place: subject.place,
+        place: subject.name_key,
         secret: subject.secret,
         version: subject.version,
         node,
@@ -233,7 +233,7 @@ fn append_row(machine: &mut Machine<'_, '_>, key: AuditKey, mut record: AuditRec
     let row_bytes = machine.rows.put_new(Table::Audit, &row_key, &record);
     machine.meta.audit.bytes += (row_key.len() + row_bytes) as u64;
     machine.meta.audit.records += 1;
-    machine.recorded += 1;
+    machine.audit_entry_count += 1;
     Ok(())
 }
 

@@ -30,9 +30,9 @@ const AGE_CHECK_INTERVAL_MS: u64 = 60 * 60 * 1000;
 struct PruneTarget {
     excess_bytes: u64,
     /// Older audit entries are pruned even without an excess.
-    kept_from_ms: Option<u64>,
+    cutoff_ms: Option<u64>,
     /// The first Raft entry whose audit entries must stay.
-    first_kept: u64,
+    first_retained_index: u64,
 }
 
 /// The rows that one Raft entry prunes.
@@ -79,8 +79,8 @@ pub(super) fn prune(machine: &mut Machine<'_, '_>, recorded_bytes: u64) -> io::R
     };
     let mut target = PruneTarget {
         excess_bytes,
-        kept_from_ms: cutoff_ms,
-        first_kept: first_retained_index,
+        cutoff_ms,
+        first_retained_index,
     };
     let rows = select_rows(machine, &mut target, recorded_bytes)?;
     let blocks = if rows.has_remainder || rows.is_portion_done {
@@ -133,17 +133,17 @@ fn excess_bytes(meta: &Meta) -> u64 {
 impl PruneTarget {
     /// Whether to prune the audit entries of the Raft entry with this index and time, if they are the oldest.
     fn includes(&self, index: u64, time_ms: u64) -> bool {
-        index < self.first_kept && (self.excess_bytes > 0 || self.is_too_old(time_ms))
+        index < self.first_retained_index && (self.excess_bytes > 0 || self.is_too_old(time_ms))
     }
 
     /// Whether that holds for each block of a segment in turn. It may also hold if this returns false.
     fn includes_all(&self, segment: &Extent) -> bool {
-        segment.last_index < self.first_kept
+        segment.last_index < self.first_retained_index
             && (self.excess_bytes >= segment.entry_bytes || self.is_too_old(segment.last_ms))
     }
 
     fn is_too_old(&self, time_ms: u64) -> bool {
-        self.kept_from_ms.is_some_and(|from_ms| time_ms < from_ms)
+        self.cutoff_ms.is_some_and(|from_ms| time_ms < from_ms)
     }
 }
 
@@ -156,7 +156,7 @@ fn select_rows(
         return Ok(SelectedRows::default());
     }
     let rules = machine.meta.rules_version;
-    let portion = MaintenanceLimits::for_version(rules).pruned + 2 * machine.recorded;
+    let portion = MaintenanceLimits::for_version(rules).pruned_rows + 2 * machine.audit_entry_count;
     // New audit entries may be far larger than old ones, so a small portion must also keep up in bytes.
     let portion_bytes = if rules >= CHECKED_RETENTION {
         2 * recorded_bytes

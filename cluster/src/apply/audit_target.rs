@@ -10,7 +10,7 @@ use std::io;
 /// The audit entry's fields that apply determines while it executes a step.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AuditTarget {
-    pub(super) place: Option<NameKey>,
+    pub(super) name_key: Option<NameKey>,
     pub(super) secret: Option<SecretId>,
     pub(super) version: Option<Version>,
     /// Number of attempts that the audit entry represents.
@@ -37,7 +37,7 @@ impl AuditTarget {
             (_, Some(secret_ref)) => locate_secret(machine, secret_ref)?,
         };
         Ok(Self {
-            place: name_key,
+            name_key,
             secret,
             version,
             attempts,

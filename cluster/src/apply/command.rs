@@ -144,7 +144,7 @@ fn execute_step(
 ) -> Result<StepResult, StepError> {
     check_step(machine, command, step, subject)?;
     if step.operation.lease().is_some() {
-        machine.last_read.passed.forget_leases();
+        machine.last_read.passed_preconditions.forget_leases();
     }
     // With several steps, the value counts towards the response size limit, so every node must read it.
     let is_alone = command.guards.len() + command.steps.len() == 1;
@@ -245,7 +245,7 @@ fn execute_step(
         Operation::Revoke { lease, release } => leases::revoke(machine, *lease, *release),
         Operation::Tick => Ok(StepResult::Done),
         Operation::MapPlaces => {
-            machine.growth.map_places += 1;
+            machine.growth.map_portions += 1;
             Ok(StepResult::Done)
         }
         Operation::KeepRoots => {

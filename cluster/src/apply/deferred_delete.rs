@@ -34,7 +34,7 @@ pub(super) fn schedule_deletion(
                 .rows
                 .corruption_error(Table::Value, "the value of a version is missing")
         })?;
-        machine.lingering.push(DeferredDelete {
+        machine.deferred_deletes.push(DeferredDelete {
             secret,
             version,
             term,
@@ -52,7 +52,7 @@ pub(super) fn schedule_deletion(
 
 /// Writes the rows for the deletions that this Raft entry scheduled.
 pub(super) fn write_scheduled(machine: &mut Machine<'_, '_>) {
-    let values = mem::take(&mut machine.lingering);
+    let values = mem::take(&mut machine.deferred_deletes);
     for (number, values) in (0..).zip(values.chunks(VALUES_PER_ROW)) {
         let key = keys::deferred_delete_group_key(machine.position.index, number);
         machine.rows.put_new(Table::LingeringValues, &key, &values);

@@ -16,7 +16,7 @@ use std::{io, ops::ControlFlow};
 /// Ends expired leases, and deletes ended leases that no outcome in the retry window needs.
 pub(super) fn expire(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let portion = MaintenanceLimits::for_version(machine.meta.rules_version).leases;
-    let limit = portion.saturating_add(machine.granted.saturating_mul(2));
+    let limit = portion.saturating_add(machine.grant_count.saturating_mul(2));
     end_expired(machine, limit)?;
     remove_ended(machine, limit)
 }

@@ -20,16 +20,16 @@ use std::{
 /// lasts until the Raft entry ends or an attempt is rolled back.
 #[derive(Default)]
 pub(super) struct LastReadCache {
-    place: RefCell<Option<(NameKey, NameKeyRow)>>,
+    name_key: RefCell<Option<(NameKey, NameKeyRow)>>,
     secret: RefCell<Option<CachedSecret>>,
-    pub(super) passed: PassedPreconditions,
+    pub(super) passed_preconditions: PassedPreconditions,
 }
 
 /// A cached secret.
 struct CachedSecret {
     id: SecretId,
     /// The secret's own row, without the inline fields applied.
-    stored: SecretRecord,
+    record: SecretRecord,
     resident: Option<InlineSecret>,
 }
 
@@ -37,13 +37,13 @@ impl CachedSecret {
     fn active(&self) -> Option<Version> {
         self.resident
             .as_ref()
-            .map_or(self.stored.active, |inline| inline.active)
+            .map_or(self.record.active, |inline| inline.active)
     }
 
     fn revision(&self) -> u64 {
         self.resident
             .as_ref()
-            .map_or(self.stored.revision, |inline| inline.revision)
+            .map_or(self.record.revision, |inline| inline.revision)
     }
 }
 
@@ -59,18 +59,18 @@ impl Machine<'_, '_> {
 
     /// A name key's row. Drop the `Ref` before reading another name key.
     fn name_key_row(&self, name_key: NameKey) -> io::Result<Ref<'_, NameKeyRow>> {
-        let is_last = matches!(&*self.last_read.place.borrow(), Some((last, _)) if *last == name_key);
+        let is_last = matches!(&*self.last_read.name_key.borrow(), Some((last, _)) if *last == name_key);
         if !is_last {
             let row = NameKeyRow::load(&*self.rows, name_key)?;
-            self.last_read.place.replace(Some((name_key, row)));
+            self.last_read.name_key.replace(Some((name_key, row)));
         }
-        let last = self.last_read.place.borrow();
+        let last = self.last_read.name_key.borrow();
         Ok(Ref::map(last, |last| &last.as_ref().expect("it was just read").1))
     }
 
     /// A name key's row, taken out of the cache to be changed and written.
     pub(super) fn take_name_key_row(&mut self, name_key: NameKey) -> io::Result<NameKeyRow> {
-        match self.last_read.place.take() {
+        match self.last_read.name_key.take() {
             Some((last, row)) if last == name_key => Ok(row),
             _ => NameKeyRow::load(&*self.rows, name_key),
         }
@@ -80,7 +80,7 @@ impl Machine<'_, '_> {
     pub(super) fn put_name_key_record(&mut self, name_key: NameKey, record: NameKeyRecord) -> io::Result<()> {
         let mut row = self.take_name_key_row(name_key)?;
         if row.record.secret != record.secret {
-            self.last_read.passed.forget_name_key(name_key);
+            self.last_read.passed_preconditions.forget_name_key(name_key);
             if let Some(previous_id) = row.record.secret {
                 self.invalidate_secret(previous_id, Some(name_key));
             }
@@ -95,7 +95,7 @@ impl Machine<'_, '_> {
     pub(super) fn put_name_key_row(&mut self, name_key: NameKey, row: NameKeyRow) {
         self.rows
             .put_with(Table::Place, &name_key.to_key(), |buffer| row.encode_into(buffer));
-        self.last_read.place.replace(Some((name_key, row)));
+        self.last_read.name_key.replace(Some((name_key, row)));
     }
 
     pub(super) fn secret(&self, id: SecretId) -> io::Result<Option<SecretRecord>> {
@@ -106,8 +106,8 @@ impl Machine<'_, '_> {
         Ok(cached_secret
             .as_ref()
             .map(|cached_secret| match &cached_secret.resident {
-                Some(resident) => resident.merge_into(cached_secret.stored.clone()),
-                None => cached_secret.stored.clone(),
+                Some(resident) => resident.merge_into(cached_secret.record.clone()),
+                None => cached_secret.record.clone(),
             }))
     }
 
@@ -149,7 +149,7 @@ impl Machine<'_, '_> {
             .take()
             .filter(|cached_secret| cached_secret.id == id);
         let (stored_record, before) = before.map_or((None, None), |cached_secret| {
-            (Some(cached_secret.stored), cached_secret.resident)
+            (Some(cached_secret.record), cached_secret.resident)
         });
         let resident = self.store_inline(id, record, before)?;
         let is_up_to_date = |stored_record: &SecretRecord| {
@@ -164,7 +164,7 @@ impl Machine<'_, '_> {
         };
         self.last_read.secret.replace(Some(CachedSecret {
             id,
-            stored: stored_record,
+            record: stored_record,
             resident,
         }));
         Ok(())
@@ -245,7 +245,7 @@ impl Machine<'_, '_> {
 
     /// Drops what is cached about a secret that changes. `name_key` is its name key, if it has one.
     fn invalidate_secret(&self, id: SecretId, name_key: Option<NameKey>) {
-        self.last_read.passed.forget_secret(id);
+        self.last_read.passed_preconditions.forget_secret(id);
         self.rows
             .active_versions()
             .invalidate(id, name_key, self.position);
@@ -254,7 +254,7 @@ impl Machine<'_, '_> {
     /// Drops what is cached about a version that changes. Only the active one can be cached.
     fn invalidate_version(&self, id: SecretId, number: Version) -> io::Result<()> {
         let cached_fields = self.inspect_secret(id, |cached_secret| {
-            (cached_secret.stored.place, cached_secret.active())
+            (cached_secret.record.place, cached_secret.active())
         })?;
         if let Some((name_key, active)) = cached_fields
             && active == Some(number)
@@ -284,7 +284,7 @@ impl Machine<'_, '_> {
         };
         self.last_read.secret.replace(Some(CachedSecret {
             id,
-            stored: stored_record,
+            record: stored_record,
             resident,
         }));
         Ok(true)
@@ -354,7 +354,7 @@ impl Machine<'_, '_> {
         else {
             return Ok(false);
         };
-        let name_key = cached_secret.stored.place;
+        let name_key = cached_secret.record.place;
         let (mut resident, name_key) = match (cached_secret.resident.take(), name_key) {
             (Some(resident), Some(name_key)) => (resident, name_key),
             _ => {
@@ -366,8 +366,8 @@ impl Machine<'_, '_> {
         if !is_changed || self.write_inline_secret(id, name_key, &mut resident)? {
             cached_secret.resident = Some(resident);
         } else {
-            cached_secret.stored = resident.merge_into(cached_secret.stored);
-            self.rows.put(Table::Secret, &id.0, &cached_secret.stored);
+            cached_secret.record = resident.merge_into(cached_secret.record);
+            self.rows.put(Table::Secret, &id.0, &cached_secret.record);
         }
         self.last_read.secret.replace(Some(cached_secret));
         Ok(is_changed)

@@ -80,7 +80,7 @@ pub(super) fn grant(machine: &mut Machine<'_, '_>, grant: &Grant) -> Result<Step
             machine.rows.put(Table::Lease, &parent.0, &parent_record);
         }
     }
-    machine.granted += 1;
+    machine.grant_count += 1;
     Ok(StepResult::Until { ends_ms })
 }
 

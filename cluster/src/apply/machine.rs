@@ -22,7 +22,7 @@ pub(super) struct Machine<'m, 'd> {
     /// Whether a proposer on this node waits for the entry's response. The state must not depend on it.
     pub(super) is_answered: bool,
     /// Number of audit entries that this Raft entry wrote.
-    pub(super) recorded: u64,
+    pub(super) audit_entry_count: u64,
     /// Their block, from state machine version 12.
     pub(super) block: Option<PendingBlock>,
     /// The indexed fields of the last of those audit entries, before that version.
@@ -32,12 +32,12 @@ pub(super) struct Machine<'m, 'd> {
     /// The retry window has no outcome from before this log index.
     pub(super) remembered_from: u64,
     /// Number of leases that this Raft entry granted.
-    pub(super) granted: usize,
+    pub(super) grant_count: usize,
     pub(super) last_read: LastReadCache,
     /// Outcomes of this entry that are not yet written to a row.
     pub(super) outcomes: NewOutcomes,
     /// Values whose deletion this entry scheduled.
-    pub(super) lingering: Vec<DeferredDelete>,
+    pub(super) deferred_deletes: Vec<DeferredDelete>,
     pub(super) growth: PendingTreeUpdates,
     /// Number of calls of [`Self::attempt`] in progress.
     pub(super) open_attempts: u32,
@@ -57,11 +57,11 @@ pub(super) struct NewOutcomes {
 pub(super) struct PendingTreeUpdates {
     pub(super) leaves: Vec<[u8; HASH_BYTES]>,
     /// Name keys that this entry made out of date in the Merkle map.
-    pub(super) changed_places: u64,
+    pub(super) outdated_name_keys: u64,
     /// Whether to save both roots after this entry.
     pub(super) keep_roots: bool,
     /// Number of portions of the Merkle map to update.
-    pub(super) map_places: u64,
+    pub(super) map_portions: u64,
     /// State time of the last audit entry that was pruned, if any.
     pub(super) pruned_until_ms: Option<u64>,
 }
@@ -99,15 +99,15 @@ impl<'m, 'd> Machine<'m, 'd> {
             meta,
             position,
             is_answered,
-            recorded: 0,
+            audit_entry_count: 0,
             block: None,
             last_indexed: None,
             identities: PendingIdentities::default(),
             remembered_from: position.index,
-            granted: 0,
+            grant_count: 0,
             last_read: LastReadCache::default(),
             outcomes: NewOutcomes::default(),
-            lingering: Vec::new(),
+            deferred_deletes: Vec::new(),
             growth: PendingTreeUpdates::default(),
             open_attempts: 0,
         }
@@ -123,8 +123,8 @@ impl<'m, 'd> Machine<'m, 'd> {
         &mut self,
         operation: impl FnOnce(&mut Self) -> Result<T, E>,
     ) -> Result<T, E> {
-        let (meta, growth) = (*self.meta, (self.growth.keep_roots, self.growth.map_places));
-        let deferred_count = self.lingering.len();
+        let (meta, growth) = (*self.meta, (self.growth.keep_roots, self.growth.map_portions));
+        let deferred_count = self.deferred_deletes.len();
         self.rows.begin_attempt();
         self.open_attempts += 1;
         let result = operation(self);
@@ -135,8 +135,8 @@ impl<'m, 'd> Machine<'m, 'd> {
                 self.rows.roll_back_attempt();
                 self.last_read = LastReadCache::default();
                 *self.meta = meta;
-                self.lingering.truncate(deferred_count);
-                (self.growth.keep_roots, self.growth.map_places) = growth;
+                self.deferred_deletes.truncate(deferred_count);
+                (self.growth.keep_roots, self.growth.map_portions) = growth;
             }
         }
         result

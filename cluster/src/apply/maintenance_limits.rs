@@ -18,26 +18,26 @@ pub(super) const LEGACY_MAP_ROWS_PER_ENTRY: usize = 64;
 #[derive(Clone, Copy)]
 pub(crate) struct MaintenanceLimits {
     /// Rows of audit entries pruned, in addition to twice as many as the Raft entry wrote.
-    pub(crate) pruned: u64,
+    pub(crate) pruned_rows: u64,
     /// Leases ended, and leases removed, in addition to twice as many as the Raft entry granted.
     pub(crate) leases: usize,
     /// Name keys or buckets updated in the map for each `MapPlaces` step.
-    pub(crate) mapped: u64,
+    pub(crate) map_updates: u64,
 }
 
 impl MaintenanceLimits {
     pub(crate) const fn for_version(rules_version: u32) -> Self {
         if rules_version >= CHECKED_RETENTION {
             Self {
-                pruned: 64,
+                pruned_rows: 64,
                 leases: 64,
-                mapped: 64,
+                map_updates: 64,
             }
         } else {
             Self {
-                pruned: 2048,
+                pruned_rows: 2048,
                 leases: 1024,
-                mapped: MAPPED_PER_ENTRY_MAX,
+                map_updates: MAPPED_PER_ENTRY_MAX,
             }
         }
     }

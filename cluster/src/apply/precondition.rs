@@ -60,7 +60,7 @@ impl PassedPreconditions {
 
 /// Rejects the step with the first precondition that fails.
 pub(super) fn check(machine: &Machine<'_, '_>, preconditions: &[Precondition]) -> Result<(), StepError> {
-    let cache = &machine.last_read.passed;
+    let cache = &machine.last_read.passed_preconditions;
     for (number, precondition) in (0..).zip(preconditions) {
         if cache.contains(precondition) {
             continue;

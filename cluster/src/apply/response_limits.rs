@@ -18,13 +18,13 @@ const RUN_RESPONSE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The remaining response budget of a run of entries.
 pub(crate) struct RunBudget {
-    left_bytes: usize,
+    remaining_bytes: usize,
 }
 
 impl RunBudget {
     pub(crate) fn new() -> Self {
         Self {
-            left_bytes: RUN_RESPONSE_BYTES_MAX,
+            remaining_bytes: RUN_RESPONSE_BYTES_MAX,
         }
     }
 
@@ -34,7 +34,7 @@ impl RunBudget {
         EntryBudget {
             run: self,
             bytes: 0,
-            answered: is_answered,
+            is_answered,
         }
     }
 }
@@ -43,7 +43,7 @@ impl RunBudget {
 pub(super) struct EntryBudget<'r> {
     run: &'r mut RunBudget,
     bytes: usize,
-    answered: bool,
+    is_answered: bool,
 }
 
 impl EntryBudget<'_> {
@@ -51,11 +51,11 @@ impl EntryBudget<'_> {
     pub(super) fn admit(&mut self, outcome: Outcome) -> Option<Outcome> {
         let bytes = outcome.large_bytes();
         let fits_entry = self.bytes == 0 || self.bytes + bytes <= ENTRY_RESPONSE_BYTES_MAX;
-        if !self.answered || !fits_entry || bytes > self.run.left_bytes {
+        if !self.is_answered || !fits_entry || bytes > self.run.remaining_bytes {
             return None;
         }
         self.bytes += bytes;
-        self.run.left_bytes -= bytes;
+        self.run.remaining_bytes -= bytes;
         Some(outcome)
     }
 }
@@ -63,7 +63,7 @@ impl EntryBudget<'_> {
 /// Collects the results of one command's steps.
 #[derive(Default)]
 pub(super) struct StepResults {
-    answers: Vec<StepResult>,
+    results: Vec<StepResult>,
     bytes: usize,
 }
 
@@ -75,12 +75,12 @@ impl StepResults {
             return Err(StepRejection::AnswerTooLarge.into());
         }
         self.bytes += bytes;
-        self.answers.push(result);
+        self.results.push(result);
         Ok(())
     }
 
     pub(super) fn into_results(self) -> Vec<StepResult> {
-        self.answers
+        self.results
     }
 }
 

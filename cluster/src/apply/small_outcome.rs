@@ -38,8 +38,8 @@ pub(super) struct SmallOutcome {
 /// A command whose outcome may be stored in the short form.
 pub(super) struct SingleRead<'c> {
     pub(super) step: &'c Step,
-    pub(super) at: SecretRef,
-    pub(super) which: VersionRef,
+    pub(super) secret_ref: SecretRef,
+    pub(super) version_ref: VersionRef,
 }
 
 impl SmallOutcome {
@@ -98,8 +98,8 @@ impl SmallOutcome {
         let read = read.ok_or(StepRejection::ReadSuperseded)?;
         // A read by ID relies on them for the secret's name.
         precondition::check(machine, &read.step.preconditions)?;
-        let (id, secret) = resolve::undeleted_secret(machine, read.at)?;
-        let (number, version) = resolve::requested_version(machine, (id, &secret), read.which)?;
+        let (id, secret) = resolve::undeleted_secret(machine, read.secret_ref)?;
+        let (number, version) = resolve::requested_version(machine, (id, &secret), read.version_ref)?;
         if (id, number) != (self.secret, self.version) || !version.is_available_without_limits() {
             return Err(StepRejection::ReadSuperseded.into());
         }
@@ -118,10 +118,23 @@ impl<'c> SingleRead<'c> {
         let ([], [step]) = (command.guards.as_slice(), command.steps.as_slice()) else {
             return None;
         };
-        let (Operation::Disclose { at, which, .. } | Operation::Fetch { at, which }) = step.operation else {
+        let (Operation::Disclose {
+            at: secret_ref,
+            which: version_ref,
+            ..
+        }
+        | Operation::Fetch {
+            at: secret_ref,
+            which: version_ref,
+        }) = step.operation
+        else {
             return None;
         };
-        (machine.meta.rules_version >= AUDIT_SEGMENTS).then_some(Self { step, at, which })
+        (machine.meta.rules_version >= AUDIT_SEGMENTS).then_some(Self {
+            step,
+            secret_ref,
+            version_ref,
+        })
     }
 }
 

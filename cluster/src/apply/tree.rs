@@ -114,7 +114,7 @@ pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     tree.gone_until_ms = growth.pruned_until_ms.unwrap_or(tree.gone_until_ms);
     if has_leaves_to_delete(&tree, &machine.meta.audit) {
         // One tile, plus twice the leaves that this entry added.
-        let portion = (1 + 2 * machine.recorded / TILE_HASHES) * TILE_HASHES;
+        let portion = (1 + 2 * machine.audit_entry_count / TILE_HASHES) * TILE_HASHES;
         let end = first_needed_leaf(&tree, &machine.meta.audit) - (PRUNED_LEAVES - TILE_HASHES);
         let end = end.min(tree.first_leaf + portion);
         delete_leaves(machine, &mut tree, end)?;
@@ -122,8 +122,8 @@ pub(super) fn apply_pending(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     if growth.keep_roots {
         let map_root = machine.rows.chain_heads().root()?;
         save_roots(machine, &mut tree, map_root)?;
-    } else if growth.map_places > 0 {
-        let buckets = requested_map_updates(machine, growth.map_places);
+    } else if growth.map_portions > 0 {
+        let buckets = requested_map_updates(machine, growth.map_portions);
         machine.rows.chain_heads().rehash(buckets as usize)?;
     } else if !machine.rows.is_catching_up {
         machine.rows.chain_heads().rehash_after_load()?;
@@ -159,14 +159,14 @@ pub(super) fn freeze_map(machine: &mut Machine<'_, '_>) -> io::Result<u64> {
 /// Like [`apply_pending`], up to and including the Raft entry that raises the version to 12.
 pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io::Result<()> {
     let growth = std::mem::take(&mut machine.growth);
-    let is_requested = growth.keep_roots || growth.map_places > 0;
-    if growth.leaves.is_empty() && growth.changed_places == 0 && !is_requested {
+    let is_requested = growth.keep_roots || growth.map_portions > 0;
+    if growth.leaves.is_empty() && growth.outdated_name_keys == 0 && !is_requested {
         return Ok(());
     }
     let mut tree = stored_meta(machine)?;
     let entry = machine.position.index;
     add_leaves(machine, &mut tree, entry, &growth.leaves)?;
-    tree.changed_places += growth.changed_places;
+    tree.changed_places += growth.outdated_name_keys;
     let is_in_force = |(rules, _): &&(u32, u64)| machine.meta.rules_version >= *rules;
     let limit = OUTDATED_NAME_KEYS_MAX
         .iter()
@@ -176,7 +176,7 @@ pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io
         tree.changed_places
     } else {
         let excess = tree.changed_places.saturating_sub(limit);
-        let requested_updates = requested_map_updates(machine, growth.map_places);
+        let requested_updates = requested_map_updates(machine, growth.map_portions);
         excess.max(requested_updates).min(tree.changed_places)
     };
     // Start at a pseudorandom path, so that hot name keys are not always the ones updated.
@@ -196,7 +196,7 @@ pub(super) fn apply_pending_with_stored_map(machine: &mut Machine<'_, '_>) -> io
 
 /// How many name keys or buckets to update for this many `MapPlaces` steps.
 fn requested_map_updates(machine: &Machine<'_, '_>, steps: u64) -> u64 {
-    let portion = MaintenanceLimits::for_version(machine.meta.rules_version).mapped;
+    let portion = MaintenanceLimits::for_version(machine.meta.rules_version).map_updates;
     (steps * portion).min(MAPPED_PER_ENTRY_MAX)
 }
 
@@ -204,7 +204,7 @@ fn mark_outdated(machine: &mut Machine<'_, '_>, name_key: NameKey) -> io::Result
     let path = NameKeyPath::of(name_key);
     if !machine.rows.contains(Table::ChangedPlace, &path.0)? {
         machine.rows.put(Table::ChangedPlace, &path.0, &name_key);
-        machine.growth.changed_places += 1;
+        machine.growth.outdated_name_keys += 1;
     }
     Ok(())
 }

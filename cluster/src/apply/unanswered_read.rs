@@ -34,8 +34,8 @@ pub(super) fn execute(
 ) -> io::Result<Option<SmallOutcome>> {
     let Some(SingleRead {
         step,
-        at: SecretRef::At(name_key),
-        which: version_ref @ (VersionRef::Active | VersionRef::Number(_)),
+        secret_ref: SecretRef::At(name_key),
+        version_ref: version_ref @ (VersionRef::Active | VersionRef::Number(_)),
     }) = SingleRead::of(machine, command).filter(|_| !machine.is_answered)
     else {
         return Ok(None);
@@ -53,7 +53,7 @@ pub(super) fn execute(
         return Ok(None);
     }
     let subject = AuditTarget {
-        place: Some(name_key),
+        name_key: Some(name_key),
         secret: Some(secret),
         version: Some(version),
         attempts: 1,

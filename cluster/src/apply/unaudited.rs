@@ -83,7 +83,7 @@ pub(super) fn effective_stub<'s>(
         step.operation,
         Operation::SetAuditRetention(_) | Operation::SetAuditAge { .. }
     );
-    let is_by_the_core = sets_retention || rules >= FETCH && subject.place.is_some_and(is_revocation);
+    let is_by_the_core = sets_retention || rules >= FETCH && subject.name_key.is_some_and(is_revocation);
     is_by_the_core.then(|| Cow::Owned(internal_stub()))
 }
 

@@ -20,7 +20,7 @@ pub struct Backup {
     /// The tables that remain to be written; `from` is the next key in the first of them.
     tables: VecDeque<Table>,
     from: Vec<u8>,
-    written: Sha256,
+    hasher: Sha256,
     statement: Option<StatementBuilder>,
 }
 
@@ -61,7 +61,7 @@ impl Backup {
             view,
             header: Some(header),
             from: Vec::new(),
-            written: Sha256::new(),
+            hasher: Sha256::new(),
             statement: Some(Box::new(statement)),
         })
     }
@@ -106,7 +106,7 @@ impl Iterator for Backup {
             Some(header) => [TITLE, &Part::Header(header).to_bytes()].concat(),
             None => match self.next_contents() {
                 Ok(None) => {
-                    let statement = self.statement.take()?(self.written.clone().finalize().into());
+                    let statement = self.statement.take()?(self.hasher.clone().finalize().into());
                     Part::End { statement }.to_bytes()
                 }
                 Ok(Some(part)) => part.to_bytes(),
@@ -118,7 +118,7 @@ impl Iterator for Backup {
                 }
             },
         };
-        self.written.update(&bytes);
+        self.hasher.update(&bytes);
         Some(Ok(bytes.into()))
     }
 }

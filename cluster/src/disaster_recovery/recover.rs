@@ -24,9 +24,9 @@ use std::io;
 
 /// The surviving node. Its data is not changed before [`Self::recover`].
 pub struct Survivor {
-    founder: RecoveryNode,
+    node: RecoveryNode,
     directory: DirectoryLock,
-    was: Formation,
+    old_formation: Formation,
     log: OfflineLog,
     last: LogPosition,
     /// The audit files that the new cluster records as lost.
@@ -82,9 +82,9 @@ impl Survivor {
                 invalid_data("this node has no data from its cluster; recover another node")
             })?,
             log,
-            founder: node,
+            node,
             directory,
-            was: old_formation,
+            old_formation,
             lost_files: Vec::new(),
         })
     }
@@ -96,7 +96,7 @@ impl Survivor {
 
     /// The ID of the old cluster.
     pub fn cluster_id(&self) -> ClusterId {
-        self.was.cluster_id
+        self.old_formation.cluster_id
     }
 
     /// The node's last log entry. Of several survivors, recover the one with the highest term, and then the
@@ -129,16 +129,16 @@ impl Survivor {
         review: impl FnOnce(&StateView) -> Result<LeaseSelection, E>,
     ) -> Result<RestoreReport, E> {
         let Self {
-            founder,
+            node,
             directory,
-            was,
+            old_formation,
             log,
             last,
             lost_files,
         } = self;
         let staged_cluster = StagedCluster::begin(&directory)?;
         let state = staged_cluster.folder().join(state::DIRECTORY);
-        state::copy(&founder.data_dir.join(state::DIRECTORY), &state)?;
+        state::copy(&node.data_dir.join(state::DIRECTORY), &state)?;
         let loss = state::record_loss(&state, &lost_files)?;
         let mut store = Store::open(&state)?;
         log.apply_to(&store)?;
@@ -153,7 +153,7 @@ impl Survivor {
         let lost_ranges = loss.ranges;
         let mut note = format!(
             "recovery of cluster {} up to entry {}",
-            was.cluster_id, last.index
+            old_formation.cluster_id, last.index
         );
         if let (Some(first), Some(last)) = (lost_ranges.first(), lost_ranges.last()) {
             let entries: u64 = lost_ranges
@@ -165,10 +165,10 @@ impl Survivor {
                 "; {entries} audit entries from leaf {first_leaf} to leaf {last_leaf} recorded as lost"
             );
         }
-        if let Some(before) = read_note(&founder.data_dir)? {
+        if let Some(before) = read_note(&node.data_dir)? {
             note = format!("{before}, then {note}");
         }
         let leases = review(&store.view())?;
-        Ok(founder.bootstrap(staged_cluster, store, &leases, was.dev, &note)?)
+        Ok(node.bootstrap(staged_cluster, store, &leases, old_formation.dev, &note)?)
     }
 }

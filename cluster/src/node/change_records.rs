@@ -30,7 +30,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(10);
 /// The audit entries that this node has accepted as the leader, and the change that each authorized.
 #[derive(Default)]
 pub(super) struct ChangeAuthorizations {
-    used: Mutex<BTreeMap<AuditKey, UsedAuditEntry>>,
+    used_entries: Mutex<BTreeMap<AuditKey, UsedAuditEntry>>,
 }
 
 struct UsedAuditEntry {
@@ -60,7 +60,7 @@ impl ChangeAuthorizations {
                 "the audit entry for this change is too old for the current leader; repeat the request",
             );
         }
-        let mut used_entries = self.used.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut used_entries = self.used_entries.lock().unwrap_or_else(PoisonError::into_inner);
         used_entries.retain(|_, entry| is_fresh(entry.time_ms));
         match used_entries.get(&key) {
             Some(entry) if entry.operation == *operation => Ok(()),

@@ -45,16 +45,16 @@ pub(super) struct Joins {
 #[derive(Default)]
 struct RecentJoins {
     /// When this node last allocated an ID for each name. The ID may not have reached the membership.
-    given_out: BTreeMap<String, Instant>,
+    allocation_times: BTreeMap<String, Instant>,
     /// Until when each name may join, and whether as a standby.
-    approved: BTreeMap<String, (Instant, bool)>,
+    approvals: BTreeMap<String, (Instant, bool)>,
 }
 
 /// The inputs of a join decision.
 struct JoinContext<'n> {
     members: &'n BTreeMap<RaftId, Member>,
     /// Each member's join time, in state time.
-    joined: &'n JoinTimes,
+    join_times: &'n JoinTimes,
     /// The leader's time in milliseconds.
     time_ms: u64,
     instant: Instant,
@@ -64,14 +64,14 @@ impl Joins {
     /// Allows a name to join until the deadline, however recently it joined before.
     pub(super) fn approve(&self, name: &str, is_standby: bool, until: Instant) {
         let mut memory = self.lock_recent();
-        memory.approved.retain(|_, (until, _)| *until > Instant::now());
-        memory.approved.insert(name.to_owned(), (until, is_standby));
+        memory.approvals.retain(|_, (until, _)| *until > Instant::now());
+        memory.approvals.insert(name.to_owned(), (until, is_standby));
     }
 
     /// Returns whether the node joins as a standby, or why it may not join. A wiped standby remains one.
     fn may_join(&self, name: &str, now: &JoinContext<'_>) -> Result<bool, String> {
         let memory = self.lock_recent();
-        if let Some(&(until, is_standby)) = memory.approved.get(name)
+        if let Some(&(until, is_standby)) = memory.approvals.get(name)
             && now.instant < until
         {
             return Ok(is_standby);
@@ -98,11 +98,11 @@ impl Joins {
         };
         let last_join_ms = incarnations
             .iter()
-            .filter_map(|(raft_id, _)| now.joined.get(&raft_id.0))
+            .filter_map(|(raft_id, _)| now.join_times.get(&raft_id.0))
             .max();
         let since_join =
             last_join_ms.map(|came_ms| Duration::from_millis(now.time_ms.saturating_sub(*came_ms)));
-        let allocation_time = memory.given_out.get(name);
+        let allocation_time = memory.allocation_times.get(name);
         let since_allocation = allocation_time.map(|instant| now.instant.saturating_duration_since(*instant));
         for (elapsed, pause) in [(since_join, pause), (since_allocation, LOST_GRANT_INTERVAL)] {
             if let Some(elapsed) = elapsed.filter(|elapsed| *elapsed < pause) {
@@ -119,8 +119,8 @@ impl Joins {
 
     fn record_allocation(&self, name: &str) {
         let mut memory = self.lock_recent();
-        memory.approved.remove(name);
-        memory.given_out.insert(name.to_owned(), Instant::now());
+        memory.approvals.remove(name);
+        memory.allocation_times.insert(name.to_owned(), Instant::now());
     }
 
     fn lock_recent(&self) -> std::sync::MutexGuard<'_, RecentJoins> {
@@ -182,7 +182,7 @@ impl Inner {
             .map_err(|error| error.to_string())?;
         let now = JoinContext {
             members: &status.members,
-            joined: &join_times,
+            join_times: &join_times,
             time_ms,
             instant: Instant::now(),
         };
@@ -287,7 +287,7 @@ mod tests {
         fn may_join(&self, joins: &Joins, name: &str, time_ms: u64) -> Result<bool, String> {
             let now = JoinContext {
                 members: &self.members,
-                joined: &self.joined,
+                join_times: &self.joined,
                 time_ms,
                 instant: Instant::now(),
             };

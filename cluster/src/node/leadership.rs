@@ -15,19 +15,19 @@ pub(crate) struct Leadership {
     /// The leader in that term.
     pub(crate) leader: Option<RaftId>,
     /// Whether this node is the leader.
-    leads: bool,
+    is_leader: bool,
     /// The node is stopping or has halted, and starts no new work.
-    pub(crate) stopped: bool,
+    pub(crate) is_stopped: bool,
 }
 
 impl Leadership {
     /// Whether this node is the leader and not stopping.
     pub(crate) fn is_leader(&self) -> bool {
-        self.leads && !self.stopped
+        self.is_leader && !self.is_stopped
     }
 }
 
-/// Publishes leadership changes until the node stops. Once set, `stopped` stays set.
+/// Publishes leadership changes until the node stops. Once set, `is_stopped` stays set.
 pub(super) async fn publish_changes(
     mut status: watch::Receiver<RaftStatus>,
     leadership: watch::Sender<Leadership>,
@@ -43,13 +43,13 @@ pub(super) async fn publish_changes(
                 } else {
                     status.leader.filter(|&leader| Some(leader) != status.raft_id)
                 },
-                leads: is_leader,
-                stopped: status.halted.is_some(),
+                is_leader,
+                is_stopped: status.halted.is_some(),
             }
         };
         leadership.send_if_modified(|before| {
             let now = Leadership {
-                stopped: now.stopped || before.stopped,
+                is_stopped: now.is_stopped || before.is_stopped,
                 ..now
             };
             let has_changed = *before != now;
@@ -57,7 +57,7 @@ pub(super) async fn publish_changes(
             has_changed
         });
         if status.changed().await.is_err() {
-            return leadership.send_modify(|last| last.stopped = true);
+            return leadership.send_modify(|last| last.is_stopped = true);
         }
     }
 }

@@ -107,7 +107,7 @@ impl Inner {
             Some(_) => self.store.outdated_map_buckets(),
             None => view.outdated_name_keys().ok().filter(|_| rules >= FETCH)?,
         };
-        Some((backlog, MaintenanceLimits::for_version(rules).mapped))
+        Some((backlog, MaintenanceLimits::for_version(rules).map_updates))
     }
 }
 

@@ -35,7 +35,7 @@ impl Inner {
         let mut is_retry = false;
         loop {
             let current_leadership = leadership.borrow_and_update().clone();
-            if current_leadership.stopped {
+            if current_leadership.is_stopped {
                 return Err(OperateError::Refused("this node is stopping".into()));
             }
             let result = match current_leadership.leader {
@@ -286,7 +286,7 @@ impl Inner {
                     return Ok(statuses);
                 }
             }
-            if current_leadership.stopped || Instant::now() >= deadline {
+            if current_leadership.is_stopped || Instant::now() >= deadline {
                 return Err(OperateError::NoLeader);
             }
             tokio::select! {

@@ -134,7 +134,7 @@ async fn open_and_spawn(
     let node = Arc::new(Inner {
         forwarded_admission: Arc::new(Semaphore::new(options.proposal_queue_bytes)),
         options,
-        started: Instant::now(),
+        start_time: Instant::now(),
         raft,
         store,
         clocks,
@@ -197,13 +197,13 @@ impl Inner {
 
     /// Simulates a crash: no leadership transfer and no draining.
     pub(super) async fn crash(&self) {
-        self.leadership.send_modify(|last| last.stopped = true);
+        self.leadership.send_modify(|last| last.is_stopped = true);
         self.raft.shutdown(Duration::ZERO).await;
         self.stop_tasks().await;
     }
 
     async fn stop_tasks(&self) {
-        self.leadership.send_modify(|last| last.stopped = true);
+        self.leadership.send_modify(|last| last.is_stopped = true);
         let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
         tasks.shutdown().await;
         self.barriers.stop().await;

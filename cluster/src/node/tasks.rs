@@ -9,14 +9,14 @@ use tokio::task::JoinSet;
 /// A set of supervised tasks, and the callback that halts the node.
 pub(super) struct Tasks<H> {
     halt: H,
-    running: JoinSet<()>,
+    join_set: JoinSet<()>,
 }
 
 impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
     pub(super) fn new(halt: H) -> Self {
         Self {
             halt,
-            running: JoinSet::new(),
+            join_set: JoinSet::new(),
         }
     }
 
@@ -27,7 +27,7 @@ impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
         task: impl Future<Output = ()> + Send + 'static,
     ) {
         let halt = self.halt.clone();
-        self.running.spawn(Runtime::inherited(async move {
+        self.join_set.spawn(Runtime::inherited(async move {
             let exit_kind = match AssertUnwindSafe(task).catch_unwind().await {
                 Ok(()) => "ended",
                 Err(_) => "panicked",
@@ -38,7 +38,7 @@ impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
 
     /// Returns the tasks, to be aborted when the node stops.
     pub(super) fn into_running(self) -> JoinSet<()> {
-        self.running
+        self.join_set
     }
 }
 

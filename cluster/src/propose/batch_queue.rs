@@ -59,7 +59,7 @@ impl AdmissionPermit {
 /// A queue of tickets. Its length is bounded by the admission that each ticket holds.
 pub(super) struct BatchQueue {
     queue: Mutex<Queue>,
-    arrived: Notify,
+    wakeup: Notify,
     under_way: Arc<Semaphore>,
 }
 
@@ -67,7 +67,7 @@ pub(super) struct BatchQueue {
 struct Queue {
     tickets: VecDeque<Ticket>,
     /// The queue length at which the draining task is woken.
-    wanted: usize,
+    wake_length: usize,
     /// Whether the last batch hit its size limit.
     was_full: bool,
 }
@@ -79,7 +79,7 @@ impl Default for BatchQueue {
     fn default() -> Self {
         Self {
             queue: Mutex::default(),
-            arrived: Notify::new(),
+            wakeup: Notify::new(),
             under_way: Arc::new(Semaphore::new(BATCHES_IN_FLIGHT)),
         }
     }
@@ -91,10 +91,10 @@ impl BatchQueue {
         let (ticket, claim) = ticket::issue(proposal, admission);
         let mut queue = self.queue();
         queue.tickets.push_back(ticket);
-        let is_awaited = queue.tickets.len() >= queue.wanted;
+        let is_awaited = queue.tickets.len() >= queue.wake_length;
         drop(queue);
         if is_awaited {
-            self.arrived.notify_one();
+            self.wakeup.notify_one();
         }
         claim
     }
@@ -138,9 +138,9 @@ impl BatchQueue {
                 if queue.tickets.len() >= min_length {
                     return;
                 }
-                queue.wanted = min_length;
+                queue.wake_length = min_length;
             }
-            self.arrived.notified().await;
+            self.wakeup.notified().await;
         }
     }
 

@@ -33,7 +33,7 @@ const TARGET_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 pub(crate) struct AppendQueue {
     lane: BatchQueue,
     batch_bytes: usize,
-    answers: Arc<ResponseSizes>,
+    response_sizes: Arc<ResponseSizes>,
 }
 
 /// A decaying maximum of the response size per command.
@@ -48,7 +48,7 @@ impl AppendQueue {
         Self {
             lane: BatchQueue::default(),
             batch_bytes,
-            answers: Arc::default(),
+            response_sizes: Arc::default(),
         }
     }
 
@@ -93,7 +93,7 @@ impl AppendQueue {
             };
             let (proposals, replies) = self
                 .lane
-                .take_batch(self.batch_bytes, self.answers.commands_limit());
+                .take_batch(self.batch_bytes, self.response_sizes.commands_limit());
             let (proposals, replies) = if !raft.takes_ordinary_entries() {
                 keep_space_freeing(proposals, replies)
             } else {
@@ -109,7 +109,7 @@ impl AppendQueue {
             let in_flight_entry = InFlightEntry {
                 raft: raft.clone(),
                 term: current_leadership.term,
-                answers: self.answers.clone(),
+                response_sizes: self.response_sizes.clone(),
             };
             Runtime::spawn(in_flight_entry.append(payload, replies, permit));
         }
@@ -126,7 +126,7 @@ fn encode(entry: &Entry) -> Bytes {
 struct InFlightEntry {
     raft: RaftNode,
     term: u64,
-    answers: Arc<ResponseSizes>,
+    response_sizes: Arc<ResponseSizes>,
 }
 
 impl InFlightEntry {
@@ -161,7 +161,7 @@ impl InFlightEntry {
             return reply_to_all(replies, &AttemptResult::Unknown);
         }
         let outcome_count = response.outcomes.iter().flatten().count();
-        self.answers
+        self.response_sizes
             .observe(proposal_result.response.len(), outcome_count);
         for (position, (reply, outcome)) in (0_u32..).zip(replies.into_iter().zip(response.outcomes)) {
             reply.send(match outcome {

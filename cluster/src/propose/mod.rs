@@ -183,7 +183,7 @@ impl Proposer {
         let mut leadership = self.leadership.clone();
         loop {
             let current_leadership = leadership.borrow_and_update().clone();
-            if current_leadership.stopped {
+            if current_leadership.is_stopped {
                 return Err(retry.final_error(ProposeError::Stopping));
             }
             if Instant::now() >= deadline {
@@ -248,7 +248,7 @@ struct RetryState {
     /// An attempt left this node's queues and may have been appended.
     maybe_appended: bool,
     /// Why the last attempt was rejected, if it is more specific than "no leader".
-    refusal: Option<ProposeError>,
+    rejection: Option<ProposeError>,
     no_space_since: Option<Instant>,
     backoff: Backoff,
 }
@@ -258,21 +258,21 @@ impl RetryState {
         Self {
             proposal,
             maybe_appended: false,
-            refusal: None,
+            rejection: None,
             no_space_since: None,
             backoff: Backoff::new(BACKOFF_MIN, BACKOFF_MAX),
         }
     }
 
     fn set_rejection(&mut self, rejection: Option<ProposeError>) {
-        self.refusal = rejection;
+        self.rejection = rejection;
     }
 
     fn final_error(&self, fallback: ProposeError) -> ProposeError {
         if self.maybe_appended {
             ProposeError::OutcomeUnknown
         } else {
-            self.refusal.clone().unwrap_or(fallback)
+            self.rejection.clone().unwrap_or(fallback)
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) enum AttemptResult {
 /// The caller's half of an attempt.
 pub(crate) struct AttemptHandle {
     state: Arc<AtomicU8>,
-    tried: oneshot::Receiver<AttemptResult>,
+    receiver: oneshot::Receiver<AttemptResult>,
 }
 
 /// The queue's half of an attempt, while it is queued.
@@ -40,7 +40,7 @@ pub(crate) struct Ticket {
 
 /// The queue's half of an attempt, once it is taken.
 pub(crate) struct Reply {
-    tried: oneshot::Sender<AttemptResult>,
+    sender: oneshot::Sender<AttemptResult>,
     /// The bytes count against the limit until the attempt ends, even if the caller has gone.
     _admission: Arc<AdmissionPermit>,
 }
@@ -54,7 +54,7 @@ pub(super) fn issue(proposal: Proposal, admission: Arc<AdmissionPermit>) -> (Tic
     let state = Arc::new(AtomicU8::new(WAITING));
     let (sender, receiver) = oneshot::channel();
     let reply = Reply {
-        tried: sender,
+        sender,
         _admission: admission,
     };
     (
@@ -63,17 +63,14 @@ pub(super) fn issue(proposal: Proposal, admission: Arc<AdmissionPermit>) -> (Tic
             state: state.clone(),
             reply,
         },
-        AttemptHandle {
-            state,
-            tried: receiver,
-        },
+        AttemptHandle { state, receiver },
     )
 }
 
 impl AttemptHandle {
     /// Waits for the attempt's result.
     pub(crate) async fn result(&mut self) -> AttemptResult {
-        match (&mut self.tried).await {
+        match (&mut self.receiver).await {
             Ok(result) => result,
             Err(_) if self.state.load(Ordering::Acquire) == TAKEN => AttemptResult::Unknown,
             Err(_) => AttemptResult::NotEntered,
@@ -115,7 +112,7 @@ impl Ticket {
 impl Reply {
     /// Sends the result to the caller, if it is still waiting.
     pub(super) fn send(self, result: AttemptResult) {
-        let _ = self.tried.send(result);
+        let _ = self.sender.send(result);
     }
 }
 

@@ -66,7 +66,7 @@ pub(crate) struct ReadIndex {
 #[derive(Clone, Copy, Debug)]
 struct Confirmation {
     read_index: ReadIndex,
-    asked: ClockReading,
+    request_time: ClockReading,
 }
 
 /// The dependencies of a confirmation round. Cheap to clone.
@@ -85,12 +85,12 @@ pub(crate) struct Barriers {
     clocks: Arc<dyn Clocks>,
     leadership: watch::Receiver<Leadership>,
     /// Quorum rounds while this node is the leader, shared by its own reads and followers' requests.
-    leading: Arc<SharedRounds<Option<ReadIndex>>>,
+    leader_rounds: Arc<SharedRounds<Option<ReadIndex>>>,
     /// This node's rounds, which go to the leader wherever it is.
-    anywhere: SharedRounds<Option<Confirmation>>,
+    node_rounds: SharedRounds<Option<Confirmation>>,
     latest: Arc<Mutex<Option<Confirmation>>>,
     /// The index of the last write that this node acknowledged.
-    changed: AtomicU64,
+    last_write_index: AtomicU64,
     bound: Duration,
 }
 
@@ -115,7 +115,7 @@ impl Barriers {
                 let read_index = confirmations.request_read_index(&shared_rounds).await?;
                 let confirmation = Confirmation {
                     read_index,
-                    asked: request_time,
+                    request_time,
                 };
                 *keep.lock().unwrap_or_else(PoisonError::into_inner) = Some(confirmation);
                 Some(confirmation)
@@ -125,10 +125,10 @@ impl Barriers {
             raft,
             clocks,
             leadership,
-            leading: leader_rounds,
-            anywhere: node_rounds,
+            leader_rounds,
+            node_rounds,
             latest,
-            changed: AtomicU64::new(0),
+            last_write_index: AtomicU64::new(0),
             bound,
         }
     }
@@ -164,13 +164,13 @@ impl Barriers {
 
     /// Records that this node acknowledges a write at `index`, which it may not have applied yet.
     pub(crate) fn record_write(&self, index: u64) {
-        self.changed.fetch_max(index, Ordering::Release);
+        self.last_write_index.fetch_max(index, Ordering::Release);
     }
 
     /// Serves a follower's read index request with a round that starts after this call. `None` unless this
     /// node is the confirmed leader.
     pub(crate) async fn serve_read_index(&self) -> Option<ReadIndex> {
-        self.leading.next().await.flatten()
+        self.leader_rounds.next().await.flatten()
     }
 
     /// Age of the last confirmation, if there was one.
@@ -183,15 +183,15 @@ impl Barriers {
     pub(crate) async fn keep_fresh(&self) {
         loop {
             let start = Instant::now();
-            let _ = self.anywhere.next().await;
+            let _ = self.node_rounds.next().await;
             tokio::time::sleep_until(start + self.bound / 2).await;
         }
     }
 
     /// Stops the rounds' tasks, which releases their references to the state.
     pub(crate) async fn stop(&self) {
-        self.anywhere.stop().await;
-        self.leading.stop().await;
+        self.node_rounds.stop().await;
+        self.leader_rounds.stop().await;
     }
 
     fn latest(&self) -> Option<Confirmation> {
@@ -203,17 +203,17 @@ impl Barriers {
         if conclave_raft::planted::is_planted("unbounded-polls") {
             return Duration::ZERO;
         }
-        self.clocks.elapsed_upper_bound(confirmation.asked)
+        self.clocks.elapsed_upper_bound(confirmation.request_time)
     }
 
     async fn confirm(&self, deadline: Instant) -> Result<Confirmation, ProposeError> {
         let mut leadership = self.leadership.clone();
         loop {
             let current_leadership = leadership.borrow_and_update().clone();
-            if current_leadership.stopped {
+            if current_leadership.is_stopped {
                 return Err(ProposeError::Stopping);
             }
-            match timeout_at(deadline, self.anywhere.next()).await {
+            match timeout_at(deadline, self.node_rounds.next()).await {
                 Ok(Some(Some(confirmation))) => return Ok(confirmation),
                 Ok(None) => return Err(ProposeError::Stopping),
                 Err(_) => return Err(ProposeError::NoLeader),
@@ -234,7 +234,7 @@ impl Barriers {
         deadline: Instant,
     ) -> Result<Freshness, ProposeError> {
         let ReadIndex { index, time_ms } = confirmation.read_index;
-        let index = index.max(self.changed.load(Ordering::Acquire));
+        let index = index.max(self.last_write_index.load(Ordering::Acquire));
         if !self.raft.wait_applied(index, deadline).await {
             return Err(ProposeError::NoLeader);
         }

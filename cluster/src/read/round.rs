@@ -16,7 +16,7 @@ const WAITERS_MAX: usize = 4096;
 
 /// Runs one round at a time and shares its result.
 pub(crate) struct SharedRounds<T> {
-    ask: mpsc::Sender<oneshot::Sender<T>>,
+    requests: mpsc::Sender<oneshot::Sender<T>>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -38,7 +38,7 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
             }
         });
         Self {
-            ask: requests,
+            requests,
             task: Mutex::new(Some(task)),
         }
     }
@@ -46,7 +46,7 @@ impl<T: Clone + Send + 'static> SharedRounds<T> {
     /// The result of a round that starts after this call. `None` once the task has stopped.
     pub(crate) async fn next(&self) -> Option<T> {
         let (sender, receiver) = oneshot::channel();
-        self.ask.send(sender).await.ok()?;
+        self.requests.send(sender).await.ok()?;
         receiver.await.ok()
     }
 
@@ -102,7 +102,7 @@ mod tests {
         }
         // These arrive during the first round, so they share the second.
         let later: Vec<_> = (0..10).map(|_| ask(&rounds)).collect();
-        while rounds.ask.capacity() > WAITERS_MAX - 10 {
+        while rounds.requests.capacity() > WAITERS_MAX - 10 {
             tokio::task::yield_now().await;
         }
         gate.add_permits(2);

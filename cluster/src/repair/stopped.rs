@@ -44,7 +44,7 @@ pub struct StoppedNodeRepair {
     options: RepairOptions,
     state: OfflineAudit,
     corrupt: Vec<CorruptFile>,
-    repaired: Vec<RepairedFile>,
+    repaired_files: Vec<RepairedFile>,
     /// Each other node's reply to the last request for the corrupt files.
     replies: BTreeMap<String, MemberReply>,
     _lock: DirectoryLock,
@@ -98,7 +98,7 @@ impl StoppedNodeRepair {
             options,
             state,
             corrupt: Vec::new(),
-            repaired: Vec::new(),
+            repaired_files: Vec::new(),
             replies: BTreeMap::new(),
             _lock: lock,
         };
@@ -119,7 +119,7 @@ impl StoppedNodeRepair {
 
     /// The files that were replaced so far.
     pub fn repaired(&self) -> &[RepairedFile] {
-        &self.repaired
+        &self.repaired_files
     }
 
     /// Each other node's reply to the last [`Self::fetch_from_members`], by name.
@@ -349,7 +349,7 @@ impl StoppedNodeRepair {
             "repaired an audit file; check this host's disk and memory"
         );
         let source = source.to_owned();
-        self.repaired.push(RepairedFile { name, source });
+        self.repaired_files.push(RepairedFile { name, source });
     }
 }
 

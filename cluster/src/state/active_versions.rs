@@ -35,7 +35,7 @@ pub struct ActiveVersions {
     hash_key: [u8; blake3::KEY_LEN],
     buckets: Box<[Mutex<Vec<Item>>]>,
     /// For each mark, the moment of the last write to any secret that hashes to it.
-    written: Box<[AtomicU64]>,
+    write_moments: Box<[AtomicU64]>,
     preload: Mutex<PreloadCursor>,
 }
 
@@ -66,7 +66,7 @@ impl Default for ActiveVersions {
         Self {
             hash_key: array::from_fn(|position| random.hash_one(position) as u8),
             buckets: (0..BUCKETS).map(|_| Mutex::default()).collect(),
-            written: (0..MARKS).map(|_| AtomicU64::new(0)).collect(),
+            write_moments: (0..MARKS).map(|_| AtomicU64::new(0)).collect(),
             preload: Mutex::default(),
         }
     }
@@ -147,7 +147,7 @@ impl ActiveVersions {
     /// Whether neither a secret nor its versions were written since a moment. May return false for an
     /// unchanged secret.
     pub fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
-        self.written[mark(&secret.0)].load(Ordering::Acquire) <= since
+        self.write_moments[mark(&secret.0)].load(Ordering::Acquire) <= since
     }
 
     /// For apply: its progress in loading the cache.
@@ -164,7 +164,7 @@ impl ActiveVersions {
     }
 
     fn mark_secret(&self, secret: &[u8; 16], from: Moment) {
-        self.written[mark(secret)].store(from.entries(), Ordering::Release);
+        self.write_moments[mark(secret)].store(from.entries(), Ordering::Release);
     }
 
     fn bucket(&self, name_key: &NameKey) -> (MutexGuard<'_, Vec<Item>>, Tag) {

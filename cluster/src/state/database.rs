@@ -93,7 +93,7 @@ pub struct Database {
     rocks: DB,
     // Dropped after `rocks`, so that the files are deleted only after the database is closed.
     files: Files,
-    figures: DatabaseMetrics,
+    metrics: DatabaseMetrics,
 }
 
 impl Database {
@@ -108,7 +108,7 @@ impl Database {
         Ok(Self {
             rocks,
             files: Files::new(directory),
-            figures: DatabaseMetrics::of("state"),
+            metrics: DatabaseMetrics::of("state"),
         })
     }
 
@@ -135,7 +135,7 @@ impl Database {
         Ok(Self {
             rocks,
             files: Files::new(directory),
-            figures: DatabaseMetrics::of("state"),
+            metrics: DatabaseMetrics::of("state"),
         })
     }
 
@@ -146,7 +146,7 @@ impl Database {
 
     /// Marks the files for deletion once the last reader is gone.
     pub fn retire(&self) {
-        self.files.retired.store(true, Ordering::Release);
+        self.files.is_retired.store(true, Ordering::Release);
     }
 
     /// The latest value of a key.
@@ -175,7 +175,7 @@ impl Database {
             table,
             iterator,
             direction,
-            started: false,
+            is_started: false,
             is_counted: true,
         }
     }
@@ -219,7 +219,7 @@ impl Database {
     /// Exports the tables' metrics.
     pub fn show_metrics(&self) {
         metrics::counter!(STATE_ROWS_READ).absolute(ROWS_READ.load(Ordering::Relaxed));
-        self.figures.show(Table::ALL.map(|table| {
+        self.metrics.show(Table::ALL.map(|table| {
             let property = move |name: &str| {
                 let property = self.rocks.property_value_cf(self.family(table), name);
                 property.ok().flatten()
@@ -307,7 +307,7 @@ pub struct Cursor<'d> {
     table: Table,
     iterator: DBRawIterator<'d>,
     direction: Direction,
-    started: bool,
+    is_started: bool,
     /// Whether its rows count in [`STATE_ROWS_READ`].
     pub(super) is_counted: bool,
 }
@@ -315,7 +315,7 @@ pub struct Cursor<'d> {
 impl Cursor<'_> {
     /// The next pair, or `None` at the end.
     pub fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
-        match (self.started, self.direction) {
+        match (self.is_started, self.direction) {
             (false, Direction::Ascending) => self.iterator.seek_to_first(),
             (false, Direction::Descending) => self.iterator.seek_to_last(),
             (true, Direction::Ascending) => self.iterator.next(),
@@ -334,7 +334,7 @@ impl Cursor<'_> {
     }
 
     fn visit_current(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
-        self.started = true;
+        self.is_started = true;
         if self.is_counted {
             count_row_read();
         }
@@ -355,7 +355,7 @@ impl Cursor<'_> {
 
 struct Files {
     directory: PathBuf,
-    retired: AtomicBool,
+    is_retired: AtomicBool,
     /// Whether a read has found corruption that no scan has looked for yet.
     is_suspect: AtomicBool,
     on_corruption: OnceLock<Arc<Notify>>,
@@ -365,7 +365,7 @@ impl Files {
     fn new(directory: &Path) -> Self {
         Self {
             directory: directory.to_owned(),
-            retired: AtomicBool::new(false),
+            is_retired: AtomicBool::new(false),
             is_suspect: AtomicBool::new(false),
             on_corruption: OnceLock::new(),
         }
@@ -374,7 +374,7 @@ impl Files {
 
 impl Drop for Files {
     fn drop(&mut self) {
-        if self.retired.load(Ordering::Acquire)
+        if self.is_retired.load(Ordering::Acquire)
             && let Err(error) = fs::remove_dir_all(&self.directory)
         {
             // The next start removes it.

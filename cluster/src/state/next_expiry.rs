@@ -47,7 +47,8 @@ fn audit_due_ms(view: &StateView) -> io::Result<Option<u64>> {
         let record: AuditRecord = view.decode(Table::Audit, row)?;
         // A full portion of gap entries is merged into one, so the search ends there.
         gaps += 1;
-        if record.action != Action::Prune || gaps >= MaintenanceLimits::for_version(meta.rules_version).pruned
+        if record.action != Action::Prune
+            || gaps >= MaintenanceLimits::for_version(meta.rules_version).pruned_rows
         {
             let too_old_ms = record.time_ms.saturating_add(keep_ms);
             return Ok(Some(too_old_ms.max(retention.look_ms)));

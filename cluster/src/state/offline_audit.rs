@@ -36,7 +36,7 @@ pub(crate) struct OfflineAudit {
     database: Database,
     meta: Meta,
     segments: SegmentsMeta,
-    adopted: Vec<SegmentRecord>,
+    adopted_records: Vec<SegmentRecord>,
 }
 
 impl OfflineAudit {
@@ -53,7 +53,7 @@ impl OfflineAudit {
                 database,
                 meta,
                 segments,
-                adopted: adopted_records,
+                adopted_records,
             }),
         )
     }
@@ -70,7 +70,7 @@ impl OfflineAudit {
 
     /// The files that the state names.
     pub(crate) fn files(&self) -> Vec<FileRecord> {
-        file_records(&self.segments, &self.adopted).collect()
+        file_records(&self.segments, &self.adopted_records).collect()
     }
 
     /// Whether a starting node takes chain heads from this file, or merges it into its successor.
@@ -114,7 +114,7 @@ impl OfflineAudit {
     /// Adds the adopted segments from `first_leaf` to `end_leaf`.
     fn add_adopted(&self, heads: &mut RebuiltHeads, first_leaf: u64, end_leaf: u64) -> io::Result<()> {
         let directory = AuditDirectory::new(self.directory());
-        let records = self.adopted.iter();
+        let records = self.adopted_records.iter();
         records
             .filter(|record| first_leaf < record.extent.end_leaf && record.extent.end_leaf <= end_leaf)
             .try_for_each(|record| heads.add_segment(&Segment::adopted(&directory, record)))
@@ -208,13 +208,13 @@ impl OfflineAudit {
 
     fn lose_segments(&mut self, files: &[FileId]) -> io::Result<Vec<LostRange>> {
         let mut lost_ranges = Vec::new();
-        for position in 0..self.adopted.len() {
-            if !files.contains(&self.adopted[position].file.id) {
+        for position in 0..self.adopted_records.len() {
+            if !files.contains(&self.adopted_records[position].file.id) {
                 continue;
             }
-            let record = self.adopted[position].into_lost();
+            let record = self.adopted_records[position].into_lost();
             let (extent, audit) = (record.extent, self.meta.audit);
-            self.adopted[position] = record;
+            self.adopted_records[position] = record;
             self.put(Table::AuditSegment, &extent.end_leaf.to_be_bytes(), &record)?;
             if audit.is_pruned(extent.first_index) && !audit.is_pruned(extent.last_index) {
                 self.finish_pruning(position)?;
@@ -231,8 +231,10 @@ impl OfflineAudit {
 
     /// Prunes the rest of a partly pruned segment, because only its file had the sizes of its blocks.
     fn finish_pruning(&mut self, position: usize) -> io::Result<()> {
-        let extent = self.adopted[position].extent;
-        let later = self.adopted[position + 1..].iter().map(|record| record.extent);
+        let extent = self.adopted_records[position].extent;
+        let later = self.adopted_records[position + 1..]
+            .iter()
+            .map(|record| record.extent);
         let later: Vec<Extent> = later.chain(self.unadopted()).collect();
         self.meta.audit.pruned_through = Some(extent.end_key());
         self.meta.audit.records = later.iter().map(Extent::entries).sum();
@@ -278,7 +280,7 @@ impl OfflineAudit {
 
     /// Writes a heads file that covers all adopted segments, so that no start needs a lost one.
     fn replace_heads(&mut self, heads: &RebuiltHeads) -> io::Result<()> {
-        let last_adopted = self.adopted.last().map(|record| record.extent.end_leaf);
+        let last_adopted = self.adopted_records.last().map(|record| record.extent.end_leaf);
         let id = FileId {
             kind: FileKind::Heads,
             end_leaf: last_adopted.unwrap_or(end_leaf(self.segments.heads)),

@@ -48,9 +48,9 @@ pub struct RowCache {
     /// The cache of active versions, which is shared and cleared together with this one.
     pub active_versions: ActiveVersions,
     /// The moment of the database when it was opened.
-    opened: Moment,
+    open_moment: Moment,
     /// The moment of the latest write that is cached or being cached.
-    written: AtomicU64,
+    write_moment: AtomicU64,
     hasher: DefaultHasher,
     parts: [Mutex<[Shard; CACHED_TABLES.len()]>; SHARDS],
 }
@@ -60,8 +60,8 @@ impl RowCache {
     pub fn new(now: Moment) -> Self {
         Self {
             active_versions: ActiveVersions::default(),
-            opened: now,
-            written: AtomicU64::new(now.0),
+            open_moment: now,
+            write_moment: AtomicU64::new(now.0),
             hasher: DefaultHasher::default(),
             parts: Default::default(),
         }
@@ -70,7 +70,7 @@ impl RowCache {
     /// Whether a secret's outline and active version are unchanged since `entries` entries were applied. May
     /// return false for an unchanged secret, and always does if the database was opened after that.
     pub fn is_unwritten_since(&self, secret: &SecretId, entries: u64) -> bool {
-        self.opened.0 <= entries && self.active_versions.is_unwritten_since(secret, entries)
+        self.open_moment.0 <= entries && self.active_versions.is_unwritten_since(secret, entries)
     }
 
     /// The row at `moment`: `None` on a miss, `Some(None)` if the key is known to be absent.
@@ -99,21 +99,21 @@ impl RowCache {
             return;
         };
         let mut part = self.shard(key);
-        // A writer updates `written` before it takes this lock. If that is not visible here, the writer comes
+        // A writer updates `write_moment` before it takes this lock. If that is not visible here, the writer comes
         // later and overwrites this row.
-        if self.written.load(Ordering::Acquire) <= moment.0 {
+        if self.write_moment.load(Ordering::Acquire) <= moment.0 {
             part[position].insert(table, key, value.map(|row| (row.clone(), None)), moment);
         }
     }
 
     /// Announces the writes of the moment `from`. Call it before [`Self::insert_written`].
     pub fn begin_writing(&self, from: Moment) {
-        self.written.store(from.0, Ordering::Release);
+        self.write_moment.store(from.0, Ordering::Release);
     }
 
     #[cfg(test)]
     pub fn last_write_moment(&self) -> Moment {
-        Moment(self.written.load(Ordering::Acquire))
+        Moment(self.write_moment.load(Ordering::Acquire))
     }
 
     /// Caches a written row and its digest term.

@@ -68,16 +68,16 @@ pub struct Store {
     scheduling: Scheduling,
     current: RwLock<CurrentState>,
     /// The writer's lock, which guards the caches of apply; `None` if they must be reloaded.
-    writing: Mutex<Option<ApplyCaches>>,
+    write_lock: Mutex<Option<ApplyCaches>>,
     /// See [`Self::outdated_map_buckets`].
     outdated_map_buckets: AtomicU64,
     changes: broadcast::Sender<Change>,
     /// Snapshots taken after the last entries that saved the audit log's roots.
     views_of_roots: Mutex<VecDeque<Arc<StateView>>>,
     /// Notified when roots are saved or a snapshot is installed.
-    roots_kept: watch::Sender<()>,
+    roots_notifier: watch::Sender<()>,
     /// Notified when a read finds corruption.
-    corruption_found: Arc<Notify>,
+    corruption_notifier: Arc<Notify>,
 }
 
 /// The database in use, and the view that readers get.
@@ -121,11 +121,11 @@ impl Store {
             scheduling,
             current: RwLock::new(current),
             outdated_map_buckets: AtomicU64::new(recent.chain_heads.outdated_buckets()),
-            writing: Mutex::new(Some(recent)),
+            write_lock: Mutex::new(Some(recent)),
             changes: broadcast::Sender::new(CHANGE_CHANNEL_CAPACITY),
             views_of_roots: Mutex::default(),
-            roots_kept: watch::Sender::new(()),
-            corruption_found: corruption_notifier,
+            roots_notifier: watch::Sender::new(()),
+            corruption_notifier,
         })
     }
 
@@ -154,12 +154,12 @@ impl Store {
 
     /// Notifies whenever the audit log's roots are saved, once they are visible in a [`Self::view`].
     pub fn roots_kept(&self) -> watch::Receiver<()> {
-        self.roots_kept.subscribe()
+        self.roots_notifier.subscribe()
     }
 
     /// Waits until a read has found corruption, in an audit file or in the database. Only one task may wait.
     pub(crate) async fn corruption_found(&self) {
-        self.corruption_found.notified().await;
+        self.corruption_notifier.notified().await;
     }
 
     /// Whether a read has found the database corrupt since the last call.
@@ -180,7 +180,7 @@ impl Store {
     }
 
     fn begin_writing(&self) -> MutexGuard<'_, Option<ApplyCaches>> {
-        self.writing.lock().unwrap_or_else(PoisonError::into_inner)
+        self.write_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies entries, in runs.
@@ -236,7 +236,7 @@ impl Store {
         self.publish_view(meta, run.digest, segments.set, map_hashes);
         self.retain_view(has_kept_roots && is_view_requested);
         if has_kept_roots {
-            self.roots_kept.send_replace(());
+            self.roots_notifier.send_replace(());
         }
         for (index, secret) in run.changed {
             // Fails only if there is no subscriber.
@@ -550,7 +550,7 @@ impl StateMachine for Store {
         drop(old_files);
         let directory = generation::replace(&self.root, old.directory(), &checkpoint.directory)?;
         let next = CurrentState::open(&directory, self.scheduling)?;
-        next.report_corruption_to(&self.corruption_found);
+        next.report_corruption_to(&self.corruption_notifier);
         let recent = next.load_caches()?;
         self.outdated_map_buckets
             .store(recent.chain_heads.outdated_buckets(), Ordering::Release);
@@ -566,7 +566,7 @@ impl StateMachine for Store {
         close_when_unused(old);
         // Fails only if there is no subscriber.
         let _ = self.changes.send(Change::Replaced);
-        self.roots_kept.send_replace(());
+        self.roots_notifier.send_replace(());
         Ok(())
     }
 }

@@ -55,18 +55,18 @@ pub struct Transaction<'d> {
     /// The writes of the current entry.
     entry: Writes,
     /// The undo log: what each key's first write in an attempt replaced in `entry`, oldest first.
-    replaced: Vec<(Table, Vec<u8>, Option<Write>)>,
-    /// The open attempts: each one's number, and the length of `replaced` when it began.
+    undo_log: Vec<(Table, Vec<u8>, Option<Write>)>,
+    /// The open attempts: each one's number, and the length of `undo_log` when it began.
     attempts: Vec<(u64, usize)>,
     /// Number of attempts begun so far.
-    begun: u64,
+    attempt_count: u64,
     /// A scratch buffer for encoding, so that each row is allocated at its exact size.
-    encoded: Vec<u8>,
+    encode_buffer: Vec<u8>,
     digest: Digest,
-    changed: BTreeSet<(u64, SecretId)>,
+    changed_secrets: BTreeSet<(u64, SecretId)>,
     /// See [`Self::cache_terms_of`].
     versions_to_cache: Vec<Vec<u8>>,
-    is_view_wanted: bool,
+    is_view_requested: bool,
     /// Whether many entries follow the current one in its batch. Apply then preloads no cache, because that
     /// would delay them. It differs between nodes, so the state must never depend on it.
     pub is_catching_up: bool,
@@ -119,36 +119,36 @@ impl<'d> Transaction<'d> {
             before,
             run: Writes::default(),
             entry: Writes::default(),
-            replaced: Vec::new(),
+            undo_log: Vec::new(),
             attempts: Vec::new(),
-            begun: 0,
-            encoded: Vec::new(),
+            attempt_count: 0,
+            encode_buffer: Vec::new(),
             digest,
-            changed: BTreeSet::new(),
+            changed_secrets: BTreeSet::new(),
             versions_to_cache: Vec::new(),
-            is_view_wanted: false,
+            is_view_requested: false,
             is_catching_up: false,
         }
     }
 
     /// Begins an attempt, which is ended by [`Self::commit_attempt`] or [`Self::roll_back_attempt`].
     pub fn begin_attempt(&mut self) {
-        self.begun += 1;
-        self.attempts.push((self.begun, self.replaced.len()));
+        self.attempt_count += 1;
+        self.attempts.push((self.attempt_count, self.undo_log.len()));
     }
 
     /// Keeps what the last attempt wrote.
     pub fn commit_attempt(&mut self) {
         self.attempts.pop().expect("begin came before keep");
         if self.attempts.is_empty() {
-            self.replaced.clear();
+            self.undo_log.clear();
         }
     }
 
     /// Rolls back what the last attempt wrote.
     pub fn roll_back_attempt(&mut self) {
         let (_, from) = self.attempts.pop().expect("begin came before undo");
-        for (table, key, before) in self.replaced.drain(from..).rev() {
+        for (table, key, before) in self.undo_log.drain(from..).rev() {
             let writes = &mut self.entry.0[table.position()];
             match before {
                 Some(write) => writes.insert(key, write),
@@ -178,9 +178,9 @@ impl<'d> Transaction<'d> {
 
     /// Writes the bytes that `encode` appends to a buffer.
     pub fn put_with(&mut self, table: Table, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
-        self.encoded.clear();
-        encode(&mut self.encoded);
-        let row = self.encoded.as_slice().into();
+        self.encode_buffer.clear();
+        encode(&mut self.encode_buffer);
+        let row = self.encode_buffer.as_slice().into();
         self.write(table, key, Some(row), false);
     }
 
@@ -301,7 +301,7 @@ impl<'d> Transaction<'d> {
                     && self.affects_api_caches(row, value)?
                     && let Ok(secret) = key.as_slice().try_into()
                 {
-                    self.changed.insert((index, SecretId(secret)));
+                    self.changed_secrets.insert((index, SecretId(secret)));
                 }
                 if let Some((row, term)) = before {
                     let term = term.unwrap_or_else(|| DigestTerm::of(table, &key, &row));
@@ -329,12 +329,12 @@ impl<'d> Transaction<'d> {
 
     /// Asks the store to retain a view of the state after this run.
     pub fn request_view(&mut self) {
-        self.is_view_wanted = true;
+        self.is_view_requested = true;
     }
 
     /// Whether [`Self::request_view`] was called.
     pub fn is_view_requested(&self) -> bool {
-        self.is_view_wanted
+        self.is_view_requested
     }
 
     /// Whether an entry of the run saved the audit log's roots.
@@ -368,7 +368,7 @@ impl<'d> Transaction<'d> {
         FinishedRun {
             batch,
             digest: self.digest,
-            changed: self.changed,
+            changed: self.changed_secrets,
             segments: self.segments,
         }
     }
@@ -384,9 +384,9 @@ impl<'d> Transaction<'d> {
     }
 
     fn encode<T: Serialize>(&mut self, record: &T) -> Row {
-        self.encoded.clear();
-        codec::encode_into(record, &mut self.encoded);
-        self.encoded.as_slice().into()
+        self.encode_buffer.clear();
+        codec::encode_into(record, &mut self.encode_buffer);
+        self.encode_buffer.as_slice().into()
     }
 
     /// Buffers a write. A key that is new in this entry stays new if the entry writes it again.
@@ -414,7 +414,7 @@ impl<'d> Transaction<'d> {
             }
         };
         if attempt > 0 {
-            self.replaced.push((table, key.to_vec(), before));
+            self.undo_log.push((table, key.to_vec(), before));
         }
     }
 
@@ -598,7 +598,7 @@ mod tests {
             rows.put(Table::Place, b"old", &value);
             rows.put(Table::Place, b"new", &value);
         }
-        assert_eq!(rows.replaced.len(), 2);
+        assert_eq!(rows.undo_log.len(), 2);
         rows.begin_attempt();
         rows.put(Table::Place, b"old", &200_u64);
         rows.roll_back_attempt();

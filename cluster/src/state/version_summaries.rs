@@ -149,26 +149,26 @@ impl VersionSummary {
 struct ForwardCursor<'v> {
     cursor: Cursor<'v>,
     /// Whether the cursor is positioned on a row.
-    stands: bool,
+    is_positioned: bool,
 }
 
 impl<'v> ForwardCursor<'v> {
     fn new(cursor: Cursor<'v>) -> Self {
         Self {
             cursor,
-            stands: false,
+            is_positioned: false,
         }
     }
 
     fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         let next = self.cursor.next()?;
-        self.stands = next.is_some();
+        self.is_positioned = next.is_some();
         Ok(next)
     }
 
     /// The first row at or after `target`. Successive calls must pass ascending keys.
     fn at_or_after(&mut self, target: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
-        if self.stands {
+        if self.is_positioned {
             for _ in 0..STEPS_BEFORE_SEEK {
                 match self.cursor.current()? {
                     Some((key, _)) if key < target => {}
@@ -180,7 +180,7 @@ impl<'v> ForwardCursor<'v> {
             }
         }
         let pair = self.cursor.seek(target)?;
-        self.stands = pair.is_some();
+        self.is_positioned = pair.is_some();
         Ok(pair)
     }
 }

@@ -49,10 +49,10 @@ self_cell!(
 ///
 /// Every `Err` is a local read failure or corruption: the caller reports it and the node halts.
 pub struct StateView {
-    // Dropped before `pinned`, so that retired files are deleted while this process has the state open.
+    // Dropped before `snapshot`, so that retired files are deleted while this process has the state open.
     segments: SegmentSet,
     map_hashes: Option<Arc<MapHashes>>,
-    pinned: PinnedSnapshot,
+    snapshot: PinnedSnapshot,
     meta: Meta,
     recent_rows: Arc<RowCache>,
 }
@@ -70,7 +70,7 @@ impl StateView {
         Self {
             segments,
             map_hashes,
-            pinned: PinnedSnapshot::new(database, |database| database.rocks().snapshot()),
+            snapshot: PinnedSnapshot::new(database, |database| database.rocks().snapshot()),
             meta,
             recent_rows,
         }
@@ -452,12 +452,12 @@ impl StateView {
     }
 
     fn database(&self) -> &Database {
-        self.pinned.borrow_owner()
+        self.snapshot.borrow_owner()
     }
 
     fn read_options(&self) -> ReadOptions {
         let mut options = ReadOptions::default();
-        options.set_snapshot(self.pinned.borrow_dependent());
+        options.set_snapshot(self.snapshot.borrow_dependent());
         options
     }
 
@@ -498,7 +498,7 @@ impl Rows for StateView {
             return Ok(row);
         }
         let row = self
-            .pinned
+            .snapshot
             .borrow_dependent()
             .get_pinned_cf(self.database().family(table), key)
             .map_err(|error| self.database().error(table, &error))?;
@@ -547,7 +547,7 @@ pub(super) fn stored_meta(database: &Database) -> io::Result<Meta> {
 /// Rate limiter of a scan.
 struct ScanThrottle {
     bytes_per_s: Option<u64>,
-    started: Instant,
+    start: Instant,
     bytes: u64,
     since_pause: usize,
 }
@@ -561,7 +561,7 @@ impl ScanThrottle {
     fn new(bytes_per_s: Option<u64>) -> Self {
         Self {
             bytes_per_s,
-            started: Instant::now(),
+            start: Instant::now(),
             bytes: 0,
             since_pause: 0,
         }
@@ -577,7 +577,7 @@ impl ScanThrottle {
         self.since_pause = 0;
         if let Some(bytes_per_s) = self.bytes_per_s {
             let due = Duration::from_secs_f64(self.bytes as f64 / bytes_per_s.max(1) as f64);
-            let ahead = due.saturating_sub(self.started.elapsed());
+            let ahead = due.saturating_sub(self.start.elapsed());
             thread::sleep(ahead.min(Self::PAUSE_MAX));
         }
         true

@@ -18,11 +18,11 @@ pub(crate) struct Anchor {
     /// The term that it is bound to.
     pub(crate) term: u64,
     /// When it was set, by the boot clock.
-    at: BootTime,
+    boot_time: BootTime,
     /// The Unix time that it was set to.
     time_ms: u64,
     /// Whether a quorum agreed on the time; otherwise the clock continues from the state time.
-    agreed: bool,
+    is_agreed: bool,
 }
 
 impl LeaderClock {
@@ -42,9 +42,9 @@ impl LeaderClock {
                 .map_or(0, |anchor| anchor.now_ms(&*self.clocks));
             *anchor = Some(Anchor {
                 term,
-                at: self.clocks.boot_time(),
+                boot_time: self.clocks.boot_time(),
                 time_ms: time_ms.max(floor_ms),
-                agreed: is_agreed,
+                is_agreed,
             });
         });
     }
@@ -59,7 +59,7 @@ impl LeaderClock {
         self.anchor
             .borrow()
             .filter(|anchor| anchor.term == term)
-            .map(|anchor| anchor.agreed)
+            .map(|anchor| anchor.is_agreed)
     }
 
     /// The stamp for an entry of this term; `None` until the clock is set for it.
@@ -80,7 +80,7 @@ impl LeaderClock {
 impl Anchor {
     fn now_ms(&self, clocks: &dyn Clocks) -> u64 {
         self.time_ms
-            .saturating_add(whole_ms(clocks.elapsed_since(self.at)))
+            .saturating_add(whole_ms(clocks.elapsed_since(self.boot_time)))
     }
 }
 

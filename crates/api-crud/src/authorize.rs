@@ -27,7 +27,7 @@ pub(super) struct Authorization {
     /// The caller, with the decision for the audit entry.
     pub(super) caller: Caller,
     pub(super) name: FullName,
-    place: Location,
+    location: Location,
 }
 
 /// The custom metadata keys for a secret's creator and owner. The Vault API shows them too.
@@ -40,11 +40,11 @@ const RESOURCE_TYPE: &str = "secret";
 impl Authorization {
     /// Adds the preconditions of `other`, so that the operation fails if either secret or mount changes.
     pub(super) fn merge_preconditions(self, call: &Call, other: &Self) -> Self {
-        let location = self.place.merge_preconditions(&other.place);
+        let location = self.location.merge_preconditions(&other.location);
         Self {
             caller: location.bind(&call.app, self.caller),
             name: self.name,
-            place: location,
+            location,
         }
     }
 }
@@ -75,7 +75,7 @@ impl Call {
         Ok(Authorization {
             caller: location.bind(&self.app, caller),
             name,
-            place: location,
+            location,
         })
     }
 
@@ -101,7 +101,7 @@ impl Call {
             decision: Some(Arc::new(decision)),
             ..self.caller.clone()
         };
-        let Denial { decision, refusal } = match outcome {
+        let Denial { decision, error } = match outcome {
             Ok(decision) => return Ok(caller(decision)),
             Err(denial) => denial,
         };
@@ -111,7 +111,7 @@ impl Call {
             .deny(&caller(decision), purpose.action(), subject, self.app.deadline())
             .await;
         match deny_error {
-            OperationError::Denied => Err(refusal),
+            OperationError::Denied => Err(error),
             // The denial could not be audited.
             error => Err(error.into()),
         }
@@ -139,7 +139,7 @@ impl Call {
         if !self.has_scope(purpose.scope()) {
             return Err(Denial {
                 decision: decision(Effect::Deny, Decision::SCOPE.to_owned(), None),
-                refusal: CrudError::ScopeMissing(purpose.scope()),
+                error: CrudError::ScopeMissing(purpose.scope()),
             });
         }
         let Some(point) = &self.app.crud.decision_point else {
@@ -159,16 +159,16 @@ impl Call {
             } else {
                 Err(Denial {
                     decision,
-                    refusal: CrudError::Denied,
+                    error: CrudError::Denied,
                 })
             };
         };
         let evaluation = async {
             let is_this = |prefetch: &&Arc<PrefetchedDecision>| {
                 let is_same = prefetch.purpose == purpose && prefetch.resource == *uri;
-                is_same && Some(prefetch.standing) == precondition
+                is_same && Some(prefetch.precondition) == precondition
             };
-            let verdict = match self.foreseen.as_ref().filter(is_this) {
+            let verdict = match self.prefetched_decision.as_ref().filter(is_this) {
                 Some(prefetch) => prefetch.verdict.clone(),
                 None => {
                     let question = self.evaluation_request(purpose, uri, name).await?;
@@ -185,11 +185,11 @@ impl Call {
             Ok(verdict) if verdict.is_permitted => Ok(decision(Effect::Permit, point.name(), Some(&verdict))),
             Ok(verdict) => Err(Denial {
                 decision: decision(Effect::Deny, point.name(), Some(&verdict)),
-                refusal: CrudError::Denied,
+                error: CrudError::Denied,
             }),
             Err(error) => Err(Denial {
                 decision: decision(Effect::Indeterminate, point.name(), None),
-                refusal: error,
+                error,
             }),
         }
     }
@@ -256,10 +256,10 @@ impl Call {
             Err(error) => vec![Err(error); batch.len()],
         };
         for ((position, purpose, uri, precondition), verdict) in batch.into_iter().zip(verdicts) {
-            calls[position].foreseen = Some(Arc::new(PrefetchedDecision {
+            calls[position].prefetched_decision = Some(Arc::new(PrefetchedDecision {
                 purpose,
                 resource: uri.clone(),
-                standing: precondition,
+                precondition,
                 verdict,
             }));
         }
@@ -338,7 +338,7 @@ fn log_decision_point_error(error: &DecisionPointError) {
 /// A denied request: the decision for the audit entry, and the error for the client.
 struct Denial {
     decision: Decision,
-    refusal: CrudError,
+    error: CrudError,
 }
 
 /// The properties of an existing secret. `exists` lets a policy tell one without an owner from a new one.

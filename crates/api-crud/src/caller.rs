@@ -26,7 +26,7 @@ pub(super) struct Call {
     /// The claims of the caller's JWT. `None` if the caller authenticated without one.
     pub(super) claims: Option<Arc<Claims>>,
     /// The decision that a bulk request fetched in advance for this operation.
-    pub(super) foreseen: Option<Arc<PrefetchedDecision>>,
+    pub(super) prefetched_decision: Option<Arc<PrefetchedDecision>>,
 }
 
 impl FromRequestParts<Arc<AppState>> for Call {
@@ -89,7 +89,7 @@ impl FromRequestParts<Arc<AppState>> for Call {
             app: app.clone(),
             caller,
             claims,
-            foreseen: None,
+            prefetched_decision: None,
         })
     }
 }

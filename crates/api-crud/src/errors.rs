@@ -57,7 +57,7 @@ pub(super) enum CrudError {
     /// The path matches no route.
     NoSuchRoute,
     /// The route does not support the HTTP method.
-    NoSuchMethod { allowed: String },
+    NoSuchMethod { allowed_methods: String },
     /// The service layer rejected the operation.
     Operation(OperationError),
 }
@@ -123,9 +123,7 @@ impl RouteError for CrudError {
 
     fn no_such_method(allowed_methods: &str) -> Self {
         let allowed_methods = allowed_methods.to_owned();
-        Self::NoSuchMethod {
-            allowed: allowed_methods,
-        }
+        Self::NoSuchMethod { allowed_methods }
     }
 
     fn answer(&self, _: &RequestInfo) -> ApiResponse {
@@ -259,8 +257,8 @@ pub(super) fn describe_error(error: &CrudError) -> (StatusCode, &'static str, St
         }
         CrudError::Busy(reason) => (StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE, reason.clone()),
         CrudError::NoSuchRoute => (StatusCode::NOT_FOUND, "NOT_FOUND", "no such route".to_owned()),
-        CrudError::NoSuchMethod { allowed } => {
-            let message = format!("method not allowed; this route supports {allowed}");
+        CrudError::NoSuchMethod { allowed_methods } => {
+            let message = format!("method not allowed; this route supports {allowed_methods}");
             (StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", message)
         }
         CrudError::Operation(error) => describe_operation_error(error),

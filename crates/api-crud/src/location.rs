@@ -24,14 +24,14 @@ pub(super) struct Location {
     /// The mounts that the call's URIs resolved to. Empty for `yaml://`, which has none.
     mounts: Vec<ResolvedMount>,
     /// Preconditions that each name still refers to the secret that the policy decision point authorized.
-    decided: Vec<Precondition>,
+    secret_preconditions: Vec<Precondition>,
 }
 
 /// A URI's mount, and the preconditions under which it is unchanged.
 #[derive(Clone)]
 struct ResolvedMount {
     path: Arc<KvMountPath>,
-    by: Vec<Precondition>,
+    preconditions: Vec<Precondition>,
 }
 
 /// The store of `yaml://`.
@@ -46,7 +46,7 @@ impl Location {
                     ..StorePath::setec()
                 },
                 mounts: Vec::new(),
-                decided: Vec::new(),
+                secret_preconditions: Vec::new(),
             });
         }
         let path = format!("{}/", uri.mount);
@@ -65,7 +65,7 @@ impl Location {
         Ok(Self {
             store,
             mounts: vec![mount],
-            decided: Vec::new(),
+            secret_preconditions: Vec::new(),
         })
     }
 
@@ -83,13 +83,14 @@ impl Location {
 
     /// Adds the precondition that the name still refers to the authorized secret.
     pub(super) fn with_precondition(mut self, precondition: Option<Precondition>) -> Self {
-        self.decided.extend(precondition);
+        self.secret_preconditions.extend(precondition);
         self
     }
 
     /// Adds the preconditions of `other`.
     pub(super) fn merge_preconditions(mut self, other: &Self) -> Self {
-        self.decided.extend_from_slice(&other.decided);
+        self.secret_preconditions
+            .extend_from_slice(&other.secret_preconditions);
         self.mounts.extend_from_slice(&other.mounts);
         self
     }
@@ -97,15 +98,22 @@ impl Location {
     /// Attaches the preconditions to `caller`, so that its commands fail if a URI resolves differently.
     pub(super) fn bind(&self, app: &Arc<AppState>, mut caller: Caller) -> Caller {
         // Checked first, so that a client is told to retry if both the secret and the mount have changed.
-        if !self.decided.is_empty() {
+        if !self.secret_preconditions.is_empty() {
             let authorizer = SecretsUnchanged {
                 app: app.clone(),
-                decided: self.decided.clone(),
+                preconditions: self.secret_preconditions.clone(),
             };
-            caller.basis = caller.basis.and(Arc::new(authorizer), self.decided.clone());
+            caller.basis = caller
+                .basis
+                .and(Arc::new(authorizer), self.secret_preconditions.clone());
         }
         for mount in &self.mounts {
-            caller = MountUnchanged::require(&app.mounts, mount.path.clone(), mount.by.clone(), caller);
+            caller = MountUnchanged::require(
+                &app.mounts,
+                mount.path.clone(),
+                mount.preconditions.clone(),
+                caller,
+            );
         }
         caller
     }
@@ -135,7 +143,7 @@ async fn find_store(app: &AppState, path: &str) -> Result<Option<(StorePath, Res
             store,
             ResolvedMount {
                 path,
-                by: resolution.by,
+                preconditions: resolution.by,
             },
         ))
     }))
@@ -144,7 +152,7 @@ async fn find_store(app: &AppState, path: &str) -> Result<Option<(StorePath, Res
 /// Checks that each name still refers to the secret that was authorized. If one does not, the client must retry.
 struct SecretsUnchanged {
     app: Arc<AppState>,
-    decided: Vec<Precondition>,
+    preconditions: Vec<Precondition>,
 }
 
 impl Authorizer for SecretsUnchanged {
@@ -156,7 +164,7 @@ impl Authorizer for SecretsUnchanged {
         Box::pin(async move {
             self.app.cluster.read_barrier(deadline).await?;
             let view = self.app.cluster.view();
-            for condition in &self.decided {
+            for condition in &self.preconditions {
                 if let Precondition::StillThere { place, secret } = condition
                     && view.secret_at(place)? != *secret
                 {
@@ -165,7 +173,7 @@ impl Authorizer for SecretsUnchanged {
             }
             Ok(AuthzDecision {
                 is_allowed: true,
-                by: self.decided.clone(),
+                by: self.preconditions.clone(),
             })
         })
     }

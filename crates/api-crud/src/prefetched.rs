@@ -9,6 +9,6 @@ pub(super) struct PrefetchedDecision {
     pub(super) purpose: CrudOperation,
     pub(super) resource: SecretUri,
     /// The precondition that the name still refers to the secret that was authorized.
-    pub(super) standing: Precondition,
+    pub(super) precondition: Precondition,
     pub(super) verdict: Result<Verdict, DecisionPointError>,
 }

@@ -28,7 +28,7 @@ pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
     pub(super) credential: Credential,
-    pub(super) arrival: Arc<RequestContext>,
+    pub(super) request_context: Arc<RequestContext>,
     body: Zeroizing<Vec<u8>>,
 }
 
@@ -98,7 +98,7 @@ impl Call {
             app: app.clone(),
             caller,
             credential: Credential::default(),
-            arrival: request_context.clone(),
+            request_context: request_context.clone(),
         })
     }
 

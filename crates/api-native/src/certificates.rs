@@ -38,7 +38,7 @@ pub(super) async fn revoke(call: Call) -> Result<Json<CertificateRevoked>, Nativ
         name,
         chain,
     } = RevocationTarget::read(&request)?;
-    let caller_certificate = call.arrival.connection.certificate.as_ref();
+    let caller_certificate = call.request_context.connection.certificate.as_ref();
     let revocation = RevocationRequest {
         fingerprint,
         name,

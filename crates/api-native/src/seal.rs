@@ -66,9 +66,9 @@ pub(super) async fn rekey(call: Call) -> SealResult {
 /// its seal key.
 pub(super) struct SealFields {
     /// True in both cases. Clients wait for this to clear before they start.
-    pub(super) sealed: bool,
+    pub(super) is_sealed: bool,
     pub(super) reason: Option<String>,
-    pub(super) waits_for: Option<String>,
+    pub(super) wait_reason: Option<String>,
 }
 
 impl SealFields {
@@ -79,10 +79,10 @@ impl SealFields {
             reason => (None, reason.map(ToString::to_string)),
         };
         Self {
-            sealed: is_sealed,
+            is_sealed,
             reason,
             // If the node is in no cluster yet, Raft has the more specific reason.
-            waits_for: raft.waits_for.clone().or(wait_reason),
+            wait_reason: raft.waits_for.clone().or(wait_reason),
         }
     }
 }
@@ -91,9 +91,9 @@ fn to_seal_status(report: SealReport) -> SealStatus {
     let without_keys = SealFields::from_status(report.seal.sealed.as_ref(), &report.raft);
     let status = report.seal;
     SealStatus {
-        sealed: without_keys.sealed,
+        sealed: without_keys.is_sealed,
         reason: without_keys.reason,
-        waits_for: without_keys.waits_for,
+        waits_for: without_keys.wait_reason,
         seal_key_id: status.seal_key_id,
         keyring_id: status.keyring_id,
         key_term: status.key_term,

@@ -53,7 +53,7 @@ async fn open_stream(
         .stream_selector(caller, selection, app.deadline())
         .await;
     filter.selector = selector.inspect_err(|_| app.operations.record_stream_end(caller, kind))?;
-    let connection = call.arrival.connection.clone();
+    let connection = call.request_context.connection.clone();
     let session = StreamSession::new(&app.streams, connection, caller.clone(), filter, position, open)?;
     let source = HeaderValue::from_str(session.source()).expect("a source is ASCII");
     let response = ApiResponse::events(session.with_mounts(app.mounts.clone()).parts());

@@ -35,7 +35,7 @@ struct AccessResponse<'a> {
 }
 
 pub(super) async fn access(call: Call, version: VersionParams) -> HandlerResult {
-    read_version(&call, version.secret.target(&call.place), version.which).await
+    read_version(&call, version.secret.target(&call.location), version.version_ref).await
 }
 
 pub(super) async fn access_by_path(
@@ -54,13 +54,13 @@ pub(super) async fn access_by_path(
     })?;
     let path = query.text("secret_path").unwrap_or("/");
     let name = call
-        .place
+        .location
         .secret(path, name)
         .map_err(|unsayable| match unsayable {
             SecretPathError::Path(help) => Reason::Format.error("secret_path", help),
             SecretPathError::Name(help) => Reason::Format.error("secret_name", help),
         })?;
-    if !call.place.matches_ids(project, None) {
+    if !call.location.matches_ids(project, None) {
         return Err(OperationError::NotFound.into());
     }
     read_version(&call, Target::Named(&name), version_ref).await

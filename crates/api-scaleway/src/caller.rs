@@ -42,7 +42,7 @@ use zeroize::Zeroizing;
 pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
-    pub(super) place: Location,
+    pub(super) location: Location,
     missing_mount: Option<Box<MissingMount>>,
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Call {
 struct MissingMount {
     namespace: Namespace,
     path: StoreName,
-    rights: ProjectPermissions,
+    permissions: ProjectPermissions,
     /// The caller, without the precondition that the region has no mount.
     caller: Caller,
 }
@@ -120,7 +120,7 @@ impl Call {
                 Box::new(MissingMount {
                     namespace,
                     path: mounted_at,
-                    rights: permissions,
+                    permissions,
                     caller: caller.clone(),
                 })
             });
@@ -143,18 +143,19 @@ impl Call {
         let MissingMount {
             namespace,
             path,
-            rights,
+            permissions,
             mut caller,
         } = *missing;
         let app = &self.app;
         let region =
-            location::create_mount(app, &self.caller, &rights, &path, &namespace, app.deadline()).await?;
+            location::create_mount(app, &self.caller, &permissions, &path, &namespace, app.deadline())
+                .await?;
         let region = region.ok_or(AuthenticationError::Unknown)?;
-        caller.grants = rights.grants(&region.store).into();
+        caller.grants = permissions.grants(&region.store).into();
         Ok(Self::new(
             app,
-            rights.project,
-            self.place.region.clone(),
+            permissions.project,
+            self.location.region.clone(),
             region,
             caller,
         ))
@@ -195,7 +196,7 @@ impl Call {
         Self {
             app: app.clone(),
             caller: resolved_region.bind(app, caller),
-            place: Location {
+            location: Location {
                 project_id,
                 region,
                 store: resolved_region.store,

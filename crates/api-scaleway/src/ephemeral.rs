@@ -158,18 +158,18 @@ struct Expiry {
 
 /// The argument names in errors, for a policy or for properties.
 struct ArgumentNames {
-    whole: &'static str,
+    object: &'static str,
     once_accessed: &'static str,
     action: &'static str,
 }
 
 const POLICY: ArgumentNames = ArgumentNames {
-    whole: "ephemeral_policy",
+    object: "ephemeral_policy",
     once_accessed: "ephemeral_policy.expires_once_accessed",
     action: "ephemeral_policy.action",
 };
 const PROPERTIES: ArgumentNames = ArgumentNames {
-    whole: "ephemeral_properties",
+    object: "ephemeral_properties",
     once_accessed: "ephemeral_properties.expires_once_accessed",
     action: "ephemeral_properties.action",
 };
@@ -208,7 +208,7 @@ impl Expiry {
             (true, None) => Err(Reason::Required.error(names.action, ACTIONS)),
             (false, Some(_)) => {
                 let help = "must specify when versions expire: after a time, once accessed, or both";
-                Err(Reason::Required.error(names.whole, help))
+                Err(Reason::Required.error(names.object, help))
             }
         }
     }

@@ -20,7 +20,7 @@ use conclave_types::name::{Folder, Uuid};
 use serde::Serialize;
 
 pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
-    let location = &call.place;
+    let location = &call.location;
     check_project(location, &query)?;
     let selection = Selection {
         name: query.text("name").map(ToOwned::to_owned),
@@ -49,7 +49,7 @@ pub(super) async fn secrets(call: Call, query: ScalewayQuery) -> HandlerResult {
 /// Lists a directory: subdirectories first, then secrets. The project is optional, because two of the SDKs
 /// omit it by default.
 pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
-    let location = &call.place;
+    let location = &call.location;
     names_project(location, &query)?;
     let folder = folder(&query, "prefix")?.unwrap_or_default();
     let (current_path, selection) = (folder.to_string(), parse_selection(&query)?);
@@ -68,10 +68,12 @@ pub(super) async fn browse(call: Call, query: ScalewayQuery) -> HandlerResult {
 }
 
 pub(super) async fn tags(call: Call, query: ScalewayQuery) -> HandlerResult {
-    check_project(&call.place, &query)?;
+    check_project(&call.location, &query)?;
     let page = query.page()?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let tags = operations.tags(&call.caller, &call.place.store, deadline).await?;
+    let tags = operations
+        .tags(&call.caller, &call.location.store, deadline)
+        .await?;
     Ok(responses::json_response(&TagList {
         tags: paginate(&tags, page),
         total_count: tags.len(),
@@ -79,7 +81,7 @@ pub(super) async fn tags(call: Call, query: ScalewayQuery) -> HandlerResult {
 }
 
 pub(super) async fn types(call: Call, query: ScalewayQuery) -> HandlerResult {
-    check_project(&call.place, &query)?;
+    check_project(&call.location, &query)?;
     call.check_key().await?;
     let types = SecretType::ALL.map(SecretType::as_str);
     Ok(responses::json_response(&TypeList {
@@ -173,7 +175,7 @@ impl<'a> From<&'a SelectedSecret> for SecretSummary<'a> {
         Self {
             secret: secret.secret,
             name: &secret.name,
-            made_ms: secret.made_ms,
+            created_ms: secret.made_ms,
             updated_ms: secret.updated_ms,
             version_count: secret.version_count as usize,
             settings: &secret.settings,

@@ -21,7 +21,7 @@ pub(super) struct SecretParam(pub(super) SecretId);
 #[derive(Clone, Copy)]
 pub(super) struct VersionParams {
     pub(super) secret: SecretParam,
-    pub(super) which: VersionRef,
+    pub(super) version_ref: VersionRef,
 }
 
 /// The revision in the path, for routes that name the secret in the query.
@@ -64,9 +64,6 @@ impl FromRequestParts<Arc<AppState>> for VersionParams {
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, ScalewayError> {
         let secret = SecretParam::from_request_parts(parts, app).await?;
         let Revision(version_ref) = Revision::from_request_parts(parts, app).await?;
-        Ok(Self {
-            secret,
-            which: version_ref,
-        })
+        Ok(Self { secret, version_ref })
     }
 }

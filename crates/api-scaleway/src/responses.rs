@@ -19,7 +19,7 @@ use std::sync::Arc;
 pub(super) struct SecretSummary<'a> {
     pub(super) secret: SecretId,
     pub(super) name: &'a SecretName,
-    pub(super) made_ms: u64,
+    pub(super) created_ms: u64,
     pub(super) updated_ms: u64,
     pub(super) version_count: usize,
     pub(super) settings: &'a SecretSettings,
@@ -76,7 +76,7 @@ impl<'a> From<&'a SecretDetails> for SecretSummary<'a> {
         Self {
             secret: secret.secret,
             name: &secret.name.name,
-            made_ms: secret.made_ms,
+            created_ms: secret.made_ms,
             updated_ms: secret.updated_ms(),
             version_count: details.version_count(),
             settings: &secret.settings,
@@ -98,7 +98,7 @@ impl<'a> Secret<'a> {
             project_id: location.project_id,
             name,
             status: "ready",
-            created_at: format_time(summary.made_ms),
+            created_at: format_time(summary.created_ms),
             updated_at: format_time(summary.updated_ms),
             tags: summary.tags,
             version_count: summary.version_count,
@@ -190,7 +190,7 @@ mod tests {
         let known = SecretSummary {
             secret: SecretId([0xab; 16]),
             name: &name,
-            made_ms: 1_767_225_600_000,
+            created_ms: 1_767_225_600_000,
             updated_ms: 1_767_225_601_050,
             version_count: 2,
             settings,

@@ -19,14 +19,14 @@ use conclave_types::name::{Folder, FullName};
 pub(super) async fn create(mut call: Call, fields: ScalewayBody) -> HandlerResult {
     if call.lacks_mount() {
         // A region's first secret creates its mount, but a request that is rejected must change nothing.
-        let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.place)?;
+        let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.location)?;
         let (operations, deadline) = (&call.app.operations, call.app.deadline());
         operations
             .check_creation(&call.caller, &name, configuration, deadline)
             .await?;
         call = Box::pin(call.with_mount()).await?;
     }
-    let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.place)?;
+    let NewSecret { name, configuration } = NewSecret::parse(&fields, &call.location)?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     match operations
         .create(&call.caller, &name, configuration, deadline)
@@ -42,8 +42,8 @@ pub(super) async fn show(call: Call, secret: SecretParam) -> HandlerResult {
 }
 
 pub(super) async fn update(call: Call, secret: SecretParam, fields: ScalewayBody) -> HandlerResult {
-    let secret_fields = SecretFields::parse(&fields, &call.place)?;
-    let configure = |current: &SecretFacts| secret_fields.apply(&call.place, current);
+    let secret_fields = SecretFields::parse(&fields, &call.location)?;
+    let configure = |current: &SecretFacts| secret_fields.apply(&call.location, current);
     match configure_secret(&call, secret, &configure).await {
         Err(ScalewayError::Operation(OperationError::AlreadyExists)) => {
             let current = read_metadata(&call, secret).await?.secret;
@@ -61,7 +61,7 @@ pub(super) async fn delete(call: Call, secret: SecretParam) -> HandlerResult {
     };
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     match operations
-        .change(&call.caller, secret.target(&call.place), change, deadline)
+        .change(&call.caller, secret.target(&call.location), change, deadline)
         .await
     {
         // A repeated deletion succeeds, so that a client can retry after a lost response.
@@ -145,7 +145,7 @@ async fn configure_secret(call: &Call, secret: SecretParam, configure: &Configur
 
 async fn apply_change(call: &Call, secret: SecretParam, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let target = secret.target(&call.place);
+    let target = secret.target(&call.location);
     let details = operations
         .change_and_see(&call.caller, target, change, deadline)
         .await?;
@@ -155,13 +155,13 @@ async fn apply_change(call: &Call, secret: SecretParam, change: Change<'_>) -> H
 async fn read_metadata(call: &Call, secret: SecretParam) -> Result<SecretDetails, OperationError> {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     operations
-        .describe(&call.caller, secret.target(&call.place), deadline)
+        .describe(&call.caller, secret.target(&call.location), deadline)
         .await
 }
 
 fn secret_response(call: &Call, details: &SecretDetails) -> HandlerResult {
     // A secret whose name this API cannot express does not exist for its clients.
-    let secret = Secret::new(&call.place, details.into()).ok_or(OperationError::NotFound)?;
+    let secret = Secret::new(&call.location, details.into()).ok_or(OperationError::NotFound)?;
     Ok(responses::json_response(&secret))
 }
 

@@ -26,7 +26,7 @@ pub(super) enum SecretType {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct SecretTypeError {
     secret_type: SecretType,
-    because: String,
+    reason: String,
 }
 
 impl fmt::Display for SecretTypeError {
@@ -35,7 +35,7 @@ impl fmt::Display for SecretTypeError {
             f,
             "the secret's type is {}: {}",
             self.secret_type.as_str(),
-            self.because
+            self.reason
         )
     }
 }
@@ -97,7 +97,7 @@ impl SecretType {
         };
         validation.map_err(|reason| SecretTypeError {
             secret_type: self,
-            because: reason,
+            reason,
         })
     }
 }

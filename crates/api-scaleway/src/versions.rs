@@ -37,7 +37,7 @@ pub(super) async fn list(call: Call, secret: SecretParam, query: ScalewayQuery) 
     let statuses = parse_status_filter(&query)?;
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
     let details = operations
-        .describe(&call.caller, secret.target(&call.place), deadline)
+        .describe(&call.caller, secret.target(&call.location), deadline)
         .await?;
     let matches_status = |version: &Version<'_>| match statuses.as_slice() {
         [] => version.status() != DELETED,
@@ -73,20 +73,20 @@ pub(super) async fn create(call: Call, secret: SecretParam, fields: ScalewayBody
         about: Some(&check_type),
         ..NewValue::Value(request.data).into()
     };
-    let write = operations.write(&call.caller, secret.target(&call.place), new, &rules, deadline);
+    let write = operations.write(&call.caller, secret.target(&call.location), new, &rules, deadline);
     let write_result = write.await.map_err(|error| match error {
         OperationError::Invalid(reason) => Reason::Format.error(payload::DATA, reason).into(),
         error => ScalewayError::from(error),
     })?;
-    let version = Version::new(&call.place, &write_result.secret, &write_result.version, true);
+    let version = Version::new(&call.location, &write_result.secret, &write_result.version, true);
     Ok(responses::json_response(&version))
 }
 
 pub(super) async fn show(call: Call, version: VersionParams) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let secret = version.secret.target(&call.place);
+    let secret = version.secret.target(&call.location);
     let details = operations.describe(&call.caller, secret, deadline).await?;
-    version_response(&call, &details, version.which)
+    version_response(&call, &details, version.version_ref)
 }
 
 /// Updates a version. Absent fields stay unchanged, and `ephemeral_properties` is replaced as a whole.
@@ -110,7 +110,7 @@ pub(super) async fn update(call: Call, version: VersionParams, fields: ScalewayB
         Ok(configuration)
     };
     let configure: &ConfigureVersionFn<'_> = &configure;
-    let version_ref = version.which;
+    let version_ref = version.version_ref;
     apply_change(
         &call,
         version,
@@ -144,7 +144,7 @@ pub(super) async fn restore(call: Call, version: VersionParams) -> HandlerResult
 }
 
 async fn change_status(call: &Call, version: VersionParams, change: VersionChange) -> HandlerResult {
-    let version_ref = version.which;
+    let version_ref = version.version_ref;
     apply_change(
         call,
         version,
@@ -159,14 +159,14 @@ async fn change_status(call: &Call, version: VersionParams, change: VersionChang
 /// Applies a change and responds with the changed version, which `latest_enabled` may no longer name.
 async fn apply_change(call: &Call, version: VersionParams, change: Change<'_>) -> HandlerResult {
     let (operations, deadline) = (&call.app.operations, call.app.deadline());
-    let secret = version.secret.target(&call.place);
+    let secret = version.secret.target(&call.location);
     let details = operations
         .change_and_see(&call.caller, secret, change, deadline)
         .await?;
     version_response(
         call,
         &details,
-        details.changed.map_or(version.which, VersionRef::Number),
+        details.changed.map_or(version.version_ref, VersionRef::Number),
     )
 }
 
@@ -177,7 +177,7 @@ fn version_response(call: &Call, details: &SecretDetails, version_ref: VersionRe
 
 fn version_view<'a>(call: &Call, details: &SecretDetails, version: &'a VersionFacts) -> Version<'a> {
     let is_latest = details.secret.highest == Some(version.version);
-    Version::new(&call.place, &details.secret, version, is_latest)
+    Version::new(&call.location, &details.secret, version, is_latest)
 }
 
 /// The version that `version_ref` selects, if it exists.

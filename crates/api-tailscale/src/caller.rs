@@ -28,7 +28,7 @@ use zeroize::Zeroizing;
 pub(super) struct Call {
     pub(super) app: Arc<AppState>,
     pub(super) caller: Caller,
-    pub(super) holder: KeyHolder,
+    pub(super) key_holder: KeyHolder,
     /// The action for audit entries.
     action: Action,
     /// The names and values of the path parameters.
@@ -71,7 +71,7 @@ impl FromRequestParts<Arc<AppState>> for Call {
         let call = Self {
             app: app.clone(),
             caller,
-            holder: key_holder,
+            key_holder,
             action,
             path: path.collect(),
         };
@@ -112,7 +112,7 @@ impl Call {
 
     /// Whether the caller has this scope.
     pub(super) fn has_scope(&self, scope: Scope, access: Access) -> bool {
-        self.holder.rights.scopes.allow(scope, access)
+        self.key_holder.rights.scopes.allow(scope, access)
     }
 
     /// Audits a denial and returns an error with `message`. `audit_detail` is stored and must not change.

@@ -117,7 +117,7 @@ pub(super) async fn set_tags(call: Call, body: TailscaleBody) -> HandlerResult {
         ));
     }
     let tags = body.tags("tags")?;
-    if !call.holder.may_tag(&tags) {
+    if !call.key_holder.may_tag(&tags) {
         let audit_detail = "the machine has to be given tags, and none but those of whoever tags it";
         let message = "the device must get at least one tag, and only tags that the caller has";
         return Err(call.deny(audit_detail, message).await);

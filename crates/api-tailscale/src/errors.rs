@@ -34,7 +34,7 @@ pub(super) enum TailscaleError {
     /// The path matches no route.
     NoSuchPath,
     /// The route supports only these HTTP methods.
-    NoSuchMethod { allowed: String },
+    NoSuchMethod { allowed_methods: String },
     /// The body could not be read.
     Body(BodyError),
     /// The caller or the node is over a limit.
@@ -99,9 +99,7 @@ impl RouteError for TailscaleError {
 
     fn no_such_method(allowed_methods: &str) -> Self {
         let allowed_methods = allowed_methods.to_owned();
-        Self::NoSuchMethod {
-            allowed: allowed_methods,
-        }
+        Self::NoSuchMethod { allowed_methods }
     }
 
     fn answer(&self, _: &RequestInfo) -> ApiResponse {
@@ -119,8 +117,8 @@ impl RouteError for TailscaleError {
                 message_response(StatusCode::NOT_FOUND, &format!("{resource} not found"))
             }
             Self::NoSuchPath => message_response(StatusCode::NOT_FOUND, "no such route"),
-            Self::NoSuchMethod { allowed } => {
-                let message = format!("method not allowed; this route supports {allowed}");
+            Self::NoSuchMethod { allowed_methods } => {
+                let message = format!("method not allowed; this route supports {allowed_methods}");
                 message_response(StatusCode::METHOD_NOT_ALLOWED, &message)
             }
             Self::Body(error) => body_error_response(*error),

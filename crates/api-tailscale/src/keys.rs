@@ -31,7 +31,7 @@ pub(super) async fn list(call: Call, query: Query) -> HandlerResult {
     }
     let is_listed = |key: &ApiKey| {
         KeyType::from_key(key).is_some_and(|kind| {
-            let is_own = kind != KeyType::Client && key.owner == call.holder.owner;
+            let is_own = kind != KeyType::Client && key.owner == call.key_holder.owner;
             (lists_all || is_own) && call.has_scope(kind.scope(), Access::Read)
         })
     };
@@ -63,7 +63,7 @@ pub(super) async fn create(call: Call, body: TailscaleBody) -> HandlerResult {
         "client" => {
             call.require(Scope::OauthKeys, Access::Write).await?;
             let (description, permissions) = client_fields(&call, &body).await?;
-            let metadata = (call.holder.owner.clone(), description);
+            let metadata = (call.key_holder.owner.clone(), description);
             let (leases, deadline) = (&call.app.leases, call.app.deadline());
             let creation = leases.make_client(&call.caller, metadata, permissions, deadline);
             key_response_with_secret(creation.await?)
@@ -96,7 +96,7 @@ async fn create_auth_key(call: &Call, body: &TailscaleBody) -> HandlerResult {
         },
     };
     let (description, lifetime) = (description(body)?, lifetime(body)?);
-    let key_holder = &call.holder;
+    let key_holder = &call.key_holder;
     let may_tag = key_holder.may_tag(&capabilities.tags);
     if !may_tag {
         let audit_detail = "the key has to be given tags, and none but those of whoever makes it";
@@ -160,7 +160,7 @@ async fn find(call: &Call, access: Access) -> Result<KnownKey, TailscaleError> {
     let id = call.path_parameter("key");
     let key = call.app.leases.known_key(id, call.app.deadline()).await?;
     let kind = key.as_ref().and_then(|key| KeyType::from_key(&key.key));
-    let is_own = access == Access::Read && id == &*call.holder.key_id;
+    let is_own = access == Access::Read && id == &*call.key_holder.key_id;
     let is_reached = |kind: KeyType| call.has_scope(kind.scope(), access);
     if !is_own && !KeyType::ALL.into_iter().any(is_reached) {
         // A caller without any key scope must not learn whether the key exists.
@@ -193,7 +193,7 @@ async fn client_fields(
         let help = "the scopes auth_keys and devices:core require at least one tag";
         return Err(TailscaleError::invalid("tags", help));
     }
-    if !call.holder.may_give(&permissions) {
+    if !call.key_holder.may_give(&permissions) {
         let audit_detail = "nobody can give an OAuth client more scopes or other tags than his own";
         let message = "an OAuth client may have only scopes and tags that the caller has";
         return Err(call.deny(audit_detail, message).await);

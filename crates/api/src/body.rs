@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 /// axum's own extractors find an empty body. They would leave copies in memory and quote the input in errors.
 pub struct Body<Refusal> {
     bytes: Zeroizing<Vec<u8>>,
-    refusal: PhantomData<fn() -> Refusal>,
+    error_type: PhantomData<fn() -> Refusal>,
 }
 
 impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<AppState>> for Body<Refusal> {
@@ -26,10 +26,7 @@ impl<Refusal: From<BodyError> + IntoResponse> FromRequest<Arc<AppState>> for Bod
             read(app, RequestContext::of(request.extensions())).await?,
             PhantomData,
         );
-        Ok(Self {
-            bytes,
-            refusal: error_type,
-        })
+        Ok(Self { bytes, error_type })
     }
 }
 

@@ -54,10 +54,10 @@ pub struct FailedAuthLimiter {
     sources: Mutex<LimiterMap<IpAddr, FailureBucket>>,
 }
 
-/// One source's bucket: the failures that had not drained yet at `as_of`.
+/// One source's bucket: the failures that had not drained yet at `updated_at`.
 struct FailureBucket {
     keys: f64,
-    as_of: Instant,
+    updated_at: Instant,
 }
 
 impl FailedAuthLimiter {
@@ -104,16 +104,16 @@ impl FailedAuthLimiter {
         sources.make_room(&source, |bucket| self.level(bucket, now) <= 0.0);
         let bucket = sources.get_or_evict(source, || FailureBucket {
             keys: 0.0,
-            as_of: now,
+            updated_at: now,
         });
         *bucket = FailureBucket {
             keys: self.level(bucket, now) + 1.0,
-            as_of: now,
+            updated_at: now,
         };
     }
 
     fn level(&self, bucket: &FailureBucket, now: Instant) -> f64 {
-        let since_s = now.saturating_duration_since(bucket.as_of).as_secs_f64();
+        let since_s = now.saturating_duration_since(bucket.updated_at).as_secs_f64();
         (bucket.keys - since_s * self.per_s).max(0.0)
     }
 }

@@ -58,9 +58,9 @@ pub struct GuardedHandler<H> {
 
 /// The middleware's future: either the running handler or a rejection.
 pub struct GuardedFuture<F> {
-    arrival: Arc<RequestContext>,
+    request_context: Arc<RequestContext>,
     refuse: RejectionRenderer,
-    answer: Result<F, Option<ApiResponse>>,
+    inner: Result<F, Option<ApiResponse>>,
 }
 
 impl Routes {
@@ -153,9 +153,9 @@ impl MiddlewareSettings {
             Err(error) => Err(Some((self.refuse)(error.status(), error.message()))),
         };
         GuardedFuture {
-            arrival: request_context,
+            request_context,
             refuse: self.refuse,
-            answer: inner,
+            inner,
         }
     }
 }
@@ -177,7 +177,7 @@ impl<F: Future<Output = Response> + Unpin> Future for GuardedFuture<F> {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
-        let response = match &mut self.answer {
+        let response = match &mut self.inner {
             Ok(future) => ready!(Pin::new(future).poll(context)),
             Err(rejection) => rejection
                 .take()
@@ -185,7 +185,7 @@ impl<F: Future<Output = Response> + Unpin> Future for GuardedFuture<F> {
                 .into_response(),
         };
         let bytes = response.body().size_hint().exact().unwrap_or(0);
-        let rejection = match self.arrival.reserve_response_bytes(bytes as usize) {
+        let rejection = match self.request_context.reserve_response_bytes(bytes as usize) {
             Ok(()) => return Poll::Ready(response),
             Err(ResponseBudgetError::Now) => {
                 (self.refuse)(StatusCode::SERVICE_UNAVAILABLE, BUDGET_EXHAUSTED_MESSAGE)

@@ -55,16 +55,16 @@ pub struct RequestInfo {
 
 /// Routes under one path prefix, each with its audit action.
 pub struct Routes<R> {
-    below: &'static str,
+    prefix: &'static str,
     paths: Vec<PathHandlers>,
-    refusal: PhantomData<fn() -> R>,
+    error_type: PhantomData<fn() -> R>,
 }
 
 /// The handlers of one path.
 struct PathHandlers {
     path: &'static str,
     /// The value of the `Allow` header.
-    allowed: String,
+    allowed_methods: String,
     methods: MethodRouter<Arc<AppState>>,
 }
 
@@ -85,9 +85,9 @@ macro_rules! methods {
 impl<R: RouteError> Routes<R> {
     pub const fn with_prefix(prefix: &'static str) -> Self {
         Self {
-            below: prefix,
+            prefix,
             paths: Vec::new(),
-            refusal: PhantomData,
+            error_type: PhantomData,
         }
     }
 
@@ -101,12 +101,12 @@ impl<R: RouteError> Routes<R> {
     ) -> Self {
         match self.paths.iter_mut().find(|handlers| handlers.path == path) {
             Some(handlers) => {
-                handlers.allowed = format!("{}, {method}", handlers.allowed);
+                handlers.allowed_methods = format!("{}, {method}", handlers.allowed_methods);
                 handlers.methods = add(mem::take(&mut handlers.methods));
             }
             None => self.paths.push(PathHandlers {
                 path,
-                allowed: method.to_owned(),
+                allowed_methods: method.to_owned(),
                 methods: add(MethodRouter::new()),
             }),
         }
@@ -122,10 +122,10 @@ impl<R: RouteError> Routes<R> {
 impl<R: RouteError> From<Routes<R>> for Router<Arc<AppState>> {
     fn from(routes: Routes<R>) -> Self {
         let add = |router: Self, handlers: PathHandlers| {
-            let path = format!("{}{}", routes.below, handlers.path);
+            let path = format!("{}{}", routes.prefix, handlers.path);
             router.route(
                 &path,
-                allow_only_methods::<R>(&handlers.allowed, handlers.methods),
+                allow_only_methods::<R>(&handlers.allowed_methods, handlers.methods),
             )
         };
         routes.paths.into_iter().fold(Self::new(), add)
@@ -184,7 +184,7 @@ fn with_middleware<R: RouteError, H>(
     let handler = ErrorRenderer {
         handler,
         action,
-        refusal: PhantomData,
+        error_type: PhantomData,
     };
     GuardedHandler {
         entering: settings,
@@ -196,7 +196,7 @@ fn with_middleware<R: RouteError, H>(
 struct ErrorRenderer<R, H> {
     handler: H,
     action: Option<Action>,
-    refusal: PhantomData<fn() -> R>,
+    error_type: PhantomData<fn() -> R>,
 }
 
 impl<R, H: Clone> Clone for ErrorRenderer<R, H> {
@@ -219,28 +219,28 @@ where
             uri: request.uri().clone(),
         };
         RenderErrorFuture {
-            about: request_info,
-            answering: self.handler.call(request, app),
-            refusal: PhantomData,
+            request_info,
+            inner: self.handler.call(request, app),
+            error_type: PhantomData,
         }
     }
 }
 
 struct RenderErrorFuture<R, F> {
-    about: RequestInfo,
-    answering: F,
-    refusal: PhantomData<fn() -> R>,
+    request_info: RequestInfo,
+    inner: F,
+    error_type: PhantomData<fn() -> R>,
 }
 
 impl<R: RouteError, F: Future<Output = Response> + Unpin> Future for RenderErrorFuture<R, F> {
     type Output = Response;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Response> {
-        let mut response = ready!(Pin::new(&mut self.answering).poll(context));
+        let mut response = ready!(Pin::new(&mut self.inner).poll(context));
         let Some(error) = response.extensions_mut().remove::<R>() else {
             return Poll::Ready(response);
         };
-        let mut error_response = error.answer(&self.about).into_response();
+        let mut error_response = error.answer(&self.request_info).into_response();
         error_response
             .headers_mut()
             .extend(mem::take(response.headers_mut()));

@@ -18,9 +18,9 @@ const LOG_TARGET: &str = "conclave::audit_search";
 /// The archive. It remembers what it has read about each bundle, because bundles never change.
 pub(crate) struct ArchiveReader {
     archive: Archive,
-    known: Mutex<BTreeMap<PathBuf, Arc<Bundle>>>,
-    /// When `known` last had every bundle in the archive.
-    listed: Mutex<Option<Instant>>,
+    bundle_cache: Mutex<BTreeMap<PathBuf, Arc<Bundle>>>,
+    /// When `bundle_cache` last had every bundle in the archive.
+    listed_at: Mutex<Option<Instant>>,
 }
 
 /// The part of a bundle that precedes the live log.
@@ -59,8 +59,8 @@ impl ArchiveReader {
     pub(crate) fn new(archive: Archive) -> Self {
         Self {
             archive,
-            known: Mutex::default(),
-            listed: Mutex::default(),
+            bundle_cache: Mutex::default(),
+            listed_at: Mutex::default(),
         }
     }
 
@@ -104,16 +104,16 @@ impl ArchiveReader {
 
     /// Drops what is known about a bundle, so that a repaired file is read again.
     pub(crate) fn forget(&self, bundle: &Bundle) {
-        self.known
+        self.bundle_cache
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .remove(&bundle.path);
-        *self.listed.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.listed_at.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     fn bundles(&self, live: LiveStart, plan: &mut ArchivePlan) -> Vec<Arc<Bundle>> {
-        let mut bundle_cache = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut listed_at = self.listed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut bundle_cache = self.bundle_cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut listed_at = self.listed_at.lock().unwrap_or_else(PoisonError::into_inner);
         let is_bucket = self.archive.storage().is_bucket();
         let is_recent =
             is_bucket && listed_at.is_some_and(|listed_at| listed_at.elapsed() < BUCKET_LISTING_TTL);

@@ -26,7 +26,7 @@ pub(crate) struct Bundle {
     pub(crate) log: String,
     pub(crate) leaves: Range<u64>,
     pub(crate) first: EntryMark,
-    verified: Mutex<Option<Arc<BundleIndex>>>,
+    verified_index: Mutex<Option<Arc<BundleIndex>>>,
 }
 
 /// The key and time of an entry.
@@ -79,7 +79,7 @@ impl Bundle {
                 .leaves
                 .ok_or_else(|| io::Error::other("it is an export, not an archive bundle"))?,
             first: mark(&serde_json::from_str(&read_line(&mut file)?)?)?,
-            verified: Mutex::default(),
+            verified_index: Mutex::default(),
         })
     }
 
@@ -89,7 +89,7 @@ impl Bundle {
         let stamp = file.stamp()?;
         let mut file = BufReader::with_capacity(1 << 16, file);
         // Concurrent scans wait for one verification.
-        let mut verified_index = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut verified_index = self.verified_index.lock().unwrap_or_else(PoisonError::into_inner);
         let index = match verified_index.take().filter(|index| index.stamp == stamp) {
             Some(index) => index,
             None => Arc::new(self.verify(&mut file, stamp, keys)?),

@@ -22,7 +22,7 @@ pub(crate) struct LiveCandidates<'v> {
 
 struct Query {
     filter: AuditFilter,
-    buffered: VecDeque<(AuditKey, AuditRecord)>,
+    buffer: VecDeque<(AuditKey, AuditRecord)>,
     /// Where its next page starts.
     next: Option<AuditKey>,
 }
@@ -60,7 +60,7 @@ impl<'v> LiveCandidates<'v> {
         }
         let query = |filter| Query {
             filter,
-            buffered: VecDeque::new(),
+            buffer: VecDeque::new(),
             next: Some(start),
         };
         Ok(Self {
@@ -92,14 +92,14 @@ impl<'v> LiveCandidates<'v> {
             previous = Some(position);
             self.order.pop();
             let query = &mut self.queries[query_index];
-            match query.buffered.pop_front() {
+            match query.buffer.pop_front() {
                 Some((key, _)) if batch.last().is_some_and(|(last, _)| *last == key) => {}
                 Some(candidate) => batch.push(candidate),
                 None => {
                     let page =
                         self.view
                             .audit(&query.filter, query.next, self.page_entries, self.newest_first)?;
-                    (query.buffered, query.next) = (page.records.into(), page.next);
+                    (query.buffer, query.next) = (page.records.into(), page.next);
                     pages += 1;
                 }
             }
@@ -115,7 +115,7 @@ impl<'v> LiveCandidates<'v> {
 impl Query {
     /// No result that is still to come precedes this key.
     fn position(&self) -> Option<AuditKey> {
-        self.buffered.front().map(|(key, _)| *key).or(self.next)
+        self.buffer.front().map(|(key, _)| *key).or(self.next)
     }
 }
 

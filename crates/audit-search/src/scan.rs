@@ -95,7 +95,7 @@ struct Scan<'a> {
     progress: &'a mut dyn FnMut(ScanProgress) -> ControlFlow<()>,
     /// If set, it receives the matching entries instead of `visit`, and nothing is decrypted.
     count: Option<&'a mut dyn FnMut(&AuditRecord)>,
-    examined: u64,
+    candidate_count: u64,
     /// The time of the last candidate.
     reached_ms: Option<u64>,
     coverage: AuditCoverage,
@@ -196,7 +196,7 @@ impl LogSnapshot {
             visit,
             progress,
             count,
-            examined: 0,
+            candidate_count: 0,
             reached_ms: None,
             coverage: AuditCoverage::default(),
         };
@@ -484,7 +484,7 @@ impl Scan<'_> {
 
     /// Counts a candidate, and returns whether it needs to be decrypted.
     fn count_candidate(&mut self, record: &AuditRecord) -> bool {
-        self.examined += 1;
+        self.candidate_count += 1;
         self.reached_ms = Some(record.time_ms);
         let may_match = self.prefilter.may_match(record);
         match &mut self.count {
@@ -522,7 +522,7 @@ impl Scan<'_> {
             false => reached_ms.saturating_sub(since_ms),
         });
         let progress = ScanProgress {
-            examined: self.examined,
+            examined: self.candidate_count,
             fraction: (done_ms as f64 / (until_ms - since_ms).max(1) as f64).min(1.0),
         };
         (self.progress)(progress).is_break() || self.stop_at.is_some_and(|stop_at| Instant::now() >= stop_at)

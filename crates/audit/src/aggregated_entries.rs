@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 /// Counts requests per caller and action.
 pub struct EntryAggregator {
-    own_records: u32,
+    individual_burst: u32,
     callers: BTreeMap<(Principal, Action), RequestCounter>,
 }
 
@@ -46,17 +46,17 @@ pub struct AggregatedEntry {
 }
 
 struct RequestCounter {
-    own: Budget,
-    shared: Budget,
+    individual_budget: Budget,
+    aggregate_budget: Budget,
     /// The start of the current window, and the requests counted in it.
     pending: Option<(Instant, AggregatedEntry)>,
 }
 
 /// A token bucket of audit entries.
 pub(super) struct Budget {
-    most: u32,
-    left: u32,
-    filled: Instant,
+    capacity: u32,
+    remaining: u32,
+    refilled_at: Instant,
 }
 
 impl EntryAggregator {
@@ -73,7 +73,7 @@ impl EntryAggregator {
     /// `individual_burst` is the burst of individual entries per caller and action.
     pub fn new(individual_burst: u32) -> Self {
         Self {
-            own_records: individual_burst,
+            individual_burst,
             callers: BTreeMap::new(),
         }
     }
@@ -89,7 +89,7 @@ impl EntryAggregator {
         let Some(counter) = self.counter(caller, action, now) else {
             return AggregationDecision::Record;
         };
-        if counter.own.take(now) {
+        if counter.individual_budget.take(now) {
             return AggregationDecision::Record;
         }
         counter.aggregate(caller, action, subject, now);
@@ -133,12 +133,12 @@ impl EntryAggregator {
     /// Requeues an entry that could not be written.
     pub fn put_back(&mut self, entry: AggregatedEntry, now: Instant) {
         let key = (entry.caller.principal.clone(), entry.action);
-        let individual_burst = self.own_records;
+        let individual_burst = self.individual_burst;
         let counter = self
             .callers
             .entry(key)
             .or_insert_with(|| RequestCounter::new(individual_burst, now));
-        counter.shared.refund();
+        counter.aggregate_budget.refund();
         match &mut counter.pending {
             Some((_, pending_entry)) => pending_entry.merge(entry),
             none => *none = Some((now, entry)),
@@ -168,7 +168,7 @@ impl EntryAggregator {
         match self.callers.entry((caller.principal.clone(), action)) {
             Entry::Occupied(entry) => Some(entry.into_mut()),
             Entry::Vacant(entry) => {
-                has_room.then(|| entry.insert(RequestCounter::new(self.own_records, now)))
+                has_room.then(|| entry.insert(RequestCounter::new(self.individual_burst, now)))
             }
         }
     }
@@ -177,8 +177,8 @@ impl EntryAggregator {
 impl RequestCounter {
     fn new(individual_burst: u32, now: Instant) -> Self {
         Self {
-            own: Budget::full(individual_burst, now),
-            shared: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
+            individual_budget: Budget::full(individual_burst, now),
+            aggregate_budget: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
             pending: None,
         }
     }
@@ -193,7 +193,7 @@ impl RequestCounter {
     fn take_ended(&mut self, now: Instant) -> Option<AggregatedEntry> {
         let (window_start, _) = self.pending.as_ref()?;
         let has_ended = now.saturating_duration_since(*window_start) >= EntryAggregator::WINDOW;
-        if has_ended && self.shared.take(now) {
+        if has_ended && self.aggregate_budget.take(now) {
             self.pending.take().map(|(_, entry)| entry)
         } else {
             None
@@ -202,44 +202,44 @@ impl RequestCounter {
 
     /// Whether this state equals a new one, so that it can be dropped.
     fn is_idle(&mut self, now: Instant) -> bool {
-        self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
+        self.pending.is_none() && self.individual_budget.is_full(now) && self.aggregate_budget.is_full(now)
     }
 }
 
 impl Budget {
     pub(super) fn full(capacity: u32, now: Instant) -> Self {
         Self {
-            most: capacity,
-            left: capacity,
-            filled: now,
+            capacity,
+            remaining: capacity,
+            refilled_at: now,
         }
     }
 
     pub(super) fn take(&mut self, now: Instant) -> bool {
         self.refill(now);
-        let has_one = self.left > 0;
-        self.left -= u32::from(has_one);
+        let has_one = self.remaining > 0;
+        self.remaining -= u32::from(has_one);
         has_one
     }
 
     pub(super) fn refund(&mut self) {
-        self.left = self.most.min(self.left + 1);
+        self.remaining = self.capacity.min(self.remaining + 1);
     }
 
     pub(super) fn is_full(&mut self, now: Instant) -> bool {
         self.refill(now);
-        self.left == self.most
+        self.remaining == self.capacity
     }
 
     fn refill(&mut self, now: Instant) {
-        while self.left < self.most
-            && now.saturating_duration_since(self.filled) >= EntryAggregator::REFILL_INTERVAL
+        while self.remaining < self.capacity
+            && now.saturating_duration_since(self.refilled_at) >= EntryAggregator::REFILL_INTERVAL
         {
-            self.left += 1;
-            self.filled += EntryAggregator::REFILL_INTERVAL;
+            self.remaining += 1;
+            self.refilled_at += EntryAggregator::REFILL_INTERVAL;
         }
-        if self.left == self.most {
-            self.filled = now;
+        if self.remaining == self.capacity {
+            self.refilled_at = now;
         }
     }
 }

@@ -43,10 +43,10 @@ pub struct AggregatedRead {
 }
 
 struct ReadCounter {
-    own: Budget,
-    shared: Budget,
+    individual_budget: Budget,
+    aggregate_budget: Budget,
     /// When an identical read was last known to be logged. `None` if the next read needs its own entry.
-    recorded: Option<Instant>,
+    logged_at: Option<Instant>,
     /// The start of the current window, and the reads counted in it.
     pending: Option<(Instant, AggregatedEntry)>,
 }
@@ -76,7 +76,7 @@ impl ReadAggregator {
             Entry::Vacant(entry) if has_room => entry.insert(ReadCounter::new(now)),
             Entry::Vacant(_) => return AggregationDecision::Record,
         };
-        if counter.own.take(now) || !counter.is_recorded(now) {
+        if counter.individual_budget.take(now) || !counter.is_recorded(now) {
             return AggregationDecision::Record;
         }
         match &mut counter.pending {
@@ -89,7 +89,7 @@ impl ReadAggregator {
     /// Notes that the cluster has logged this caller's read of `name_key`.
     pub fn note_recorded(&mut self, caller: &Caller, name_key: NameKey, now: Instant) {
         if let Some(counter) = self.0.get_mut(&(ReaderIdentity::of(caller), name_key)) {
-            counter.recorded = Some(now);
+            counter.logged_at = Some(now);
         }
     }
 
@@ -125,8 +125,8 @@ impl ReadAggregator {
     pub fn put_back(&mut self, AggregatedRead { place, record }: AggregatedRead, now: Instant) {
         let key = (ReaderIdentity::of(&record.caller), place);
         let counter = self.0.entry(key).or_insert_with(|| ReadCounter::new(now));
-        counter.shared.refund();
-        counter.recorded = None;
+        counter.aggregate_budget.refund();
+        counter.logged_at = None;
         match &mut counter.pending {
             Some((_, pending)) => pending.add(record.attempts, record.subject.subject()),
             none => *none = Some((now, record)),
@@ -154,16 +154,16 @@ impl ReaderIdentity {
 impl ReadCounter {
     fn new(now: Instant) -> Self {
         Self {
-            own: Budget::full(ReadAggregator::INDIVIDUAL_BURST, now),
-            shared: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
-            recorded: None,
+            individual_budget: Budget::full(ReadAggregator::INDIVIDUAL_BURST, now),
+            aggregate_budget: Budget::full(EntryAggregator::AGGREGATED_BURST, now),
+            logged_at: None,
             pending: None,
         }
     }
 
     /// Whether an identical read was logged within the window. The window stays open while reads are pending.
     fn is_recorded(&self, now: Instant) -> bool {
-        self.recorded.is_some_and(|logged_at| {
+        self.logged_at.is_some_and(|logged_at| {
             self.pending.is_some() || now.saturating_duration_since(logged_at) < ReadAggregator::WINDOW
         })
     }
@@ -171,17 +171,20 @@ impl ReadCounter {
     fn take_ended(&mut self, now: Instant) -> Option<AggregatedEntry> {
         let (window_start, _) = self.pending.as_ref()?;
         let has_ended = now.saturating_duration_since(*window_start) >= ReadAggregator::WINDOW;
-        if !has_ended || !self.shared.take(now) {
+        if !has_ended || !self.aggregate_budget.take(now) {
             return None;
         }
         // The next window starts now, and this aggregated entry serves as its logged read.
-        self.recorded = self.recorded.map(|_| now);
+        self.logged_at = self.logged_at.map(|_| now);
         self.pending.take().map(|(_, record)| record)
     }
 
     /// Whether this state equals a new one, so that it can be dropped.
     fn is_idle(&mut self, now: Instant) -> bool {
-        !self.is_recorded(now) && self.pending.is_none() && self.own.is_full(now) && self.shared.is_full(now)
+        !self.is_recorded(now)
+            && self.pending.is_none()
+            && self.individual_budget.is_full(now)
+            && self.aggregate_budget.is_full(now)
     }
 }
 

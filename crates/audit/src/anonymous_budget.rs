@@ -16,8 +16,8 @@ const LOG_TARGET: &str = "conclave::audit::anonymous_budget";
 /// A token bucket of audit entries, one per node.
 pub struct AnonymousBudget {
     burst: u32,
-    left: u32,
-    refilled: Instant,
+    remaining: u32,
+    refilled_at: Instant,
 }
 
 impl AnonymousBudget {
@@ -30,8 +30,8 @@ impl AnonymousBudget {
         let burst = Self::BURST_ENTRIES.max(entries_per_caller);
         Self {
             burst,
-            left: burst,
-            refilled: now,
+            remaining: burst,
+            refilled_at: now,
         }
     }
 
@@ -87,17 +87,17 @@ impl AnonymousBudget {
 
     fn take(&mut self, entries: u32, reserve: u32, now: Instant) -> bool {
         let intervals =
-            now.saturating_duration_since(self.refilled).as_secs() / Self::REFILL_INTERVAL.as_secs();
+            now.saturating_duration_since(self.refilled_at).as_secs() / Self::REFILL_INTERVAL.as_secs();
         let refill_entries = u32::try_from(intervals).unwrap_or(u32::MAX);
-        if refill_entries >= self.burst - self.left {
-            (self.left, self.refilled) = (self.burst, now);
+        if refill_entries >= self.burst - self.remaining {
+            (self.remaining, self.refilled_at) = (self.burst, now);
         } else {
-            self.left += refill_entries;
-            self.refilled += Self::REFILL_INTERVAL * refill_entries;
+            self.remaining += refill_entries;
+            self.refilled_at += Self::REFILL_INTERVAL * refill_entries;
         }
-        let is_affordable = self.left >= entries.saturating_add(reserve);
+        let is_affordable = self.remaining >= entries.saturating_add(reserve);
         if is_affordable {
-            self.left -= entries;
+            self.remaining -= entries;
         }
         is_affordable
     }

@@ -128,7 +128,7 @@ const LOST_RACES_MAX: u32 = 20;
 
 /// The result of writing one bundle.
 struct Step {
-    archived: ArchiveProgress,
+    progress: ArchiveProgress,
     /// Whether the end of the log was reached.
     is_all: bool,
 }
@@ -162,14 +162,14 @@ impl Archive {
         let keys = source.keys().map_err(ArchiveError::Source)?;
         let (mut missing, mut lost_races, mut last) = (None, 0, None);
         while lost_races < LOST_RACES_MAX {
-            let Some(Step { archived, is_all }) = self.write_next(source, &keys, &mut last)? else {
+            let Some(Step { progress, is_all }) = self.write_next(source, &keys, &mut last)? else {
                 lost_races += 1;
                 continue;
             };
             lost_races = 0;
-            missing = missing.or(archived.missing);
+            missing = missing.or(progress.missing);
             if is_all {
-                let records = archived.records;
+                let records = progress.records;
                 return Ok(ArchiveProgress { records, missing });
             }
         }
@@ -293,7 +293,7 @@ impl Archive {
             source.note_archived(archived_end).map_err(ArchiveError::Source)?;
         }
         Ok(Some(Step {
-            archived: ArchiveProgress {
+            progress: ArchiveProgress {
                 records: archived_end,
                 missing: (stored_end < first_unpruned).then_some(stored_end..first_unpruned),
             },

@@ -34,7 +34,7 @@ pub enum ForgeryEvidence {
 /// The fields that the digest covers: a command's target, its proposing node and its principal.
 #[derive(Clone, Copy)]
 pub(super) struct CommandBinding {
-    place: Option<NameKey>,
+    name_key: Option<NameKey>,
     version: Option<Version>,
     node: RaftId,
     principal: NameHmac,
@@ -56,7 +56,7 @@ impl CommandBinding {
             Some(SecretRef::Id(_)) => return None,
         };
         Some(Self {
-            place: name_key,
+            name_key,
             version,
             node,
             principal,
@@ -67,7 +67,7 @@ impl CommandBinding {
     /// Returns the digest that goes into the committed details.
     pub(super) fn digest(&self) -> String {
         let hash = Sha256::new()
-            .chain_update(self.place.map_or([0; 48], |name_key| name_key.to_key()))
+            .chain_update(self.name_key.map_or([0; 48], |name_key| name_key.to_key()))
             .chain_update(self.version.map_or(0, Version::get).to_be_bytes())
             .chain_update(self.node.0.to_be_bytes())
             .chain_update(self.principal.0)
@@ -80,7 +80,7 @@ impl CommandBinding {
     /// Whether `record` can have resulted from the command with this digest.
     pub(super) fn matches(record: &AuditRecord, digest: &str) -> bool {
         let with_version = Self {
-            place: record.place,
+            name_key: record.place,
             version: record.version,
             node: record.node,
             principal: record.principal,

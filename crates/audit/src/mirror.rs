@@ -22,7 +22,7 @@ use tlog_tiles::{Hash, HashReader, Tile};
 
 /// A mirror directory, which need not exist yet.
 pub struct Mirror {
-    folder: PathBuf,
+    directory: PathBuf,
 }
 
 /// The result of updating a mirror.
@@ -67,7 +67,7 @@ pub enum MirrorError {
 /// A signed note and its parsed content.
 struct SignedNote {
     note: String,
-    says: Checkpoint,
+    checkpoint: Checkpoint,
 }
 
 /// The tiles that [`edge_tiles`] selects, verified against the checkpoint's root.
@@ -89,7 +89,7 @@ const UNFINISHED: &str = ".unfinished";
 impl Mirror {
     /// Uses this directory as a mirror.
     pub fn new(directory: PathBuf) -> Self {
-        Self { folder: directory }
+        Self { directory }
     }
 
     /// Updates the mirror to the log's current checkpoint, which a majority of the nodes in `keys` must have
@@ -108,7 +108,7 @@ impl Mirror {
         for tile in edge_tiles(old_size, size) {
             tiles.insert(tile, fetch(tile_path(&tile)).await?);
         }
-        let edge_tiles = EdgeTiles::check(&now.says.roots, tiles)?;
+        let edge_tiles = EdgeTiles::check(&now.checkpoint.roots, tiles)?;
         check_continuation(before, &now, &edge_tiles)?;
         let mut new_tiles = 0;
         for (tile, hashes) in &edge_tiles.tiles {
@@ -116,7 +116,7 @@ impl Mirror {
         }
         // Go top down, so that each tile's parent exists.
         for level in (0..LEVELS).rev() {
-            let first_unpruned = if level == 0 { now.says.roots.first } else { 0 };
+            let first_unpruned = if level == 0 { now.checkpoint.roots.first } else { 0 };
             let first = full_tiles(old_size.max(first_unpruned), level);
             let missing = stream::iter(first..full_tiles(size, level)).map(|number| {
                 let tile = Tile::new(TILE_HEIGHT, level, number, FULL_WIDTH, false);
@@ -144,7 +144,7 @@ impl Mirror {
         }
         let read = |tile: Tile| {
             let path = tile_path(&tile);
-            match fs::read(self.folder.join(&path)) {
+            match fs::read(self.directory.join(&path)) {
                 Ok(hashes) => Ok((tile, hashes)),
                 Err(error) if error.kind() == ErrorKind::NotFound => Err(MirrorError::Incomplete(path)),
                 Err(error) => Err(error.into()),
@@ -166,7 +166,7 @@ impl Mirror {
             hashes.len() == FULL_WIDTH as usize * HASH_BYTES && Tile::subtree_hash(hashes).0[..] == expected
         };
         let path = tile_path(&tile);
-        if fs::read(self.folder.join(&path)).is_ok_and(|hashes| is_right(&hashes)) {
+        if fs::read(self.directory.join(&path)).is_ok_and(|hashes| is_right(&hashes)) {
             return Ok(None);
         }
         let hashes = fetch(path.clone()).await?;
@@ -180,14 +180,14 @@ impl Mirror {
     /// Reads a full tile's hash from its parent tile.
     fn read_hash_from_parent(&self, tile: &Tile, size: u64) -> Result<Vec<u8>, MirrorError> {
         let parent = tile.parent(1, size).ok_or(MirrorError::WrongTiles)?;
-        let hashes = fs::read(self.folder.join(tile_path(&parent)))?;
+        let hashes = fs::read(self.directory.join(tile_path(&parent)))?;
         let hash = hash_of(tile, &hashes).ok_or(MirrorError::WrongTiles)?;
         Ok(hash.to_vec())
     }
 
     /// Reads the mirror's checkpoint. There is none until the first run completes.
     fn checkpoint(&self) -> Result<Option<SignedNote>, MirrorError> {
-        match fs::read(self.folder.join(CHECKPOINT)) {
+        match fs::read(self.directory.join(CHECKPOINT)) {
             Ok(note) => SignedNote::parse(note).map(Some),
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
             Err(error) => Err(error.into()),
@@ -196,8 +196,8 @@ impl Mirror {
 
     /// Takes the lock that allows one update at a time.
     fn lock(&self) -> Result<File, MirrorError> {
-        fs::create_dir_all(&self.folder)?;
-        let lock = File::create(self.folder.join(LOCK))?;
+        fs::create_dir_all(&self.directory)?;
+        let lock = File::create(self.directory.join(LOCK))?;
         match lock.try_lock() {
             Ok(()) => Ok(lock),
             Err(TryLockError::WouldBlock) => Err(MirrorError::Busy),
@@ -208,14 +208,14 @@ impl Mirror {
     /// Writes a verified tile unless the same content exists, so that the current checkpoint's tiles are
     /// never touched. Returns whether it wrote the tile.
     fn write(&self, tile: &Tile, hashes: &[u8]) -> Result<bool, MirrorError> {
-        let path = self.folder.join(tile_path(tile));
+        let path = self.directory.join(tile_path(tile));
         if fs::read(&path).is_ok_and(|existing| existing == hashes) {
             return Ok(false);
         }
         if let Some(directory) = path.parent() {
             fs::create_dir_all(directory)?;
         }
-        let temp_path = self.folder.join(UNFINISHED);
+        let temp_path = self.directory.join(UNFINISHED);
         fs::write(&temp_path, hashes)?;
         fs::rename(temp_path, path)?;
         Ok(true)
@@ -223,11 +223,11 @@ impl Mirror {
 
     /// Syncs all tiles, then replaces the checkpoint atomically.
     fn replace_checkpoint(&self, note: &str) -> Result<(), MirrorError> {
-        let (directory, temp_path) = (File::open(&self.folder)?, self.folder.join(UNFINISHED));
+        let (directory, temp_path) = (File::open(&self.directory)?, self.directory.join(UNFINISHED));
         fs::write(&temp_path, note)?;
         // Sync the whole file system, because there can be a million tiles and their directories.
         rustix::fs::syncfs(&directory).map_err(io::Error::from)?;
-        fs::rename(temp_path, self.folder.join(CHECKPOINT))?;
+        fs::rename(temp_path, self.directory.join(CHECKPOINT))?;
         Ok(directory.sync_all()?)
     }
 }
@@ -278,14 +278,11 @@ impl SignedNote {
     fn parse(note: Vec<u8>) -> Result<Self, MirrorError> {
         let note = String::from_utf8(note).map_err(|_| CheckpointError::Malformed)?;
         let checkpoint = Checkpoint::read_unverified(&note)?;
-        Ok(Self {
-            note,
-            says: checkpoint,
-        })
+        Ok(Self { note, checkpoint })
     }
 
     fn size(&self) -> u64 {
-        self.says.roots.size
+        self.checkpoint.roots.size
     }
 }
 
@@ -298,8 +295,8 @@ fn check_continuation(
     let Some(before) = before else {
         return Ok(());
     };
-    let is_continued = continuation_fault(&now.says, &before.says).is_none()
-        && edge_tiles.root(before.size())? == before.says.roots.tree;
+    let is_continued = continuation_fault(&now.checkpoint, &before.checkpoint).is_none()
+        && edge_tiles.root(before.size())? == before.checkpoint.roots.tree;
     if is_continued {
         Ok(())
     } else {

@@ -35,7 +35,7 @@ use tlog_tiles::Hash;
 
 /// Verifies a bundle line by line.
 pub struct Verifier {
-    beginning: BundleHeader,
+    header: BundleHeader,
     checkpoint: Checkpoint,
     secret: Option<FullName>,
     /// The positions seen: leaf indexes or, in a bundle about one secret, that secret's sequence numbers.
@@ -50,11 +50,11 @@ pub struct Verifier {
     /// side.
     neighbours: [u64; 2],
     /// The number of entries in the time range whose action or outcome is not selected.
-    unselected: u64,
+    unselected_count: u64,
     /// Whether an opened entry has tied the secret's name to the name key that all entries share.
     is_named: bool,
     /// The leaf index and claimed position of each entry whose proof failed.
-    altered: Vec<(u64, Option<u64>)>,
+    altered_entries: Vec<(u64, Option<u64>)>,
     gaps: BundleGaps,
     faults: Vec<Fault>,
     has_ended: bool,
@@ -200,7 +200,7 @@ const FAULTS_MAX: usize = 1000;
 struct VerifiedEntry {
     position: u64,
     time_ms: u64,
-    place: Option<NameKey>,
+    name_key: Option<NameKey>,
     leaf_hash: [u8; HASH_BYTES],
     /// The leaf hash of the previous entry with the same name key.
     previous_leaf: [u8; HASH_BYTES],
@@ -238,7 +238,7 @@ impl Verifier {
         let fault = previous.and_then(|previous| broken_continuation(&header, &checkpoint, previous));
         Ok(Self {
             gaps: BundleGaps::new(&checkpoint),
-            beginning: header,
+            header,
             checkpoint,
             secret,
             positions: BTreeSet::new(),
@@ -247,9 +247,9 @@ impl Verifier {
             first: None,
             last: None,
             neighbours: [0; 2],
-            unselected: 0,
+            unselected_count: 0,
             is_named: false,
-            altered: Vec::new(),
+            altered_entries: Vec::new(),
             faults: fault.into_iter().collect(),
             has_ended: false,
         })
@@ -293,7 +293,7 @@ impl Verifier {
         }
         // An entry with a bad proof was inserted if the real one is present too. Otherwise it replaced the
         // real one.
-        for (leaf, position) in mem::take(&mut self.altered) {
+        for (leaf, position) in mem::take(&mut self.altered_entries) {
             let is_added = position.is_some_and(|position| !self.positions.insert(position));
             self.add_fault(if is_added {
                 Fault::MadeUp { leaf }
@@ -301,7 +301,7 @@ impl Verifier {
                 Fault::Altered { leaf }
             });
         }
-        let allowed_gap = if self.beginning.scope.partial.is_some() {
+        let allowed_gap = if self.header.scope.partial.is_some() {
             // Not `add_fault`, so that no number of other faults can displace it.
             self.faults.push(Fault::Partial);
             None
@@ -309,13 +309,13 @@ impl Verifier {
             self.check_completeness(allow_pruned)
         };
         let mut receipts = Vec::new();
-        for line in mem::take(&mut self.beginning.scope.receipts) {
+        for line in mem::take(&mut self.header.scope.receipts) {
             match self.open_receipt(&line) {
                 Some(receipt) => receipts.push(receipt),
                 None => self.add_fault(Fault::InvalidReceipt { leaf: line.leaf }),
             }
         }
-        let mut gaps = self.gaps.finish(&self.beginning);
+        let mut gaps = self.gaps.finish(&self.header);
         // Nothing proves from which time the numbers that a secret's chain skips are.
         if self
             .faults
@@ -324,23 +324,23 @@ impl Verifier {
         {
             gaps.extend(self.checkpoint.lost.iter().map(lost_gap));
         } else {
-            gaps.extend(lost::in_scope(&self.checkpoint.lost, &self.beginning).map(lost_gap));
+            gaps.extend(lost::in_scope(&self.checkpoint.lost, &self.header).map(lost_gap));
         }
         if let Some(fault @ Fault::Gone { until_ms }) = &allowed_gap {
             gaps.push(AuditGap::new(GapKind::Pruned, fault.to_string()).during(None, Some(*until_ms)));
         }
-        let skipped_count = self.unselected + self.neighbours.iter().sum::<u64>();
+        let skipped_count = self.unselected_count + self.neighbours.iter().sum::<u64>();
         Report {
             checkpoint: self.checkpoint,
-            secret: self.beginning.secret,
+            secret: self.header.secret,
             store: self.secret.and_then(|name| name.store_path().store_field()),
-            actions: self.beginning.scope.actions,
-            outcome: self.beginning.scope.outcome,
-            partial: self.beginning.scope.partial,
+            actions: self.header.scope.actions,
+            outcome: self.header.scope.outcome,
+            partial: self.header.scope.partial,
             receipts,
-            since_ms: self.beginning.since_ms,
-            until_ms: self.beginning.until_ms,
-            leaves: self.beginning.leaves,
+            since_ms: self.header.since_ms,
+            until_ms: self.header.until_ms,
+            leaves: self.header.leaves,
             records: (self.positions.len() as u64).saturating_sub(skipped_count),
             allowed: allowed_gap,
             gaps,
@@ -361,7 +361,7 @@ impl Verifier {
             }
         }
         if self.secret.is_none() {
-            let lost_ranges = lost::in_scope(&self.checkpoint.lost, &self.beginning);
+            let lost_ranges = lost::in_scope(&self.checkpoint.lost, &self.header);
             let unpruned_ranges = lost_ranges.filter(|range| range.end_leaf > self.checkpoint.roots.first);
             self.faults.extend(unpruned_ranges.map(lost_fault));
         }
@@ -395,7 +395,7 @@ impl Verifier {
             && record.action == Action::AuditRead
             && details.forgery_evidence(&record).is_none()
             && details.is_about(self.secret.as_ref()?)
-            && period == (self.beginning.since_ms, self.beginning.until_ms);
+            && period == (self.header.since_ms, self.header.until_ms);
         is_proven.then_some(receipt)
     }
 
@@ -410,7 +410,7 @@ impl Verifier {
 
     /// Whether the entry has one of the claimed actions and the claimed outcome.
     fn is_selected(&self, record: &AuditRecord) -> bool {
-        let scope = &self.beginning.scope;
+        let scope = &self.header.scope;
         scope.selects(action_name(record.action), outcome_name(record.outcome))
     }
 
@@ -428,14 +428,14 @@ impl Verifier {
             } else {
                 Some(leaf)
             };
-            self.altered.push((leaf, position));
+            self.altered_entries.push((leaf, position));
             return;
         }
         let Some((_, record)) = parse_preimage(&line.preimage) else {
             return self.add_fault(Fault::Unknown { leaf });
         };
         let is_of_the_part = |leaves: &Range<u64>| leaves.contains(&leaf);
-        if !self.beginning.leaves.as_ref().is_none_or(is_of_the_part) {
+        if !self.header.leaves.as_ref().is_none_or(is_of_the_part) {
             return self.add_fault(Fault::OtherPart { leaf });
         }
         self.check_readable_fields(line, &record);
@@ -452,14 +452,14 @@ impl Verifier {
                 leaf
             },
             time_ms: record.time_ms,
-            place: record.place,
+            name_key: record.place,
             leaf_hash,
             previous_leaf: record.previous_leaf,
         };
         if self.check_order(leaf, entry) {
             self.check_caller(line, &record);
             if !self.is_selected(&record) && self.outside(record.time_ms).is_none() {
-                self.unselected += 1;
+                self.unselected_count += 1;
             }
         }
     }
@@ -523,7 +523,7 @@ impl Verifier {
         let details = opening.and_then(|opening| serde_json::from_str::<PlainRecord>(&opening.plain).ok());
         let name = self.secret.as_ref();
         let is_named = details.is_some_and(|details| name.is_some_and(|name| details.is_about(name)));
-        let has_same_key = self.last.is_none_or(|last| last.place == record.place);
+        let has_same_key = self.last.is_none_or(|last| last.name_key == record.place);
         let is_withheld = line.opening.is_none() && !self.is_selected(record);
         (is_named || is_withheld) && has_same_key && record.place.is_some()
     }
@@ -553,13 +553,13 @@ impl Verifier {
     fn missing_before(&self, first: &VerifiedEntry) -> Option<Fault> {
         let roots = &self.checkpoint.roots;
         let until_ms = roots.gone_until_ms;
-        let since_ms = self.beginning.since_ms.unwrap_or(0);
+        let since_ms = self.header.since_ms.unwrap_or(0);
         // An altered entry can precede the first valid one.
         let position = self
             .positions
             .first()
             .map_or(first.position, |position| *position);
-        if let Some(leaves) = &self.beginning.leaves {
+        if let Some(leaves) = &self.header.leaves {
             let is_missing = position > leaves.start;
             return is_missing.then(|| Fault::Missing(leaves.start..=position - 1));
         }
@@ -580,7 +580,7 @@ impl Verifier {
 
     /// Returns the time of the secret's previous entry, if that was pruned.
     fn pruned_before(&self, first: &VerifiedEntry) -> Option<u64> {
-        let Preimage(preimage) = self.beginning.pruned.as_ref()?;
+        let Preimage(preimage) = self.header.pruned.as_ref()?;
         let (_, record) = parse_preimage(preimage).filter(|_| leaf_hash(preimage) == first.previous_leaf)?;
         Some(record.time_ms).filter(|time_ms| *time_ms <= self.checkpoint.roots.gone_until_ms)
     }
@@ -615,7 +615,7 @@ impl Verifier {
     /// Returns the exclusive leaf index at which the bundle must end, unless that depends on a secret or an
     /// end time.
     fn signed_end(&self) -> Option<u64> {
-        let BundleHeader { leaves, until_ms, .. } = &self.beginning;
+        let BundleHeader { leaves, until_ms, .. } = &self.header;
         let end = leaves
             .as_ref()
             .map_or(self.checkpoint.roots.size, |leaves| leaves.end);
@@ -625,20 +625,20 @@ impl Verifier {
     /// Whether it is proven that no entry in the bundle's scope follows this one.
     fn is_the_end(&self, last: &VerifiedEntry) -> bool {
         if self
-            .beginning
+            .header
             .until_ms
             .is_some_and(|until_ms| last.time_ms >= until_ms)
         {
             return true;
         }
         let roots = &self.checkpoint.roots;
-        let Some(name_key) = last.place.filter(|_| self.secret.is_some()) else {
+        let Some(name_key) = last.name_key.filter(|_| self.secret.is_some()) else {
             return self.secret.is_none()
                 && self.next_position(last.position + 1) >= self.signed_end().unwrap_or(roots.size);
         };
         let path = NameKeyPath::of(name_key);
         let proof = NameKeyProof {
-            siblings: self.beginning.place_proof.iter().map(|hash| hash.0).collect(),
+            siblings: self.header.place_proof.iter().map(|hash| hash.0).collect(),
             found: Some(NameKeyLeaf::new(path, last.position, &last.leaf_hash)),
         };
         proof.root(path) == Some(roots.places)
@@ -648,7 +648,7 @@ impl Verifier {
     fn outside(&self, time_ms: u64) -> Option<usize> {
         let BundleHeader {
             since_ms, until_ms, ..
-        } = self.beginning;
+        } = self.header;
         match (since_ms, until_ms) {
             (Some(since_ms), _) if time_ms < since_ms => Some(0),
             (_, Some(until_ms)) if time_ms >= until_ms => Some(1),

@@ -60,7 +60,7 @@ pub enum LatestError {
 
 /// A file that is newer than the best usable backup of its cluster.
 struct UnusableFile<'a> {
-    found: &'a FoundBackup,
+    backup: &'a FoundBackup,
     reason: String,
     /// Not verified. `None` if the file is corrupt or cannot be read.
     checkpoint: Option<Checkpoint>,
@@ -81,7 +81,7 @@ impl LatestSearch<'_> {
             Some(newest) if !self.allow_older => Err(LatestError::Outdated(format!(
                 "{} may have data that the latest usable backup, of {}, lacks, but cannot be used: {}. It is one of {} such \
                  files. Add --allow-older to use {} all the same",
-                newest.found.file.address(),
+                newest.backup.file.address(),
                 format_time_ms(latest.contents.header.time_ms),
                 newest.reason,
                 1 + newer.count(),
@@ -117,7 +117,7 @@ impl LatestSearch<'_> {
         backup: &'a FoundBackup,
     ) -> Result<Result<LatestBackup, UnusableFile<'a>>, LatestError> {
         let unusable_file = |reason, checkpoint| UnusableFile {
-            found: backup,
+            backup,
             reason,
             checkpoint,
         };
@@ -209,13 +209,13 @@ impl LatestSearch<'_> {
     fn may_have_more(&self, file: &UnusableFile<'_>, latest: &LatestBackup) -> bool {
         let header = &latest.contents.header;
         let Some(checkpoint) = &file.checkpoint else {
-            return file.found.cluster_name == header.cluster_name || file.found.time_ms > header.time_ms;
+            return file.backup.cluster_name == header.cluster_name || file.backup.time_ms > header.time_ms;
         };
         if let Some(shared_count) = shared_entries(&latest.checkpoint, checkpoint) {
             return checkpoint.roots.size > shared_count;
         }
         let key_start = format!("{}+", checkpoint.origin);
-        let is_related = file.found.cluster_name == header.cluster_name
+        let is_related = file.backup.cluster_name == header.cluster_name
             || shared_entries(checkpoint, &latest.checkpoint).is_some();
         self.keys.iter().any(|key| key.starts_with(&key_start))
             || (is_related && checkpoint.roots.time_ms > header.time_ms)

@@ -55,7 +55,7 @@ pub struct ScheduledBackups {
     data_dir_stamp: OnceLock<Option<DirectoryStamp>>,
     local: Mutex<LocalState>,
     /// See [`Transfer::unverified`].
-    unverified: Arc<Mutex<Option<WrittenFile>>>,
+    unverified_file: Arc<Mutex<Option<WrittenFile>>>,
 }
 
 /// The `[backup]` section.
@@ -72,14 +72,14 @@ struct LocalState {
     /// This node's last backup, in case the cluster could not record it.
     last_success: Option<VerifiedBackup>,
     /// The start time and progress of the current backup.
-    running: Option<(u64, Arc<TransferProgress>)>,
+    current_backup: Option<(u64, Arc<TransferProgress>)>,
     last_failure: Option<StorageFailure>,
     retention_failure: Option<StorageFailure>,
     /// This node's last file, while the cluster has not recorded it.
-    unrecorded: Option<PlannedFile>,
+    unrecorded_file: Option<PlannedFile>,
     other_history: Option<OtherHistory>,
     /// The stray objects in the cluster's directory that were logged.
-    skipped: Vec<String>,
+    logged_skips: Vec<String>,
     /// `None` before the first survey.
     next_survey: Option<Instant>,
 }
@@ -142,7 +142,7 @@ impl ScheduledBackups {
             data_dir: config.data_dir.clone(),
             data_dir_stamp: OnceLock::new(),
             local: Mutex::default(),
-            unverified: Arc::default(),
+            unverified_file: Arc::default(),
         }))
     }
 
@@ -170,7 +170,7 @@ impl ScheduledBackups {
             status.archive_failure = archiver.failure();
         }
         let local = self.local();
-        status.running = local.running.as_ref().map(|(started_ms, progress)| {
+        status.running = local.current_backup.as_ref().map(|(started_ms, progress)| {
             let mut running_backup = RunningBackup::default();
             running_backup.started_ms = *started_ms;
             running_backup.written_bytes = progress.written_bytes.load(Ordering::Relaxed);
@@ -227,7 +227,7 @@ impl ScheduledBackups {
             let unverified_file = self.unverified_file(settings);
             let start_time = unverified_file
                 .as_ref()
-                .map_or_else(Instant::now, |file| file.started.into());
+                .map_or_else(Instant::now, |file| file.start_time.into());
             let result = tokio::select! {
                 result = self.attempt(settings, unverified_file, &stop) => result,
                 () = abort_timer => return,
@@ -254,7 +254,7 @@ impl ScheduledBackups {
     /// The cluster's record, with this node's last backup.
     fn record(&self) -> Result<BackupRecord, OperationError> {
         let (mut record, _) = self.records.load()?;
-        let unrecorded_file = self.local().unrecorded;
+        let unrecorded_file = self.local().unrecorded_file;
         if unrecorded_file.is_some() {
             self.extend_history(&mut record, &[], unrecorded_file);
         }
@@ -296,7 +296,7 @@ impl ScheduledBackups {
     ) -> Result<bool, String> {
         let (directory, files) = self.prepare_directory(settings).await?;
         let planned_file = match unverified_file {
-            Some(_) => self.local().unrecorded,
+            Some(_) => self.local().unrecorded_file,
             None => self.plan_file(),
         };
         let claim = |record: &mut BackupRecord| {
@@ -307,22 +307,22 @@ impl ScheduledBackups {
         };
         match self.records.update(&claim, Instant::now() + TIMEOUT).await {
             Ok(false) => return Ok(false),
-            Ok(true) => self.local().unrecorded = None,
+            Ok(true) => self.local().unrecorded_file = None,
             // If the claim cannot be stored, a duplicate backup is better than none.
-            Err(_) => self.local().unrecorded = planned_file,
+            Err(_) => self.local().unrecorded_file = planned_file,
         }
         if self.local().last_failure.is_some() {
             // The storage may be full, and `keep` may have been lowered to make room.
             self.survey_and_prune(settings).await;
         }
         let progress = Arc::new(TransferProgress::default());
-        self.local().running = Some((now_ms(), progress.clone()));
+        self.local().current_backup = Some((now_ms(), progress.clone()));
         let transfer = Transfer {
             directory,
             node_name: self.node_name.clone(),
             bytes_per_s: settings.bytes_per_s,
             progress: progress.clone(),
-            unverified: self.unverified.clone(),
+            unverified_file: self.unverified_file.clone(),
             stop: stop.clone(),
         };
         let result = tokio::select! {
@@ -336,7 +336,7 @@ impl ScheduledBackups {
             (local.last_success, local.last_failure) = (Some(backup.clone()), None);
             metrics::set_last_success(backup);
         }
-        self.local().running = None;
+        self.local().current_backup = None;
         let finish = |record: &mut BackupRecord| {
             record.claim.take_if(|claim| claim.node == self.node_name);
             self.extend_history(record, &files, planned_file);
@@ -346,7 +346,7 @@ impl ScheduledBackups {
             true
         };
         match self.records.update(&finish, Instant::now() + TIMEOUT).await {
-            Ok(_) => self.local().unrecorded = None,
+            Ok(_) => self.local().unrecorded_file = None,
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to tell the other nodes the result of a backup");
             }
@@ -381,10 +381,13 @@ impl ScheduledBackups {
 
     /// The file that could not be read back, unless it is so old that the next one is due.
     fn unverified_file(&self, settings: &Settings) -> Option<WrittenFile> {
-        let unverified_file = self.unverified.lock().unwrap_or_else(PoisonError::into_inner);
+        let unverified_file = self
+            .unverified_file
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         unverified_file
             .clone()
-            .filter(|file| file.started.elapsed() < settings.interval)
+            .filter(|file| file.start_time.elapsed() < settings.interval)
     }
 
     async fn take(

@@ -26,7 +26,7 @@ pub struct BackupTester {
 /// A reader that fails once the request has ended, because a blocking task cannot be aborted.
 struct CancellableReader<R> {
     source: R,
-    cancelled: CancellationToken,
+    cancellation: CancellationToken,
 }
 
 impl BackupTester {
@@ -92,13 +92,7 @@ impl BackupTester {
         let read_task = spawn_blocking(move || -> Result<Contents, BackupError> {
             let _permit = permit;
             let source = file.open()?;
-            backup::verify(
-                CancellableReader {
-                    source,
-                    cancelled: cancellation,
-                },
-                |_, _| {},
-            )
+            backup::verify(CancellableReader { source, cancellation }, |_, _| {})
         });
         match read_task.await.map_err(|error| error.to_string())? {
             Ok(contents) => Ok(contents),
@@ -113,7 +107,7 @@ impl BackupTester {
 
 impl<R: Read> Read for CancellableReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match self.cancelled.is_cancelled() {
+        match self.cancellation.is_cancelled() {
             true => Err(io::Error::other("the test was canceled")),
             false => self.source.read(buffer),
         }

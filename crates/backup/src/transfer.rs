@@ -26,7 +26,7 @@ pub(crate) struct Transfer {
     pub(crate) stop: CancellationToken,
     /// This node's last file that could not be read back. Retries read it again until the next one is due and replaces it,
     /// so that they do not fill the storage.
-    pub(crate) unverified: Arc<Mutex<Option<WrittenFile>>>,
+    pub(crate) unverified_file: Arc<Mutex<Option<WrittenFile>>>,
 }
 
 /// A file that was written, and what is needed to verify it.
@@ -35,7 +35,7 @@ pub(crate) struct WrittenFile {
     file: Storage,
     header: Header,
     key: String,
-    pub(crate) started: Instant,
+    pub(crate) start_time: Instant,
     write_duration: Duration,
 }
 
@@ -89,7 +89,7 @@ impl Transfer {
             file,
             header,
             key,
-            started: start_time,
+            start_time,
             write_duration: start_time.elapsed(),
         })
     }
@@ -119,7 +119,9 @@ impl Transfer {
     }
 
     fn unverified(&self) -> MutexGuard<'_, Option<WrittenFile>> {
-        self.unverified.lock().unwrap_or_else(PoisonError::into_inner)
+        self.unverified_file
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Consumes `rest`, so that the database's snapshot is released before the file is read back.

@@ -19,7 +19,7 @@ use std::{
 pub struct NewFile {
     path: PathBuf,
     file: File,
-    place: Sink,
+    sink: Sink,
 }
 
 /// Where the bytes go.
@@ -64,11 +64,7 @@ impl NewFile {
         let standard_output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
         let special = |file, sink| {
             let path = path.to_owned();
-            Ok(Some(Self {
-                path,
-                file,
-                place: sink,
-            }))
+            Ok(Some(Self { path, file, sink }))
         };
         if path == Path::new(STANDARD_OUTPUT) {
             return special(standard_output, Sink::StandardOutput);
@@ -108,18 +104,18 @@ impl NewFile {
         Ok(Self {
             file: file.map_err(with_path_context(&temporary_path))?,
             path: path.to_owned(),
-            place: Sink::Unfinished(temporary_path),
+            sink: Sink::Unfinished(temporary_path),
         })
     }
 
     /// Whether the output can be discarded and restarted, which a pipe does not allow.
     pub fn is_restartable(&self) -> bool {
-        matches!(self.place, Sink::Unfinished(_))
+        matches!(self.sink, Sink::Unfinished(_))
     }
 
     /// The stream for the command's summary: standard error if the file goes to standard output.
     pub fn summary_stream(&self) -> Stream {
-        match self.place {
+        match self.sink {
             Sink::StandardOutput => Stream::Error,
             Sink::Unfinished(_) | Sink::Special => Stream::Output,
         }
@@ -131,7 +127,7 @@ impl NewFile {
         if self.file.metadata().map_err(&with_path)?.is_file() {
             self.file.sync_all().map_err(&with_path)?;
         }
-        let Sink::Unfinished(temporary_path) = &self.place else {
+        let Sink::Unfinished(temporary_path) = &self.sink else {
             return Ok(());
         };
         if !self.is_at(temporary_path) {
@@ -155,7 +151,7 @@ impl NewFile {
 impl Drop for NewFile {
     fn drop(&mut self) {
         // After `finish`, the temporary file no longer exists.
-        if let Sink::Unfinished(temporary_path) = &self.place
+        if let Sink::Unfinished(temporary_path) = &self.sink
             && self.is_at(temporary_path)
         {
             let _ = fs::remove_file(temporary_path);

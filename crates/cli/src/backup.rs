@@ -207,24 +207,21 @@ const UNREAD_CHUNKS: usize = 64;
 
 /// Feeds the downloaded chunks to the verifier, because the output may be a pipe that cannot be read back.
 struct ChunkReader {
-    received: Receiver<Bytes>,
+    receiver: Receiver<Bytes>,
     rest: Bytes,
 }
 
 impl ChunkReader {
     fn new(receiver: Receiver<Bytes>) -> Self {
         let rest = Bytes::new();
-        Self {
-            received: receiver,
-            rest,
-        }
+        Self { receiver, rest }
     }
 }
 
 impl Read for ChunkReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
-            match self.received.recv() {
+            match self.receiver.recv() {
                 Ok(chunk) => self.rest = chunk,
                 Err(_) => return Ok(0),
             }

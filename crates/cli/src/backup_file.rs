@@ -21,7 +21,7 @@ pub fn open(file: &Storage) -> io::Result<Box<dyn Read>> {
 struct TarBackupReader<R> {
     archive: BufReader<R>,
     /// Unread bytes of the current file.
-    left_bytes: u64,
+    remaining_bytes: u64,
     /// Padding between the current file and the next header.
     padding_bytes: u64,
     is_over: bool,
@@ -34,7 +34,7 @@ impl<R: Read> TarBackupReader<R> {
     fn new(archive: R) -> Self {
         Self {
             archive: BufReader::new(archive),
-            left_bytes: 0,
+            remaining_bytes: 0,
             padding_bytes: 0,
             is_over: false,
         }
@@ -56,12 +56,12 @@ impl<R: Read> TarBackupReader<R> {
             if header.starts_with(b"state.bin\0") {
                 let frame_bytes = self.skip_frame()?;
                 let remaining_bytes = bytes.checked_sub(frame_bytes);
-                self.left_bytes = remaining_bytes.ok_or_else(foreign_snapshot)?;
+                self.remaining_bytes = remaining_bytes.ok_or_else(foreign_snapshot)?;
                 return Ok(());
             }
             // Older archives use this name, which Vault's clients cannot inspect.
             if header.starts_with(b"conclave.backup/") {
-                self.left_bytes = bytes;
+                self.remaining_bytes = bytes;
                 return Ok(());
             }
             self.skip(bytes)?;
@@ -103,14 +103,14 @@ impl<R: Read> TarBackupReader<R> {
 
 impl<R: Read> Read for TarBackupReader<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.left_bytes == 0 && !self.is_over {
+        while self.remaining_bytes == 0 && !self.is_over {
             self.advance()?;
         }
-        let read = self.archive.by_ref().take(self.left_bytes).read(buffer)?;
-        if read == 0 && self.left_bytes > 0 && !buffer.is_empty() {
+        let read = self.archive.by_ref().take(self.remaining_bytes).read(buffer)?;
+        if read == 0 && self.remaining_bytes > 0 && !buffer.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.left_bytes -= read as u64;
+        self.remaining_bytes -= read as u64;
         Ok(read)
     }
 }

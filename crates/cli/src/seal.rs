@@ -263,7 +263,7 @@ fn explain_missing_route(error: ClientError) -> ClientError {
 /// One node's response.
 struct NodeResponse {
     address: String,
-    answer: Result<SealStatus, ClientError>,
+    response: Result<SealStatus, ClientError>,
 }
 
 /// Sends a request to each configured node.
@@ -279,18 +279,15 @@ async fn query_each_node<F: Future<Output = Result<SealStatus, ClientError>>>(
         .map(|url| url.as_str().trim_end_matches('/').to_owned());
     addresses
         .zip(responses)
-        .map(|(address, response)| NodeResponse {
-            address,
-            answer: response,
-        })
+        .map(|(address, response)| NodeResponse { address, response })
         .collect()
 }
 
 fn show(responses: &[NodeResponse], format: Format) -> Result<(), CliError> {
     match format {
         Format::Json => {
-            for NodeResponse { address, answer } in responses {
-                let line = match answer {
+            for NodeResponse { address, response } in responses {
+                let line = match response {
                     Ok(status) => json!({"address": address, "seal": status}),
                     Err(error) => json!({"address": address, "error": error.to_string()}),
                 };
@@ -301,7 +298,7 @@ fn show(responses: &[NodeResponse], format: Format) -> Result<(), CliError> {
         Format::Text => {
             let rows: Vec<_> = responses
                 .iter()
-                .map(|node| row(&node.address, &node.answer))
+                .map(|node| row(&node.address, &node.response))
                 .collect();
             super::output::write_line(&table(["ADDRESS", "SEAL", "SEAL-KEY", "KEY-TERM", "NOTE"], &rows))
         }
@@ -312,7 +309,7 @@ fn show(responses: &[NodeResponse], format: Format) -> Result<(), CliError> {
 fn require_all_responses(responses: Vec<NodeResponse>) -> Result<Vec<(String, SealStatus)>, CliError> {
     responses
         .into_iter()
-        .map(|node| Ok((node.address, node.answer?)))
+        .map(|node| Ok((node.address, node.response?)))
         .collect()
 }
 

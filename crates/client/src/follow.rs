@@ -225,7 +225,7 @@ impl Follower {
     /// Drops the connection, so that the next one goes to the next node.
     fn disconnect(&mut self) {
         self.open = None;
-        self.client.preferred.fetch_add(1, Ordering::Relaxed);
+        self.client.preferred_index.fetch_add(1, Ordering::Relaxed);
     }
 }
 
@@ -265,7 +265,7 @@ pub(super) async fn connect_with(
         // A rejected client certificate is fatal only if every node rejects it.
         let mut rejections = Vec::new();
         for _ in 0..client.addresses.len() {
-            let position = client.preferred.load(Ordering::Relaxed) % client.addresses.len();
+            let position = client.preferred_index.load(Ordering::Relaxed) % client.addresses.len();
             let address = &client.addresses[position];
             match open(client, address, target, json).await {
                 Ok(response) => return Ok(response),
@@ -277,7 +277,7 @@ pub(super) async fn connect_with(
                     reasons.push(reason);
                 }
             }
-            client.preferred.store(position + 1, Ordering::Relaxed);
+            client.preferred_index.store(position + 1, Ordering::Relaxed);
         }
         if rejections.len() == client.addresses.len()
             && let Some(error) = rejections.into_iter().next()

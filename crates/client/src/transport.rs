@@ -34,11 +34,11 @@ pub struct Client {
     pub(super) http: Http,
     pub(super) addresses: Arc<[Url]>,
     /// Index of the node that served last, so that a dead one is not tried first every time.
-    pub(super) preferred: Arc<AtomicUsize>,
+    pub(super) preferred_index: Arc<AtomicUsize>,
     /// The TLS configuration, for diagnosing closed connections. `None` without a client certificate.
     tls: Option<Arc<ClientConfig>>,
     /// Whether any node has responded since the client certificate was last rejected.
-    has_answer: Arc<AtomicBool>,
+    has_response: Arc<AtomicBool>,
     timeout: Duration,
 }
 
@@ -143,9 +143,9 @@ impl Client {
         Ok(Self {
             http: Http { client, token: None },
             addresses,
-            preferred: Arc::default(),
+            preferred_index: Arc::default(),
             tls,
-            has_answer: Arc::default(),
+            has_response: Arc::default(),
             timeout,
         })
     }
@@ -163,7 +163,7 @@ impl Client {
     pub fn at(&self, position: usize) -> Self {
         Self {
             addresses: [self.addresses[position].clone()].into(),
-            preferred: Arc::default(),
+            preferred_index: Arc::default(),
             ..self.clone()
         }
     }
@@ -214,7 +214,7 @@ impl Client {
     /// Sends a request to the nodes in turn until one responds or the timeout passes.
     pub(super) async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let deadline = Instant::now() + self.timeout;
-        let first = self.preferred.load(Ordering::Relaxed);
+        let first = self.preferred_index.load(Ordering::Relaxed);
         let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
         let mut perhaps_done = false;
         // The last reason for which each node did not serve the request.
@@ -239,7 +239,7 @@ impl Client {
                     .await
                 {
                     Attempt::Answered(response) => {
-                        self.preferred.store(position, Ordering::Relaxed);
+                        self.preferred_index.store(position, Ordering::Relaxed);
                         return Ok(response);
                     }
                     Attempt::NotDone(reason, retry_after) => {
@@ -308,7 +308,7 @@ impl Client {
             Ok(response) => response,
             Err(error) => return self.classify_request_error(address, error).await,
         };
-        self.has_answer.store(true, Ordering::Relaxed);
+        self.has_response.store(true, Ordering::Relaxed);
         let status = response.status();
         let headers = response.headers();
         let retry_after = headers
@@ -350,11 +350,11 @@ impl Client {
     }
 
     async fn classify_request_error(&self, address: &Url, error: reqwest::Error) -> Attempt {
-        let was_taken = self.has_answer.load(Ordering::Relaxed);
+        let was_taken = self.has_response.load(Ordering::Relaxed);
         match self.certificate_rejection(address, &error).await {
             // The request may have been sent on an open connection before the certificate was rejected.
             Some(CertificateRejection::Ours(reason)) if was_taken && !error.is_connect() => {
-                self.has_answer.store(false, Ordering::Relaxed);
+                self.has_response.store(false, Ordering::Relaxed);
                 Attempt::Unknown(reason)
             }
             Some(CertificateRejection::Ours(reason)) => {

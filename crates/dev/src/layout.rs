@@ -58,7 +58,7 @@ pub enum Seal {
 /// A cluster's files.
 #[derive(Clone, Debug)]
 pub struct Layout {
-    folder: PathBuf,
+    directory: PathBuf,
     seal: Seal,
     nodes: Vec<NodeLayout>,
 }
@@ -131,7 +131,7 @@ impl Layout {
 
     /// Changes the nodes' ports. All nodes must be stopped.
     pub fn move_to(&self, ports: &Ports) -> Result<Self, DevError> {
-        let new_layout = Self::from_ports(&self.folder, self.seal, ports.nodes());
+        let new_layout = Self::from_ports(&self.directory, self.seal, ports.nodes());
         assert_eq!(new_layout.nodes.len(), self.nodes.len(), "each node gets ports");
         for node in &new_layout.nodes {
             let config_error = |error: String| DevError::at(&node.config, error);
@@ -186,17 +186,17 @@ impl Layout {
 
     /// The path of the root token.
     fn root_token_file(&self) -> PathBuf {
-        self.folder.join("root-token")
+        self.directory.join("root-token")
     }
 
     /// The path of the Scaleway API keys.
     pub fn scaleway_keys(&self) -> PathBuf {
-        self.folder.join("scaleway-keys.json")
+        self.directory.join("scaleway-keys.json")
     }
 
     /// The path of the Tailscale API key.
     pub fn api_key(&self) -> PathBuf {
-        self.folder.join("api-key")
+        self.directory.join("api-key")
     }
 
     /// The nodes, in order.
@@ -206,24 +206,27 @@ impl Layout {
 
     /// The cluster's directory.
     pub fn folder(&self) -> &Path {
-        &self.folder
+        &self.directory
     }
 
     /// The CA that clients trust.
     pub fn ca_certificate(&self) -> PathBuf {
-        self.folder.join("ca.pem")
+        self.directory.join("ca.pem")
     }
 
     /// The certificate and key of a client with all permissions.
     pub fn client(&self) -> (PathBuf, PathBuf) {
-        (self.folder.join("client.pem"), self.folder.join("client.key"))
+        (
+            self.directory.join("client.pem"),
+            self.directory.join("client.key"),
+        )
     }
 
     /// The client CA and its key, for issuing more client certificates.
     pub fn client_authority(&self) -> (PathBuf, PathBuf) {
         (
-            self.folder.join("client-ca.pem"),
-            self.folder.join("client-ca.key"),
+            self.directory.join("client-ca.pem"),
+            self.directory.join("client-ca.key"),
         )
     }
 
@@ -234,22 +237,22 @@ impl Layout {
 
     /// The path of the seal key, if the cluster uses a key file.
     pub fn seal_key(&self) -> PathBuf {
-        self.folder.join("seal.key")
+        self.directory.join("seal.key")
     }
 
     /// The path of the unseal keys, if the cluster uses a Shamir seal.
     pub fn unseal_keys(&self) -> PathBuf {
-        self.folder.join("unseal-keys.json")
+        self.directory.join("unseal-keys.json")
     }
 
     /// The path of the grants file.
     pub fn grants(&self) -> PathBuf {
-        self.folder.join("grants.toml")
+        self.directory.join("grants.toml")
     }
 
     /// The path of `dev.json`.
     pub fn announcement(&self) -> PathBuf {
-        self.folder.join("dev.json")
+        self.directory.join("dev.json")
     }
 
     fn from_ports(directory: &Path, seal: Seal, ports: &[NodePorts]) -> Self {
@@ -265,7 +268,7 @@ impl Layout {
             }
         };
         Self {
-            folder: directory.to_owned(),
+            directory: directory.to_owned(),
             seal,
             nodes: ports.iter().enumerate().map(node).collect(),
         }

@@ -26,7 +26,7 @@ pub enum PortChoice {
 #[derive(Debug)]
 pub struct Ports {
     nodes: Vec<NodePorts>,
-    _held: Vec<TcpListener>,
+    _reservations: Vec<TcpListener>,
 }
 
 /// One node's listeners.
@@ -79,7 +79,7 @@ impl Ports {
         }
         Ok(Self {
             nodes: node_ports,
-            _held: Vec::new(),
+            _reservations: Vec::new(),
         })
     }
 
@@ -119,7 +119,7 @@ impl Ports {
             if Self::are_free(&nodes) {
                 return Ok(Self {
                     nodes,
-                    _held: listeners,
+                    _reservations: listeners,
                 });
             }
         }

@@ -316,9 +316,9 @@ struct Parts<'a> {
     pem: &'a [u8],
     /// The offset just after the last part.
     position: usize,
-    /// The line number at offset `counted`, so that lines are counted only once.
+    /// The line number at offset `line_offset`, so that lines are counted only once.
     line: usize,
-    counted: usize,
+    line_offset: usize,
 }
 
 impl<'a> Parts<'a> {
@@ -327,14 +327,14 @@ impl<'a> Parts<'a> {
             pem,
             position: 0,
             line: 1,
-            counted: 0,
+            line_offset: 0,
         }
     }
 
     fn read(&mut self, start: usize) -> Result<Part<'a>, FileContentError> {
         let (pem, behind_last) = (self.pem, self.position);
-        self.line += line_at(&pem[self.counted..], start - self.counted) - 1;
-        self.counted = start;
+        self.line += line_at(&pem[self.line_offset..], start - self.line_offset) - 1;
+        self.line_offset = start;
         let line = self.line;
         // End the iteration if this part turns out to be malformed.
         self.position = pem.len();

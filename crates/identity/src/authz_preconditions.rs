@@ -75,10 +75,10 @@ pub enum AuthzError {
 }
 
 struct AuthzState {
-    judge: Arc<dyn Authorizer>,
-    by: Mutex<Arc<[Precondition]>>,
+    authorizer: Arc<dyn Authorizer>,
+    preconditions: Mutex<Arc<[Precondition]>>,
     /// The credential with limited uses, of which the request must still spend one, whatever it does.
-    to_spend: Mutex<Option<LeaseId>>,
+    lease_to_spend: Mutex<Option<LeaseId>>,
     /// Looks up the current configured grants, for a caller that authenticated by a credential in the
     /// request.
     grants_now: Option<GrantsLookup>,
@@ -90,9 +90,9 @@ impl AuthzPreconditions {
     /// The basis of a request that `authorizer` allowed under `preconditions`.
     pub fn new(authorizer: Arc<dyn Authorizer>, preconditions: Vec<Precondition>) -> Self {
         Self(Some(Arc::new(AuthzState {
-            judge: authorizer,
-            by: Mutex::new(deduplicate(preconditions)),
-            to_spend: Mutex::default(),
+            authorizer,
+            preconditions: Mutex::new(deduplicate(preconditions)),
+            lease_to_spend: Mutex::default(),
             grants_now: None,
         })))
     }
@@ -101,9 +101,9 @@ impl AuthzPreconditions {
     pub fn granting(self, grants_now: impl Fn() -> Arc<Grants> + Send + Sync + 'static) -> Self {
         Self(self.0.map(|state| {
             Arc::new(AuthzState {
-                judge: state.judge.clone(),
-                by: Mutex::new(lock(&state.by).clone()),
-                to_spend: Mutex::new(*lock(&state.to_spend)),
+                authorizer: state.authorizer.clone(),
+                preconditions: Mutex::new(lock(&state.preconditions).clone()),
+                lease_to_spend: Mutex::new(*lock(&state.lease_to_spend)),
                 grants_now: Some(Arc::new(grants_now)),
             })
         }))
@@ -121,16 +121,16 @@ impl AuthzPreconditions {
         let Some(first) = self.0 else {
             return Self::new(authorizer, preconditions);
         };
-        let lease_to_spend = *lock(&first.to_spend);
-        let preconditions = [&lock(&first.by)[..], &preconditions].concat();
+        let lease_to_spend = *lock(&first.lease_to_spend);
+        let preconditions = [&lock(&first.preconditions)[..], &preconditions].concat();
         let combined_authorizer = CombinedAuthorizer {
-            first: first.judge.clone(),
+            first: first.authorizer.clone(),
             second: authorizer,
         };
         Self(Some(Arc::new(AuthzState {
-            judge: Arc::new(combined_authorizer),
-            by: Mutex::new(deduplicate(preconditions)),
-            to_spend: Mutex::new(lease_to_spend),
+            authorizer: Arc::new(combined_authorizer),
+            preconditions: Mutex::new(deduplicate(preconditions)),
+            lease_to_spend: Mutex::new(lease_to_spend),
             grants_now: first.grants_now.clone(),
         })))
     }
@@ -138,23 +138,23 @@ impl AuthzPreconditions {
     /// Makes the request spend one use of this lease.
     pub fn spending(self, lease: LeaseId) -> Self {
         if let Some(state) = &self.0 {
-            *lock(&state.to_spend) = Some(lease);
+            *lock(&state.lease_to_spend) = Some(lease);
         }
         self
     }
 
     /// The lease of which the request's next command must spend a use.
     pub fn to_spend(&self) -> Option<LeaseId> {
-        self.0.as_ref().and_then(|state| *lock(&state.to_spend))
+        self.0.as_ref().and_then(|state| *lock(&state.lease_to_spend))
     }
 
     /// Notes that the use was spent. It may have been the last, so the precondition that the lease is valid
     /// is dropped.
     pub fn note_use_spent(&self) {
         let Some(state) = &self.0 else { return };
-        if let Some(lease) = lock(&state.to_spend).take() {
-            state.judge.note_use_spent();
-            let mut preconditions = lock(&state.by);
+        if let Some(lease) = lock(&state.lease_to_spend).take() {
+            state.authorizer.note_use_spent();
+            let mut preconditions = lock(&state.preconditions);
             let others = preconditions.iter().copied();
             *preconditions = others
                 .filter(|precondition| *precondition != Precondition::Living { lease })
@@ -164,7 +164,7 @@ impl AuthzPreconditions {
 
     /// The caller's grants as of the last reauthorization, if they differ from `before`.
     pub fn changed_grants(&self, before: &Arc<Grants>) -> Option<Arc<Grants>> {
-        self.0.as_ref()?.judge.changed_grants(before)
+        self.0.as_ref()?.authorizer.changed_grants(before)
     }
 
     /// Whether the authorization depends only on the caller's grants.
@@ -175,7 +175,7 @@ impl AuthzPreconditions {
     /// The preconditions of the latest authorization.
     pub fn preconditions(&self) -> Arc<[Precondition]> {
         match &self.0 {
-            Some(state) => lock(&state.by).clone(),
+            Some(state) => lock(&state.preconditions).clone(),
             None => Arc::default(),
         }
     }
@@ -189,8 +189,8 @@ impl AuthzPreconditions {
         let Some(state) = &self.0 else {
             return Ok(true);
         };
-        let AuthzDecision { is_allowed, by } = state.judge.judge(granularity, deadline).await?;
-        *lock(&state.by) = deduplicate(by);
+        let AuthzDecision { is_allowed, by } = state.authorizer.judge(granularity, deadline).await?;
+        *lock(&state.preconditions) = deduplicate(by);
         Ok(is_allowed)
     }
 

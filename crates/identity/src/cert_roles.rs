@@ -29,7 +29,7 @@ pub const CHAIN_MAX: usize = 8;
 /// themselves.
 pub struct RoleTrustStore {
     /// `None` if the role trusts no CA.
-    authorities: Option<Arc<dyn ClientCertVerifier>>,
+    ca_verifier: Option<Arc<dyn ClientCertVerifier>>,
     roots: Arc<RootCertStore>,
     single: BTreeSet<Fingerprint>,
 }
@@ -47,7 +47,7 @@ impl RoleTrustStore {
         let roots = Arc::new(roots);
         let ca_verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider).build();
         Self {
-            authorities: ca_verifier.ok(),
+            ca_verifier: ca_verifier.ok(),
             roots,
             single,
         }
@@ -63,7 +63,7 @@ impl RoleTrustStore {
         if self.single.contains(&Fingerprint::of(leaf)) {
             return check_validity_and_usage(leaf, now).map_err(Error::from);
         }
-        let ca_verifier = self.authorities.as_ref().ok_or_else(unknown)?;
+        let ca_verifier = self.ca_verifier.as_ref().ok_or_else(unknown)?;
         match ca_verifier.verify_client_cert(leaf, others, now) {
             Err(Error::InvalidCertificate(
                 CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. },

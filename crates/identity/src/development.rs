@@ -20,8 +20,8 @@ const LOG_TARGET: &str = "conclave::identity::development";
 
 /// Whether callers without a certificate are `dev`.
 pub struct DevelopmentMode {
-    allowed: bool,
-    marked: Arc<AtomicBool>,
+    is_allowed: bool,
+    is_marked: Arc<AtomicBool>,
     root_token: Option<RootToken>,
 }
 
@@ -44,20 +44,20 @@ impl DevelopmentMode {
             }
         });
         Self {
-            allowed: is_allowed,
-            marked: Arc::new(AtomicBool::new(false)),
+            is_allowed,
+            is_marked: Arc::new(AtomicBool::new(false)),
             root_token,
         }
     }
 
     /// The flag to set once the cluster is known to be marked as a development cluster.
     pub fn mark(&self) -> Arc<AtomicBool> {
-        self.marked.clone()
+        self.is_marked.clone()
     }
 
     /// Whether the configuration allows development mode.
     pub fn is_allowed(&self) -> bool {
-        self.allowed
+        self.is_allowed
     }
 
     pub(super) fn identity(&self, remote: SocketAddr) -> Option<Identity> {
@@ -75,7 +75,7 @@ impl DevelopmentMode {
 
     /// Whether the configuration allows development mode and the cluster is marked for it.
     pub(super) fn is_for_development(&self) -> bool {
-        self.allowed && self.marked.load(Ordering::Acquire)
+        self.is_allowed && self.is_marked.load(Ordering::Acquire)
     }
 
     fn applies_to(&self, remote: SocketAddr) -> bool {
@@ -85,8 +85,8 @@ impl DevelopmentMode {
     #[cfg(test)]
     pub(super) fn enabled() -> Self {
         Self {
-            allowed: true,
-            marked: Arc::new(AtomicBool::new(true)),
+            is_allowed: true,
+            is_marked: Arc::new(AtomicBool::new(true)),
             root_token: Some(RootToken::of("root")),
         }
     }
@@ -94,8 +94,8 @@ impl DevelopmentMode {
     #[cfg(test)]
     pub(super) fn disabled() -> Self {
         Self {
-            allowed: false,
-            marked: Arc::new(AtomicBool::new(true)),
+            is_allowed: false,
+            is_marked: Arc::new(AtomicBool::new(true)),
             root_token: Some(RootToken::of("root")),
         }
     }

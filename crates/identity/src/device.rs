@@ -22,7 +22,7 @@ pub struct PresentedDeviceCertificate {
     pub name: DeviceName,
     /// The certificate in DER.
     pub certificate: CertificateDer<'static>,
-    vouched: Mutex<Verification>,
+    verification: Mutex<Verification>,
 }
 
 /// The cached result of verifying a certificate against the device CA.
@@ -67,7 +67,7 @@ impl PresentedDeviceCertificate {
         Self {
             name,
             certificate: certificate.to_vec().into(),
-            vouched: Mutex::default(),
+            verification: Mutex::default(),
         }
     }
 
@@ -97,7 +97,7 @@ impl PresentedDeviceCertificate {
     }
 
     fn lock_verification(&self) -> MutexGuard<'_, Verification> {
-        self.vouched.lock().unwrap_or_else(PoisonError::into_inner)
+        self.verification.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     #[doc(hidden)]

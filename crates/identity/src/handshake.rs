@@ -32,7 +32,7 @@ pub struct Handshake {
     /// Whether to send no CA names, so that clients present any certificate.
     asks_for_any: bool,
     provider: Arc<CryptoProvider>,
-    judged: OnceLock<PresentedCertificate>,
+    certificate: OnceLock<PresentedCertificate>,
     /// Set once the client has proved that it has the certificate's private key.
     proof: OnceLock<()>,
 }
@@ -60,14 +60,14 @@ impl Handshake {
             roles,
             asks_for_any,
             provider,
-            judged: OnceLock::new(),
+            certificate: OnceLock::new(),
             proof: OnceLock::new(),
         })
     }
 
     /// The client's certificate after the handshake, if it names a principal.
     pub fn client(&self) -> Option<&ClientCertificate> {
-        match self.judged.get() {
+        match self.certificate.get() {
             Some(PresentedCertificate::Client(client)) => Some(client),
             _ => None,
         }
@@ -76,7 +76,7 @@ impl Handshake {
     /// Whether only a role trusts the certificate. Such a connection has no identity from any other source
     /// either.
     pub(super) fn is_trusted_only_by_role(&self) -> bool {
-        matches!(self.judged.get(), Some(PresentedCertificate::OfRole))
+        matches!(self.certificate.get(), Some(PresentedCertificate::OfRole))
     }
 
     /// Whether the certificate may be used with the cert auth method: the client has its key and is not a
@@ -112,7 +112,7 @@ impl Handshake {
                 Ok(valid)
             }
             // The certificate is ignored anyway, so a bad signature need not fail the handshake.
-            Err(_) if matches!(self.judged.get(), Some(PresentedCertificate::Any)) => {
+            Err(_) if matches!(self.certificate.get(), Some(PresentedCertificate::Any)) => {
                 Ok(HandshakeSignatureValid::assertion())
             }
             Err(error) => Err(error),
@@ -157,7 +157,7 @@ impl ClientCertVerifier for Handshake {
             }) if self.may_be_trusted_by_role(end_entity, intermediates) => PresentedCertificate::OfRole,
             Err(ClientCertificateError { error, .. }) => return Err(error),
         };
-        self.judged.get_or_init(|| certificate);
+        self.certificate.get_or_init(|| certificate);
         Ok(ClientCertVerified::assertion())
     }
 

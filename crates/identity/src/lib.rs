@@ -154,7 +154,7 @@ impl CallerAuthError {
 
 /// Authenticates connections by trying the identity sources in order.
 pub struct Authenticator {
-    configured: Arc<ConfiguredGrants>,
+    grants: Arc<ConfiguredGrants>,
     certificates: Arc<Certificates>,
     tailscale: Option<Tailscale>,
     waiting_for_tailscale: Semaphore,
@@ -199,7 +199,7 @@ impl Authenticator {
         development: DevelopmentMode,
     ) -> Self {
         Self {
-            configured: grants,
+            grants,
             certificates,
             tailscale,
             waiting_for_tailscale: Semaphore::new(TAILSCALE_WAITERS_MAX),
@@ -277,7 +277,7 @@ impl Authenticator {
             return Ok(Identity {
                 principal: certificate.principal.clone(),
                 device: None,
-                grants: self.configured.of(&certificate.principal),
+                grants: self.grants.of(&certificate.principal),
             });
         }
         if let Some(tailscale) = &self.tailscale {

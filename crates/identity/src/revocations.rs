@@ -47,10 +47,10 @@ pub struct Revocations {
     cluster: Cluster,
     certificates: Arc<Certificates>,
     /// The files of the client and node CAs.
-    authorities: Vec<PathBuf>,
+    ca_paths: Vec<PathBuf>,
     bound: Duration,
     /// The latest time up to which this node knows every revocation, on clocks that count suspend.
-    known: watch::Sender<Option<ClockReading>>,
+    current_as_of: watch::Sender<Option<ClockReading>>,
 }
 
 /// A revoked certificate.
@@ -116,9 +116,9 @@ impl Revocations {
         let revocations = Arc::new(Self {
             cluster,
             certificates,
-            authorities: ca_paths,
+            ca_paths,
             bound: bound.max(STALENESS_BOUND_MIN),
-            known: watch::Sender::new(None),
+            current_as_of: watch::Sender::new(None),
         });
         revocations.reload()?;
         tokio::spawn(follow_changes(Arc::downgrade(&revocations), changes));
@@ -142,10 +142,10 @@ impl Revocations {
         let is_recent = |as_of: &Option<ClockReading>| {
             as_of.is_some_and(|as_of| self.cluster.longest_since(as_of) <= self.bound)
         };
-        if is_recent(&self.known.borrow()) {
+        if is_recent(&self.current_as_of.borrow()) {
             return true;
         }
-        let mut receiver = self.known.subscribe();
+        let mut receiver = self.current_as_of.subscribe();
         let caught_up = receiver.wait_for(is_recent);
         matches!(timeout_at(deadline, caught_up).await, Ok(Ok(_)))
     }
@@ -226,7 +226,7 @@ impl Revocations {
             return false;
         };
         let mut roots = RootCertStore::empty();
-        let ca_certificates = self.authorities.iter().map(|path| pem::certificates(path));
+        let ca_certificates = self.ca_paths.iter().map(|path| pem::certificates(path));
         roots.add_parsable_certificates(ca_certificates.filter_map(Result::ok).flatten());
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
@@ -312,7 +312,7 @@ async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::
             );
             match read {
                 Ok(()) if current_as_of.is_some() => {
-                    revocations.known.send_replace(current_as_of);
+                    revocations.current_as_of.send_replace(current_as_of);
                 }
                 Ok(()) => {}
                 Err(error) => {

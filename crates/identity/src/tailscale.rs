@@ -31,7 +31,7 @@ pub struct Tailscale {
     socket: PathBuf,
     status: Mutex<Option<(Instant, Result<DaemonStatus, CallerAuthError>)>>,
     /// When an invalid rule was last logged.
-    told: BlockingMutex<Option<Instant>>,
+    warned_at: BlockingMutex<Option<Instant>>,
 }
 
 /// The capability whose values are grants, in setec's form.
@@ -87,7 +87,7 @@ impl Tailscale {
         Self {
             socket,
             status: Mutex::new(None),
-            told: BlockingMutex::new(None),
+            warned_at: BlockingMutex::new(None),
         }
     }
 
@@ -145,7 +145,7 @@ impl Tailscale {
         let Some(first) = invalid_rules.first() else {
             return;
         };
-        let mut warned_at = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut warned_at = self.warned_at.lock().unwrap_or_else(PoisonError::into_inner);
         if warned_at.is_none_or(|warned_at| warned_at.elapsed() >= WARNING_INTERVAL) {
             *warned_at = Some(Instant::now());
             tracing::warn!(

@@ -13,7 +13,7 @@ pub struct Progress<'a> {
     /// Set when the user interrupts the import.
     pub is_stopped: &'a AtomicBool,
     step: RefCell<String>,
-    done: Cell<u64>,
+    position: Cell<u64>,
     total: Cell<u64>,
 }
 
@@ -23,7 +23,7 @@ impl<'a> Progress<'a> {
             show,
             is_stopped,
             step: RefCell::default(),
-            done: Cell::new(0),
+            position: Cell::new(0),
             total: Cell::new(0),
         }
     }
@@ -32,14 +32,14 @@ impl<'a> Progress<'a> {
     pub fn start(&self, step: String, total: usize) {
         (self.show)(&step, 0, total as u64);
         self.step.replace(step);
-        self.done.set(0);
+        self.position.set(0);
         self.total.set(total as u64);
     }
 
     /// Counts one unit.
     pub fn tick(&self) {
-        self.done.set(self.done.get() + 1);
-        (self.show)(&self.step.borrow(), self.done.get(), self.total.get());
+        self.position.set(self.position.get() + 1);
+        (self.show)(&self.step.borrow(), self.position.get(), self.total.get());
     }
 
     /// Fails if the import was interrupted.

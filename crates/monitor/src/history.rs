@@ -19,7 +19,7 @@ pub struct TrafficHistory {
     /// The counters at the end of the last interval.
     totals: Totals,
     /// The number of samples so far, including those that were dropped.
-    recorded: u64,
+    sample_count: u64,
 }
 
 /// What happened between two scrapes.
@@ -35,10 +35,10 @@ struct Interval {
 struct Totals {
     requests: f64,
     errors: f64,
-    denied: f64,
+    denials: f64,
     /// Each latency bucket's upper bound in seconds and its cumulative count, in ascending order.
     latencies: Vec<(f64, f64)>,
-    watched: [f64; WATCHED_COUNTERS.len()],
+    watched_counters: [f64; WATCHED_COUNTERS.len()],
 }
 
 impl TrafficHistory {
@@ -60,7 +60,7 @@ impl TrafficHistory {
         sample.time_ms = time_ms;
         sample.requests_per_s = rounded(requests / seconds);
         sample.errors_per_s = rounded(errors / seconds);
-        sample.denied_per_s = rounded((now.denied - before.denied) / seconds);
+        sample.denied_per_s = rounded((now.denials - before.denials) / seconds);
         [sample.p50_ms, sample.p99_ms] = [0.5, 0.99].map(|fraction| quantile_ms(&latencies, fraction));
         if self.intervals.len() == SAMPLES_MAX {
             self.intervals.pop_front();
@@ -69,19 +69,21 @@ impl TrafficHistory {
             sample,
             requests,
             errors,
-            increases: std::array::from_fn(|index| now.watched[index] - before.watched[index]),
+            increases: std::array::from_fn(|index| {
+                now.watched_counters[index] - before.watched_counters[index]
+            }),
         });
-        self.recorded += 1;
+        self.sample_count += 1;
     }
 
     /// The number of samples so far. It is a position for [`Self::samples_after`] that no change of the clock affects.
     pub fn position(&self) -> u64 {
-        self.recorded
+        self.sample_count
     }
 
     /// The retained samples after a position.
     pub fn samples_after(&self, position: u64) -> Vec<TrafficSample> {
-        let newer = usize::try_from(self.recorded.saturating_sub(position)).unwrap_or(usize::MAX);
+        let newer = usize::try_from(self.sample_count.saturating_sub(position)).unwrap_or(usize::MAX);
         let older = self.intervals.len().saturating_sub(newer);
         self.intervals
             .iter()
@@ -122,14 +124,15 @@ impl Totals {
     fn from_scrape(scrape: &Scrape<'_>) -> Self {
         let is_traffic = |series: &Series<'_>| series.label("action") != "health";
         let mut totals = Self {
-            watched: WATCHED_COUNTERS.map(|name| scrape.series(name).map(|series| series.value).sum()),
+            watched_counters: WATCHED_COUNTERS
+                .map(|name| scrape.series(name).map(|series| series.value).sum()),
             ..Self::default()
         };
         for series in scrape.series("conclave_requests_total").filter(is_traffic) {
             totals.requests += series.value;
             match series.label("outcome") {
                 "error" | "unavailable" => totals.errors += series.value,
-                "denied" => totals.denied += series.value,
+                "denied" => totals.denials += series.value,
                 _ => {}
             }
         }

@@ -20,7 +20,7 @@ pub struct ReloadingCertificate {
     certificate: PathBuf,
     key: PathBuf,
     provider: CryptoProvider,
-    shown: Mutex<LoadedCertificate>,
+    current: Mutex<LoadedCertificate>,
 }
 
 /// A client certificate or its key cannot be read or used.
@@ -37,7 +37,7 @@ impl From<FileError> for ClientCertificateError {
 /// The certificate that was loaded last, and the state of its files at that time.
 struct LoadedCertificate {
     files: [Option<FileState>; 2],
-    certified: Arc<CertifiedKey>,
+    certified_key: Arc<CertifiedKey>,
 }
 
 /// A file's inode and modification time, which change with each write.
@@ -53,28 +53,22 @@ impl ReloadingCertificate {
             certificate: certificate.to_owned(),
             key: key.to_owned(),
             provider,
-            shown: Mutex::new(LoadedCertificate {
-                files,
-                certified: certified_key,
-            }),
+            current: Mutex::new(LoadedCertificate { files, certified_key }),
         })
     }
 }
 
 impl ResolvesClientCert for ReloadingCertificate {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let mut current = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
         let files = file_states(&self.certificate, &self.key);
         // If only one of the two files has been replaced so far, keep the old pair until they match.
         if files != current.files
             && let Ok(certified_key) = read(&self.certificate, &self.key, &self.provider)
         {
-            *current = LoadedCertificate {
-                files,
-                certified: certified_key,
-            };
+            *current = LoadedCertificate { files, certified_key };
         }
-        Some(current.certified.clone())
+        Some(current.certified_key.clone())
     }
 
     fn has_certs(&self) -> bool {

@@ -40,7 +40,7 @@ enum TrustSource {
 #[derive(Debug)]
 struct TrustedCertificates {
     roots: RootCertStore,
-    pinned: Vec<CertificateDer<'static>>,
+    pinned_certificates: Vec<CertificateDer<'static>>,
 }
 
 /// Why the system's CA certificates do not cover a server. The messages continue "the server's certificate".
@@ -74,7 +74,7 @@ impl ServerTrust {
         }
         Ok(Self::new(TrustSource::Configured(TrustedCertificates {
             roots,
-            pinned: certificates,
+            pinned_certificates: certificates,
         })))
     }
 
@@ -171,7 +171,11 @@ impl TrustedCertificates {
         algorithms: &WebPkiSupportedAlgorithms,
     ) -> Result<(), Error> {
         let parsed_leaf = ParsedCertificate::try_from(leaf)?;
-        if self.pinned.iter().any(|certificate| certificate[..] == leaf[..]) {
+        if self
+            .pinned_certificates
+            .iter()
+            .any(|certificate| certificate[..] == leaf[..])
+        {
             check_pinned(leaf, now)?;
         } else {
             verify_server_cert_signed_by_trust_anchor(
@@ -212,7 +216,7 @@ fn system_certificates(cache: &OnceLock<TrustedCertificates>) -> Result<&Trusted
     }
     Ok(cache.get_or_init(|| TrustedCertificates {
         roots,
-        pinned: native_certificates,
+        pinned_certificates: native_certificates,
     }))
 }
 

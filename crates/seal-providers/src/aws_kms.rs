@@ -36,7 +36,7 @@ pub(super) struct AwsKmsKey {
     id: String,
     region: String,
     endpoint: Url,
-    authority: Option<PathBuf>,
+    ca_file: Option<PathBuf>,
     credentials: AwsCredentials,
 }
 
@@ -77,7 +77,7 @@ impl AwsKmsKey {
                 region,
                 variable.as_deref(),
             )?,
-            authority: aws.authority.clone(),
+            ca_file: aws.authority.clone(),
             credentials: AwsCredentials::new(aws).map_err(|error| error.to_string())?,
         })
     }
@@ -124,7 +124,7 @@ impl AwsKmsKey {
     }
 
     async fn send(&self, action: &str, body: &KmsRequest<'_>) -> Result<Reply, String> {
-        let trust = ServerTrust::from_file(self.authority.as_deref()).map_err(|error| error.to_string())?;
+        let trust = ServerTrust::from_file(self.ca_file.as_deref()).map_err(|error| error.to_string())?;
         let client = server_client_builder(&self.endpoint, trust)
             .build()
             .map_err(describe)?;

@@ -25,12 +25,12 @@ const CLEAR_INTERVAL: Duration = Duration::from_secs(5);
 impl Sealer {
     /// Registers a cache to be cleared whenever this node is sealed.
     pub fn register_cache(&self, cache: Weak<dyn PlaintextCache>) {
-        let mut caches = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
         caches.push(cache);
     }
 
     fn registered_caches(&self) -> Vec<Weak<dyn PlaintextCache>> {
-        let caches = self.keepers.lock().unwrap_or_else(PoisonError::into_inner);
+        let caches = self.caches.lock().unwrap_or_else(PoisonError::into_inner);
         caches.clone()
     }
 

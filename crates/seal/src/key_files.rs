@@ -16,9 +16,9 @@ pub struct KeyFiles(RwLock<Paths>);
 
 struct Paths {
     /// `None`: the node stays sealed.
-    configured: Option<PathBuf>,
+    configured_path: Option<PathBuf>,
     /// Files passed to `rekey`, oldest first.
-    brought: Vec<RekeyFile>,
+    rekey_files: Vec<RekeyFile>,
 }
 
 struct RekeyFile {
@@ -35,19 +35,19 @@ impl KeyFiles {
     /// Starts with only the configured file.
     pub fn new(configured_path: Option<PathBuf>) -> Self {
         Self(RwLock::new(Paths {
-            configured: configured_path,
-            brought: Vec::new(),
+            configured_path,
+            rekey_files: Vec::new(),
         }))
     }
 
     /// Replaces the configured path after a reload.
     pub fn configure(&self, path: Option<PathBuf>) {
-        self.write().configured = path;
+        self.write().configured_path = path;
     }
 
     /// Whether the configuration names a key file.
     pub(super) fn is_configured(&self) -> bool {
-        self.read().configured.is_some()
+        self.read().configured_path.is_some()
     }
 
     /// Loads and remembers a file passed to `rekey`, so that its key can be found by ID. The file of the key
@@ -58,7 +58,7 @@ impl KeyFiles {
         in_use: Option<&str>,
     ) -> Result<Arc<dyn SealProvider>, KeyFileError> {
         let key = KeyFile::load(&path)?;
-        let rekey_files = &mut self.write().brought;
+        let rekey_files = &mut self.write().rekey_files;
         rekey_files.retain(|file| file.path != path);
         if rekey_files.len() >= Self::REKEY_FILES_MAX {
             let is_needed = |file: &RekeyFile| in_use == Some(file.id.as_str());
@@ -89,7 +89,11 @@ impl KeyFiles {
 
 impl Paths {
     fn configured(&self) -> Result<KeyFile, SealedReason> {
-        load(self.configured.as_ref().ok_or(SealedReason::NoKeyConfigured)?)
+        load(
+            self.configured_path
+                .as_ref()
+                .ok_or(SealedReason::NoKeyConfigured)?,
+        )
     }
 
     /// Finds the key with this ID. If no file has it, the error describes the configured file.
@@ -98,7 +102,7 @@ impl Paths {
         if configured_key.as_ref().is_ok_and(|key| key.id() == id) {
             return configured_key;
         }
-        if let Some(rekey_file) = self.brought.iter().rev().find(|file| file.id == id) {
+        if let Some(rekey_file) = self.rekey_files.iter().rev().find(|file| file.id == id) {
             let key = load(&rekey_file.path)?;
             if key.id() == id {
                 return Ok(key);

@@ -50,7 +50,7 @@ const COMMAND_BYTES: usize = 256 * 1024;
 const COMMANDS_PER_SECRET_MAX: usize = 64;
 /// Re-encrypts whenever the keyring has a new term, until the sealer is dropped.
 pub async fn run(sealer: Weak<Sealer>) {
-    let Some(notice) = sealer.upgrade().map(|sealer| sealer.reseal_asked.clone()) else {
+    let Some(notice) = sealer.upgrade().map(|sealer| sealer.reencrypt_trigger.clone()) else {
         return;
     };
     let requests = stream::unfold(notice, |notice| async move {
@@ -87,7 +87,7 @@ pub async fn run(sealer: Weak<Sealer>) {
                 is_requested = false;
                 continue;
             }
-            Some(_) if !(is_requested || run.is_due(schedule.noticed)) => continue,
+            Some(_) if !(is_requested || run.is_due(schedule.noticed_at)) => continue,
             Some(due_at) if due_at > now => {
                 runner.run_next_in(JOB.interval.min(due_at - now));
                 continue;
@@ -136,7 +136,7 @@ impl TargetKeys {
 /// When the next pass is due for the newest keys.
 struct Schedule {
     newest: TargetKeys,
-    noticed: Instant,
+    noticed_at: Instant,
     phase: Phase,
 }
 
@@ -144,7 +144,7 @@ enum Phase {
     /// No pass has been clean yet.
     Working { from: Instant },
     /// A pass was clean. A final one is due when no write under an older term can be in flight.
-    LastLook { at: Instant },
+    LastLook { due_at: Instant },
     /// The final pass was clean too.
     Done,
 }
@@ -153,7 +153,7 @@ impl Schedule {
     fn new(newest: TargetKeys, now: Instant) -> Self {
         Self {
             newest,
-            noticed: now,
+            noticed_at: now,
             phase: Phase::Working { from: now },
         }
     }
@@ -161,7 +161,7 @@ impl Schedule {
     /// When the next pass is due; `None`: never.
     fn due(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Working { from: at } | Phase::LastLook { at } => Some(at),
+            Phase::Working { from: due_at } | Phase::LastLook { due_at } => Some(due_at),
             Phase::Done => None,
         }
     }
@@ -177,23 +177,27 @@ impl Schedule {
                 from: now + JOB.interval,
             },
             (None, _) => Phase::LastLook {
-                at: now + JOB.interval,
+                due_at: now + JOB.interval,
             },
             (
                 Some(PassStats {
-                    resealed: 0, left: 0, ..
+                    replaced_parts: 0,
+                    pending_parts: 0,
+                    ..
                 }),
                 Phase::Working { .. },
             ) => Phase::LastLook {
-                at: now + LATE_WRITE_WINDOW,
+                due_at: now + LATE_WRITE_WINDOW,
             },
             (
                 Some(PassStats {
-                    resealed: 0, left: 0, ..
+                    replaced_parts: 0,
+                    pending_parts: 0,
+                    ..
                 }),
                 _,
             ) => Phase::Done,
-            (Some(PassStats { left: 0, .. }), _) => Phase::Working { from: now },
+            (Some(PassStats { pending_parts: 0, .. }), _) => Phase::Working { from: now },
             (Some(_), _) => Phase::Working {
                 from: now + JOB.interval,
             },
@@ -233,7 +237,7 @@ struct OutdatedSecret {
 
 struct OutdatedPart {
     part: CiphertextPart,
-    sealed: Ciphertext,
+    ciphertext: Ciphertext,
     /// Set if the part is a value.
     digest: Option<ValueDigest>,
 }
@@ -259,7 +263,7 @@ async fn reencrypt_secret(
         parts.retain(|outdated_part| !unopenable.contains(&outdated_part.part));
         let (mut steps, mut bytes) = (Vec::new(), 0);
         for outdated_part in parts {
-            let size_bytes = outdated_part.sealed.ciphertext.len();
+            let size_bytes = outdated_part.ciphertext.ciphertext.len();
             if bytes > 0 && bytes + size_bytes > COMMAND_BYTES {
                 break;
             }
@@ -290,14 +294,14 @@ async fn reencrypt_secret(
         }
         let count = steps.len() as u64;
         if let Outcome::Done(_) = propose(sealer, steps).await? {
-            stats.resealed += count;
+            stats.replaced_parts += count;
             update_progress(sealer, keyring.key_term(), |progress| {
                 progress.parts_resealed += count
             });
         }
         tokio::time::sleep(rate_limit_delay(bytes, sealer.reseal_bytes_per_s)).await;
     }
-    stats.left += 1;
+    stats.pending_parts += 1;
     Ok(())
 }
 
@@ -313,7 +317,7 @@ fn reencrypt_part(
         kind: kind(outdated_part.part),
         sealed_revision,
     };
-    let plaintext = keyring.decrypt(&binding, &outdated_part.sealed)?;
+    let plaintext = keyring.decrypt(&binding, &outdated_part.ciphertext)?;
     if let Some(digest) = &outdated_part.digest {
         keyring.check_digest(secret, &plaintext, digest)?;
     }
@@ -354,7 +358,7 @@ fn outdated_parts(
         let ciphertext = ciphertext.filter(|ciphertext| has_old_digest || ciphertext.key_term < newest.term);
         parts.extend(ciphertext.map(|ciphertext| OutdatedPart {
             part,
-            sealed: ciphertext,
+            ciphertext,
             digest,
         }));
     };
@@ -419,8 +423,8 @@ mod tests {
         digest_key: None,
     };
     const CLEAN: PassStats = PassStats {
-        resealed: 0,
-        left: 0,
+        replaced_parts: 0,
+        pending_parts: 0,
         unopenable: 0,
     };
 
@@ -429,7 +433,10 @@ mod tests {
         let began = Instant::now();
         let mut schedule = Schedule::new(NEWEST, began);
         assert_eq!(schedule.due(), Some(began));
-        let replaced = PassStats { resealed: 2, ..CLEAN };
+        let replaced = PassStats {
+            replaced_parts: 2,
+            ..CLEAN
+        };
         schedule.record_pass(Some(replaced), began);
         assert_eq!((schedule.due(), schedule.is_finished()), (Some(began), false));
         schedule.record_pass(Some(CLEAN), began);
@@ -449,7 +456,13 @@ mod tests {
         assert_eq!(schedule.due(), Some(now + JOB.interval));
         // A late write restarts the passes.
         now += JOB.interval;
-        schedule.record_pass(Some(PassStats { resealed: 1, ..CLEAN }), now);
+        schedule.record_pass(
+            Some(PassStats {
+                replaced_parts: 1,
+                ..CLEAN
+            }),
+            now,
+        );
         assert_eq!((schedule.due(), schedule.is_finished()), (Some(now), false));
         schedule.record_pass(Some(CLEAN), now);
         assert_eq!(schedule.due(), Some(now + LATE_WRITE_WINDOW));
@@ -461,7 +474,13 @@ mod tests {
     fn unreplaceable_parts_cause_no_busy_loop() {
         let now = Instant::now();
         let mut schedule = Schedule::new(NEWEST, now);
-        schedule.record_pass(Some(PassStats { left: 1, ..CLEAN }), now);
+        schedule.record_pass(
+            Some(PassStats {
+                pending_parts: 1,
+                ..CLEAN
+            }),
+            now,
+        );
         assert_eq!(schedule.due(), Some(now + JOB.interval));
         schedule.record_pass(None, now + JOB.interval);
         assert_eq!(schedule.due(), Some(now + 2 * JOB.interval));
@@ -481,7 +500,7 @@ mod tests {
         let (_, two_digest) = old.encrypt_value(secret, &Plaintext::new(b"two".to_vec()));
         let outdated = |digest| OutdatedPart {
             part: CiphertextPart::Value(Version::FIRST),
-            sealed: one.clone(),
+            ciphertext: one.clone(),
             digest: Some(digest),
         };
         let reseal = |digest| reencrypt_part(&new, NEWEST, (secret, None), &outdated(digest));
@@ -501,10 +520,10 @@ mod tests {
     fn authorization_records_are_bound_to_the_resulting_revision() {
         let (old, secret) = (Keyring::generate(), SecretId([1; 16]));
         let new = old.with_next_term();
-        let (sealed, digest) = old.encrypt_record(secret, 7, b"policy");
+        let (ciphertext, digest) = old.encrypt_record(secret, 7, b"policy");
         let outdated = OutdatedPart {
             part: CiphertextPart::Value(Version::FIRST),
-            sealed,
+            ciphertext,
             digest: Some(digest),
         };
         let reseal = |sealed_revision| reencrypt_part(&new, NEWEST, (secret, sealed_revision), &outdated);
@@ -524,10 +543,10 @@ mod tests {
     fn a_leak_rotation_replaces_digests_once_the_state_machine_supports_it() {
         let (leaked, secret) = (Keyring::generate(), SecretId([1; 16]));
         let new = leaked.with_keys_replaced();
-        let (sealed, digest) = leaked.encrypt_value(secret, &Plaintext::new(b"one".to_vec()));
+        let (ciphertext, digest) = leaked.encrypt_value(secret, &Plaintext::new(b"one".to_vec()));
         let outdated = OutdatedPart {
             part: CiphertextPart::Value(Version::FIRST),
-            sealed,
+            ciphertext,
             digest: Some(digest),
         };
         let resealed = |replaces_digests| {

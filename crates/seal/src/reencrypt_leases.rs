@@ -44,10 +44,10 @@ pub(super) async fn run_pass(
                     refusal: StepRejection::LeaseEnded { .. },
                     ..
                 } => {}
-                Outcome::Refused { .. } => stats.left += 1,
+                Outcome::Refused { .. } => stats.pending_parts += 1,
             }
         }
-        stats.resealed += replaced_count;
+        stats.replaced_parts += replaced_count;
         update_progress(sealer, term, |progress| progress.parts_resealed += replaced_count);
         tokio::time::sleep(rate_limit_delay(bytes, sealer.reseal_bytes_per_s)).await;
     }

@@ -15,9 +15,9 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct PassStats {
     /// Parts that it replaced.
-    pub(super) resealed: u64,
+    pub(super) replaced_parts: u64,
     /// Parts that it could not replace yet, because the secret kept changing.
-    pub(super) left: u64,
+    pub(super) pending_parts: u64,
     /// Parts that cannot be decrypted, which no pass will ever replace.
     pub(super) unopenable: u64,
 }

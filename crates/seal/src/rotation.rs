@@ -29,7 +29,7 @@ pub(super) enum Wrapping<'a> {
     By(&'a dyn SealProvider),
     /// A new Shamir seal key, provided that the current key's ID is `replaces`.
     Dealt {
-        dealt: &'a ShamirKeyInfo,
+        key_info: &'a ShamirKeyInfo,
         key: &'a Key,
         replaces: &'a str,
     },
@@ -85,7 +85,7 @@ impl Sealer {
             return Ok(());
         }
         let wrapping = Wrapping::Dealt {
-            dealt: key_info,
+            key_info,
             key,
             replaces,
         };
@@ -122,7 +122,7 @@ impl Sealer {
     fn start_reencryption(&self, keyring: &Keyring) {
         // Mark it unfinished before returning, so that the caller never sees a stale "finished".
         reencrypt_pass::update_progress(self, keyring.key_term(), |progress| progress.finished = false);
-        self.reseal_asked.notify_one();
+        self.reencrypt_trigger.notify_one();
     }
 
     /// Reads the stored keyring, changes it, and stores it on the precondition that it is unchanged.
@@ -221,8 +221,8 @@ impl Sealer {
             (Wrapping::Dealt { replaces, .. }, _) if !has_share_key(&current, replaces) => {
                 return Err(SealError::KeyReplaced);
             }
-            (Wrapping::Dealt { dealt, key, .. }, _) => {
-                let new = ShareLock::new(ShamirKeyInfo::clone(dealt), key, keyring);
+            (Wrapping::Dealt { key_info, key, .. }, _) => {
+                let new = ShareLock::new(ShamirKeyInfo::clone(key_info), key, keyring);
                 if !matches!(lock, Some(KeyringLock::Slots(_))) {
                     return Ok(Arc::new(new.unlock_with_keyring(keyring)));
                 }

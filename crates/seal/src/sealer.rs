@@ -91,7 +91,7 @@ pub struct Sealer {
     pub(super) status: watch::Sender<SealStatus>,
     pub(super) retry: Arc<Notify>,
     /// Notified when a rotation on this node should start re-encryption.
-    pub(super) reseal_asked: Arc<Notify>,
+    pub(super) reencrypt_trigger: Arc<Notify>,
     /// Serializes unseal attempts.
     attempt: tokio::sync::Mutex<()>,
     /// Whether this node has applied all that was committed when it started.
@@ -104,9 +104,9 @@ pub struct Sealer {
     /// `None` if the sealer was started without [`SlotOptions`].
     pub(super) slot_state: Option<SlotState>,
     /// Shares that were submitted to this node.
-    pub(super) in_hand: Arc<ShareAttempts>,
+    pub(super) share_attempts: Arc<ShareAttempts>,
     /// Caches of decrypted data, to be cleared when the node is sealed.
-    pub(super) keepers: Mutex<Vec<Weak<dyn PlaintextCache>>>,
+    pub(super) caches: Mutex<Vec<Weak<dyn PlaintextCache>>>,
 }
 
 impl JobOwner for Sealer {
@@ -156,14 +156,14 @@ impl Sealer {
             keys: RwLock::new(Err(SealedReason::Starting)),
             status: watch::Sender::new(status),
             retry: Arc::default(),
-            reseal_asked: Arc::default(),
+            reencrypt_trigger: Arc::default(),
             attempt: tokio::sync::Mutex::new(()),
             has_caught_up: AtomicBool::new(false),
             is_closed: AtomicBool::new(is_closed),
             operator_waits: Notify::new(),
             slot_state,
-            in_hand: Arc::default(),
-            keepers: Mutex::default(),
+            share_attempts: Arc::default(),
+            caches: Mutex::default(),
         });
         tokio::spawn(unseal_loop::keep_unsealed(Arc::downgrade(&sealer), changes));
         tokio::spawn(reencrypt::run(Arc::downgrade(&sealer)));
@@ -250,7 +250,7 @@ impl Sealer {
     pub async fn seal_node(&self) {
         self.operator_waits.notify_waiters();
         let _one_at_a_time = self.attempt.lock().await;
-        self.in_hand.discard_all();
+        self.share_attempts.discard_all();
         self.is_closed.store(true, Ordering::Release);
         let lock = match (
             self.loaded_keyring(),

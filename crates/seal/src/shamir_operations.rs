@@ -46,7 +46,7 @@ impl Sealer {
                     || matches!(reason, SealedReason::AwaitsShares(_)) =>
             {
                 Some(ShamirSealState::Sealed(
-                    self.in_hand.unseal_progress(&self.operators_key(&key).0),
+                    self.share_attempts.unseal_progress(&self.operators_key(&key).0),
                 ))
             }
             stored_lock => {
@@ -77,7 +77,7 @@ impl Sealer {
             (current, lock) = self.stored_lock()?;
             (key_info, undelivered_key) = self.operators_key(&current);
         }
-        let Some(key) = self.in_hand.submit_unseal_share(&key_info, share, from)? else {
+        let Some(key) = self.share_attempts.submit_unseal_share(&key_info, share, from)? else {
             return seal_state();
         };
         let lock = match undelivered_key {
@@ -108,7 +108,7 @@ impl Sealer {
     /// Returns the key whose shares the operators have. Normally that is `current`. If its shares
     /// were never delivered, it is the previous key, and the new key is returned too.
     fn operators_key(&self, current: &ShamirKeyInfo) -> (ShamirKeyInfo, Option<Arc<NewKey>>) {
-        match self.in_hand.undelivered(current) {
+        match self.share_attempts.undelivered(current) {
             Some((old_key_info, new)) => (old_key_info, Some(new)),
             None => (current.clone(), None),
         }
@@ -129,7 +129,7 @@ impl Sealer {
 
     /// Discards the unseal keys that were submitted from this address.
     pub fn forget_shares(&self, from: IpAddr) {
-        self.in_hand.discard_from(from);
+        self.share_attempts.discard_from(from);
     }
 
     /// Starts a root token generation, which a threshold of share holders must approve.
@@ -139,12 +139,12 @@ impl Sealer {
         deadline: Instant,
     ) -> Result<ShareProgress, ShareError> {
         let current_key = self.current_shamir_key(deadline).await?;
-        self.in_hand.begin_root_generation(current_key, to)
+        self.share_attempts.begin_root_generation(current_key, to)
     }
 
     /// Returns the progress of the root token generation, if one was started.
     pub fn root_generation(&self) -> Option<(ShareProgress, RootTokenRequest)> {
-        self.in_hand.root_generation()
+        self.share_attempts.root_generation()
     }
 
     /// Submits a share for the root token generation. Returns the request exactly once, when the threshold is
@@ -156,12 +156,12 @@ impl Sealer {
         from: IpAddr,
         deadline: Instant,
     ) -> Result<Option<RootTokenRequest>, ShareError> {
-        let Some((proven, to)) = self.in_hand.submit_root_share(nonce, share, from)? else {
+        let Some((proven, to)) = self.share_attempts.submit_root_share(nonce, share, from)? else {
             return Ok(None);
         };
         // Shares of a seal key that has since been replaced authorize nothing.
         if self.current_shamir_key(deadline).await?.id() != proven {
-            self.in_hand.end_root_generation();
+            self.share_attempts.end_root_generation();
             return Err(ShareError::KeyReplaced);
         }
         Ok(Some(to))
@@ -169,7 +169,7 @@ impl Sealer {
 
     /// Ends or cancels the root token generation.
     pub fn end_root_generation(&self) {
-        self.in_hand.end_root_generation();
+        self.share_attempts.end_root_generation();
     }
 
     /// Starts a rekey.
@@ -179,7 +179,7 @@ impl Sealer {
             // Fail before the key holders are asked.
             self.require_every_slot().await?;
         }
-        let mut rekey = self.in_hand.rekey();
+        let mut rekey = self.share_attempts.rekey();
         if rekey.as_ref().is_some_and(|rekey| !rekey.is_over()) {
             return Err(ShareError::AlreadyBegun);
         }
@@ -188,7 +188,7 @@ impl Sealer {
 
     /// Returns the progress of the rekey, if one is in progress.
     pub fn rekeying(&self) -> Option<RekeyStatus> {
-        let rekey = self.in_hand.rekey();
+        let rekey = self.share_attempts.rekey();
         let rekey = rekey.as_ref().filter(|rekey| !rekey.is_over());
         rekey.map(Rekey::standing)
     }
@@ -202,7 +202,7 @@ impl Sealer {
         deadline: Instant,
     ) -> Result<RekeyResult, ShareError> {
         let (new, replaces) = {
-            let mut rekey = self.in_hand.rekey();
+            let mut rekey = self.share_attempts.rekey();
             // A completed rekey is visible only to callers who know its nonce.
             let is_meant = |rekey: &&mut Rekey| !rekey.is_over() || rekey.nonce() == nonce;
             let rekey = rekey.as_mut().filter(is_meant).ok_or(ShareError::NotBegun)?;
@@ -214,7 +214,7 @@ impl Sealer {
         let key = (&new.dealt, &new.key);
         let store_result = self.rekey_to_shares(key, &replaces, false, deadline).await;
         self.end_rekey_if_superseded(nonce, store_result)?;
-        self.in_hand.complete_rekey(nonce);
+        self.share_attempts.complete_rekey(nonce);
         Ok(new.to_result())
     }
 
@@ -228,7 +228,7 @@ impl Sealer {
         deadline: Instant,
     ) -> Result<VerificationResult, ShareError> {
         let (key_info, key, replaces, after_leak, rekey_nonce) = {
-            let mut rekey = self.in_hand.rekey();
+            let mut rekey = self.share_attempts.rekey();
             let rekey = rekey.as_mut().ok_or(ShareError::NotBegun)?;
             let (replaces, after_leak) = (rekey.replaces().to_owned(), rekey.is_after_leak());
             let rekey_nonce = rekey.nonce().to_owned();
@@ -249,17 +249,17 @@ impl Sealer {
             .as_ref()
             .is_err_and(|error| !matches!(error, SealError::Propose(_)))
         {
-            self.in_hand.record_rekey_not_stored(&rekey_nonce);
+            self.share_attempts.record_rekey_not_stored(&rekey_nonce);
         }
         self.end_rekey_if_superseded(&rekey_nonce, store_result)?;
-        self.in_hand.record_entered(&key_info);
-        self.in_hand.end_rekey(&rekey_nonce);
+        self.share_attempts.record_entered(&key_info);
+        self.share_attempts.end_rekey(&rekey_nonce);
         Ok(VerificationResult::InForce)
     }
 
     /// Restarts the verification with a new nonce.
     pub fn restart_verification(&self) -> Result<ShareProgress, ShareError> {
-        let mut rekey = self.in_hand.rekey();
+        let mut rekey = self.share_attempts.rekey();
         let collector = rekey.as_mut().ok_or(ShareError::NotBegun)?.verifying()?;
         collector.restart();
         Ok(collector.progress())
@@ -268,7 +268,7 @@ impl Sealer {
     /// Cancels the rekey. Fails if the new key may already have been stored.
     pub async fn cancel_rekey(&self, deadline: Instant) -> Result<(), ShareError> {
         let current_key = self.current_shamir_key(deadline).await?;
-        let mut rekey = self.in_hand.rekey();
+        let mut rekey = self.share_attempts.rekey();
         // If another node has installed a third key, this rekey can never take effect.
         let may_count = |rekey: &Rekey| {
             let new = rekey.uncertain();
@@ -289,7 +289,7 @@ impl Sealer {
     ) -> Result<(), ShareError> {
         store_result.map_err(|error| match error {
             SealError::KeyReplaced => {
-                self.in_hand.end_rekey(nonce);
+                self.share_attempts.end_rekey(nonce);
                 ShareError::KeyReplaced
             }
             error => error.into(),

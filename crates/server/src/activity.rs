@@ -27,9 +27,9 @@ struct ActivityState {
     /// When the last request finished.
     last_end: Instant,
     /// The number and queueing time of each unsent response or chunk, oldest first.
-    unsent: VecDeque<(u64, Instant)>,
+    unsent_chunks: VecDeque<(u64, Instant)>,
     /// The number of responses and chunks queued so far.
-    answered: u64,
+    queued_count: u64,
     has_had_request: bool,
     /// A request was answered while the client may still have been sending its body.
     has_unread_body: bool,
@@ -39,14 +39,14 @@ struct ActivityState {
 pub(super) struct InFlightGuard {
     activity: Arc<Activity>,
     /// Set once there is a response. It holds the request's slot until the last byte is sent.
-    arrival: Option<Arc<RequestContext>>,
+    request_context: Option<Arc<RequestContext>>,
 }
 
 /// A response body that tracks its unsent chunks. A chunk counts as unsent until its bytes are written and
 /// hyper polls for the next one, so a peer that grants no more flow-control window also times out.
 pub(super) struct TrackedBody {
     body: Body,
-    waiting: Option<Arc<UnsentGuard>>,
+    unsent_guard: Option<Arc<UnsentGuard>>,
     has_begun: bool,
     /// The request's span if the body is a stream. Sending a complete body runs no code that logs.
     span: Span,
@@ -62,7 +62,7 @@ struct UnsentGuard {
 /// A chunk's bytes. They are dropped when they have been passed to TLS, or when their stream closes.
 struct UnsentBytes {
     bytes: Bytes,
-    _waiting: Arc<UnsentGuard>,
+    _unsent_guard: Arc<UnsentGuard>,
 }
 
 impl Activity {
@@ -71,8 +71,8 @@ impl Activity {
             state: Mutex::new(ActivityState {
                 in_flight: 0,
                 last_end: Instant::now(),
-                unsent: VecDeque::new(),
-                answered: 0,
+                unsent_chunks: VecDeque::new(),
+                queued_count: 0,
                 has_had_request: false,
                 has_unread_body: false,
             }),
@@ -88,7 +88,7 @@ impl Activity {
         }
         InFlightGuard {
             activity: self.clone(),
-            arrival: None,
+            request_context: None,
         }
     }
 
@@ -100,12 +100,12 @@ impl Activity {
 
     /// When the oldest unsent response was queued.
     pub(super) fn unsent_since(&self) -> Option<Instant> {
-        self.state().unsent.front().map(|(_, since)| *since)
+        self.state().unsent_chunks.front().map(|(_, since)| *since)
     }
 
     /// Whether any request was answered.
     pub(super) fn has_responded(&self) -> bool {
-        self.state().answered > 0
+        self.state().queued_count > 0
     }
 
     /// Waits until the first request has begun. Only one caller may wait, once.
@@ -138,11 +138,11 @@ impl TrackedBody {
         } else {
             Span::none()
         };
-        busy.arrival = Some(request_context);
+        busy.request_context = Some(request_context);
         let busy = Arc::new(busy);
         Self {
             body,
-            waiting: Some(UnsentGuard::new(&busy)),
+            unsent_guard: Some(UnsentGuard::new(&busy)),
             has_begun: false,
             span,
             busy,
@@ -153,9 +153,9 @@ impl TrackedBody {
 impl UnsentGuard {
     fn new(busy: &Arc<InFlightGuard>) -> Arc<Self> {
         let mut state = busy.activity.state();
-        state.answered += 1;
-        let number = state.answered;
-        state.unsent.push_back((number, Instant::now()));
+        state.queued_count += 1;
+        let number = state.queued_count;
+        state.unsent_chunks.push_back((number, Instant::now()));
         Arc::new(Self {
             busy: busy.clone(),
             number,
@@ -166,7 +166,7 @@ impl UnsentGuard {
     fn attach_to(self: Arc<Self>, bytes: Bytes) -> Bytes {
         Bytes::from_owner(UnsentBytes {
             bytes,
-            _waiting: self,
+            _unsent_guard: self,
         })
     }
 }
@@ -184,12 +184,12 @@ impl hyper::body::Body for TrackedBody {
         // The first chunk counts as unsent from when the response was created, each later one from when it is
         // produced.
         let has_begun = mem::replace(&mut this.has_begun, true);
-        let unsent_guard = this.waiting.take().filter(|_| !has_begun);
+        let unsent_guard = this.unsent_guard.take().filter(|_| !has_begun);
         let Some(part) = ready!(Pin::new(&mut this.body).poll_frame(context)?) else {
             return Poll::Ready(None);
         };
         let unsent_guard = unsent_guard.unwrap_or_else(|| UnsentGuard::new(&this.busy));
-        this.waiting = Some(unsent_guard.clone());
+        this.unsent_guard = Some(unsent_guard.clone());
         Poll::Ready(Some(Ok(part.map_data(|bytes| unsent_guard.attach_to(bytes)))))
     }
 
@@ -219,6 +219,6 @@ impl Drop for InFlightGuard {
 impl Drop for UnsentGuard {
     fn drop(&mut self) {
         let mut state = self.busy.activity.state();
-        state.unsent.retain(|(number, _)| *number != self.number);
+        state.unsent_chunks.retain(|(number, _)| *number != self.number);
     }
 }

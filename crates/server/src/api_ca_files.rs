@@ -11,7 +11,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 /// Reads the API's CA certificates from the node's TLS files.
 pub struct ApiCaFiles {
     certificate: PathBuf,
-    node_authority: PathBuf,
+    node_ca: PathBuf,
 }
 
 impl ApiCaFiles {
@@ -19,7 +19,7 @@ impl ApiCaFiles {
     pub fn new(files: &TlsSection) -> Self {
         Self {
             certificate: files.api_certificate.clone(),
-            node_authority: files.node_authority.clone(),
+            node_ca: files.node_authority.clone(),
         }
     }
 
@@ -31,7 +31,7 @@ impl ApiCaFiles {
     pub fn to_pem(&self) -> Option<String> {
         let chain = pem::certificates(&self.certificate).ok()?;
         let last = chain.last()?;
-        let nodes = pem::certificates(&self.node_authority).unwrap_or_default();
+        let nodes = pem::certificates(&self.node_ca).unwrap_or_default();
         let cas = if nodes.iter().any(|ca| has_signed(ca, last) || ca == last) {
             nodes
         } else if chain.len() > 1 && has_signed(last, last) {
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn only_the_bundle_that_signed_the_api_certificate_is_returned() {
         let folder = tempfile::tempdir().unwrap();
-        let (certificate, node_authority) = (folder.path().join("api.pem"), folder.path().join("ca.pem"));
+        let (certificate, node_ca) = (folder.path().join("api.pem"), folder.path().join("ca.pem"));
         let make = |name| CertificateAuthority::generate(CaKind::Nodes, name, Validity::days(2)).unwrap();
         let (old, new, other) = (make("old"), make("new"), make("other"));
         let issue = |authority: &CertificateAuthority| {
@@ -78,10 +78,10 @@ mod tests {
                 .certificate_pem
         };
         let bundle = format!("{}{}", old.certificate_pem(), new.certificate_pem());
-        fs::write(&node_authority, format!("a remark\n{bundle}")).unwrap();
+        fs::write(&node_ca, format!("a remark\n{bundle}")).unwrap();
         let authorities = ApiCaFiles {
             certificate: certificate.clone(),
-            node_authority,
+            node_ca,
         };
         let ca_pem_for = |api: String| {
             fs::write(&certificate, api).unwrap();

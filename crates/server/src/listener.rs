@@ -94,9 +94,9 @@ impl Listener {
             };
             let share = match sources.acquire(remote.ip(), Instant::now()) {
                 Ok(share) => share,
-                Err(SourceLimitError { to_report }) => {
+                Err(SourceLimitError { rejection_count }) => {
                     conclave_service::metric_definitions::count_rejected_connection();
-                    if let Some(rejection_count) = to_report {
+                    if let Some(rejection_count) = rejection_count {
                         tracing::warn!(
                             target: LOG_TARGET,
                             source = %remote.ip(),

@@ -44,7 +44,7 @@ pub struct RequestContext {
     /// Entered while the request is handled, so that log lines have its id.
     pub(super) span: Span,
     /// The results of the `Host` and `Origin` checks.
-    entrance: GuardResults,
+    guard_results: GuardResults,
     /// Whether the request has `Expect`, so that the client waits before sending the body.
     asks_first: bool,
     /// Whether the handler is waiting for the body, and so has not started any operation.
@@ -57,7 +57,7 @@ struct State {
     body: Option<Body>,
     /// The concurrency slot, once the request is admitted.
     slot: Option<Slot>,
-    asked: RouteLabels,
+    labels: RouteLabels,
 }
 
 /// How a request's route is labelled in metrics and the audit log.
@@ -96,13 +96,13 @@ impl RequestContext {
             connection,
             span: request_span(&request_id),
             request_id,
-            entrance: guard_results,
+            guard_results,
             asks_first: headers.contains_key(EXPECT),
             is_reading: AtomicBool::new(false),
             state: Mutex::new(State {
                 body: Some(body),
                 slot: None,
-                asked: RouteLabels::UNKNOWN,
+                labels: RouteLabels::UNKNOWN,
             }),
         })
     }
@@ -117,35 +117,35 @@ impl RequestContext {
     /// Fails if the `Host` or `Origin` check failed. With `allows_any_host`, any `Host` is accepted.
     pub fn check_guard(&self, allows_any_host: bool) -> Result<(), RequestGuardError> {
         if allows_any_host {
-            self.entrance.page
+            self.guard_results.page
         } else {
-            self.entrance.host.and(self.entrance.page)
+            self.guard_results.host.and(self.guard_results.page)
         }
     }
 
     /// Fails if the `Host` check failed.
     pub fn check_host(&self) -> Result<(), RequestGuardError> {
-        self.entrance.host
+        self.guard_results.host
     }
 
     /// Whether the request is from the web console. Its [`Self::connection`] then has no identity.
     pub fn is_from_console(&self) -> bool {
-        self.entrance.is_from_console
+        self.guard_results.is_from_console
     }
 
     /// Sets the route's labels.
     pub fn set_route_labels(&self, labels: RouteLabels) {
-        self.state().asked = labels;
+        self.state().labels = labels;
     }
 
     /// Sets the `action` label for metrics, unless the route already has.
     pub fn count_as(&self, label: &'static str) {
-        self.state().asked.counted.get_or_insert(label);
+        self.state().labels.counted.get_or_insert(label);
     }
 
     /// The route's labels.
     pub fn route_labels(&self) -> RouteLabels {
-        self.state().asked
+        self.state().labels
     }
 
     /// Holds the slot until the response is sent.

@@ -40,7 +40,7 @@ pub struct Outage;
 /// The request dispatcher that all connections share.
 pub(super) struct Requests {
     router: Router,
-    entrance: RequestGuard,
+    guard: RequestGuard,
     serves_console: bool,
     tls: Arc<Tls>,
 }
@@ -49,7 +49,7 @@ impl Requests {
     pub(super) fn new(router: Router, guard: RequestGuard, serves_console: bool, tls: Arc<Tls>) -> Arc<Self> {
         Arc::new(Self {
             router,
-            entrance: guard,
+            guard,
             serves_console,
             tls,
         })
@@ -66,10 +66,9 @@ impl Requests {
         let mut guard_results = {
             let certificate = &self.tls.current().names;
             let local = connection.local.ip();
-            self.entrance
-                .inspect(&parts.uri, &parts.headers, local, certificate)
+            self.guard.inspect(&parts.uri, &parts.headers, local, certificate)
         };
-        if self.serves_console && self.entrance.is_from_console(&parts.uri, &parts.headers) {
+        if self.serves_console && self.guard.is_from_console(&parts.uri, &parts.headers) {
             (guard_results.page, guard_results.is_from_console) = (Ok(()), true);
             // A browser or its proxy adds these credentials without the page's help, so they must not count.
             connection = Arc::new(connection.to_anonymous());
@@ -109,10 +108,10 @@ impl Requests {
 /// request that is still reading its body has started nothing, and is cancelled with its connection.
 struct ResponseFuture {
     /// `None` after completion.
-    answering: Option<CatchUnwind<AssertUnwindSafe<RouteFuture<Infallible>>>>,
+    route_future: Option<CatchUnwind<AssertUnwindSafe<RouteFuture<Infallible>>>>,
     has_begun: bool,
-    arrival: Arc<RequestContext>,
-    began: Instant,
+    request_context: Arc<RequestContext>,
+    started_at: Instant,
 }
 
 impl ResponseFuture {
@@ -122,10 +121,10 @@ impl ResponseFuture {
         started_at: Instant,
     ) -> Self {
         Self {
-            answering: Some(AssertUnwindSafe(route_future).catch_unwind()),
+            route_future: Some(AssertUnwindSafe(route_future).catch_unwind()),
             has_begun: false,
-            arrival: request_context,
-            began: started_at,
+            request_context,
+            started_at,
         }
     }
 }
@@ -135,32 +134,32 @@ impl Future for ResponseFuture {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Response>> {
         let this = self.get_mut();
-        let _span_guard = this.arrival.span.enter();
+        let _span_guard = this.request_context.span.enter();
         this.has_begun = true;
         let route_future = this
-            .answering
+            .route_future
             .as_mut()
             .expect("the future is not polled after completion");
         let outcome = ready!(route_future.poll_unpin(context));
-        this.answering = None;
+        this.route_future = None;
         let response = outcome.ok().map(|Ok(response)| response);
-        record_response(response.as_ref(), &this.arrival, this.began);
+        record_response(response.as_ref(), &this.request_context, this.started_at);
         Poll::Ready(response)
     }
 }
 
 impl Drop for ResponseFuture {
     fn drop(&mut self) {
-        let is_accepted = self.has_begun && !self.arrival.is_reading();
-        let route_future = self.answering.take().filter(|_| is_accepted);
+        let is_accepted = self.has_begun && !self.request_context.is_reading();
+        let route_future = self.route_future.take().filter(|_| is_accepted);
         // If there is no runtime, the process is exiting.
         if let (Some(route_future), Ok(runtime)) = (route_future, Handle::try_current()) {
-            let (request_context, started_at) = (self.arrival.clone(), self.began);
+            let (request_context, started_at) = (self.request_context.clone(), self.started_at);
             let completion = async move {
                 let response = route_future.await.ok().map(|Ok(response)| response);
                 record_response(response.as_ref(), &request_context, started_at);
             };
-            runtime.spawn(completion.instrument(self.arrival.span.clone()));
+            runtime.spawn(completion.instrument(self.request_context.span.clone()));
         }
     }
 }

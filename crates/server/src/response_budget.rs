@@ -13,21 +13,21 @@ use std::{
 /// One node's budget for large responses.
 pub(super) struct ResponseBudget {
     /// A response above this size counts as large.
-    from_bytes: usize,
+    threshold_bytes: usize,
     limit_bytes: usize,
-    waiting: Mutex<ReservedBytes>,
+    reserved_bytes: Mutex<ReservedBytes>,
 }
 
 #[derive(Default)]
 struct ReservedBytes {
     bytes: usize,
     /// Has entries only for principals with waiting responses.
-    by_principal: BTreeMap<Principal, usize>,
+    bytes_by_principal: BTreeMap<Principal, usize>,
 }
 
 /// The reservation for one response, released on drop.
 pub(super) struct Reservation {
-    answers: Arc<ResponseBudget>,
+    budget: Arc<ResponseBudget>,
     principal: Principal,
     bytes: usize,
 }
@@ -44,9 +44,9 @@ pub enum ResponseBudgetError {
 impl ResponseBudget {
     pub(super) fn new(threshold_bytes: usize, limit_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
-            from_bytes: threshold_bytes,
+            threshold_bytes,
             limit_bytes,
-            waiting: Mutex::default(),
+            reserved_bytes: Mutex::default(),
         })
     }
 
@@ -56,14 +56,18 @@ impl ResponseBudget {
         principal: &Principal,
         bytes: usize,
     ) -> Result<Option<Reservation>, ResponseBudgetError> {
-        if bytes <= self.from_bytes {
+        if bytes <= self.threshold_bytes {
             return Ok(None);
         }
         if bytes > self.limit_bytes {
             return Err(ResponseBudgetError::Ever);
         }
         let mut reserved_bytes = self.lock_reserved();
-        let principal_bytes = reserved_bytes.by_principal.get(principal).copied().unwrap_or(0);
+        let principal_bytes = reserved_bytes
+            .bytes_by_principal
+            .get(principal)
+            .copied()
+            .unwrap_or(0);
         let is_within_share =
             principal_bytes == 0 || principal_bytes.saturating_add(bytes) <= self.limit_bytes / 4;
         if !is_within_share || reserved_bytes.bytes.saturating_add(bytes) > self.limit_bytes {
@@ -71,28 +75,28 @@ impl ResponseBudget {
         }
         reserved_bytes.bytes += bytes;
         reserved_bytes
-            .by_principal
+            .bytes_by_principal
             .insert(principal.clone(), principal_bytes + bytes);
         Ok(Some(Reservation {
-            answers: self.clone(),
+            budget: self.clone(),
             principal: principal.clone(),
             bytes,
         }))
     }
 
     fn lock_reserved(&self) -> MutexGuard<'_, ReservedBytes> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reserved_bytes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let mut reserved_bytes = self.answers.lock_reserved();
+        let mut reserved_bytes = self.budget.lock_reserved();
         reserved_bytes.bytes -= self.bytes;
-        if let Some(principal_bytes) = reserved_bytes.by_principal.get_mut(&self.principal) {
+        if let Some(principal_bytes) = reserved_bytes.bytes_by_principal.get_mut(&self.principal) {
             *principal_bytes -= self.bytes;
             if *principal_bytes == 0 {
-                reserved_bytes.by_principal.remove(&self.principal);
+                reserved_bytes.bytes_by_principal.remove(&self.principal);
             }
         }
     }
@@ -143,6 +147,6 @@ mod tests {
             drop(budget.reserve(&principal(name), 10));
         }
         assert_eq!(budget.lock_reserved().bytes, 0);
-        assert!(budget.lock_reserved().by_principal.is_empty());
+        assert!(budget.lock_reserved().bytes_by_principal.is_empty());
     }
 }

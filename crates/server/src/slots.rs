@@ -24,7 +24,7 @@ pub struct Slots {
     without_grants: Arc<Semaphore>,
     logins: Arc<Semaphore>,
     login_bodies: Arc<BodyPacer>,
-    large_answers: Arc<ResponseBudget>,
+    response_budget: Arc<ResponseBudget>,
 }
 
 /// One request's slot, released on drop.
@@ -33,9 +33,9 @@ pub struct Slot {
     permit: Permit,
     /// `None` if the caller is authenticated.
     body_pacer: Option<Arc<BodyPacer>>,
-    large_answers: Arc<ResponseBudget>,
+    response_budget: Arc<ResponseBudget>,
     /// The budget reservation of the response, if it is large.
-    room: Option<Reservation>,
+    reservation: Option<Reservation>,
 }
 
 impl Slots {
@@ -48,7 +48,7 @@ impl Slots {
             without_grants: Arc::new(Semaphore::new((limits.requests_in_flight / 16).max(1))),
             logins: Arc::new(Semaphore::new((limits.requests_in_flight / 4).max(1))),
             login_bodies: Arc::new(BodyPacer::new(Instant::now())),
-            large_answers: ResponseBudget::new(limits.body_bytes, limits.large_answer_bytes),
+            response_budget: ResponseBudget::new(limits.body_bytes, limits.large_answer_bytes),
         }
     }
 
@@ -67,8 +67,8 @@ impl Slots {
             _node: node,
             permit,
             body_pacer: is_unauthenticated.then(|| self.login_bodies.clone()),
-            large_answers: self.large_answers.clone(),
-            room: None,
+            response_budget: self.response_budget.clone(),
+            reservation: None,
         })
     }
 }
@@ -84,8 +84,8 @@ impl Slot {
 
     /// Reserves memory budget for the response until it is sent.
     pub(super) fn reserve_response_bytes(&mut self, answer_bytes: usize) -> Result<(), ResponseBudgetError> {
-        self.room = self
-            .large_answers
+        self.reservation = self
+            .response_budget
             .reserve(self.permit.principal(), answer_bytes)?;
         Ok(())
     }

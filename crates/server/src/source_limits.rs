@@ -17,13 +17,13 @@ pub(super) struct SourceLimits {
 
 struct Source {
     open: usize,
-    refused: ThrottleState,
+    log_throttle: ThrottleState,
 }
 
-/// The source is at its limit. `to_report` is the number of rejected connections, if a log line is due.
+/// The source is at its limit. `rejection_count` is the number of rejected connections, if a log line is due.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct SourceLimitError {
-    pub(super) to_report: Option<u64>,
+    pub(super) rejection_count: Option<u64>,
 }
 
 /// The permit for one connection, released on drop.
@@ -55,7 +55,7 @@ impl SourceLimits {
         let mut sources = self.sources.lock().unwrap_or_else(PoisonError::into_inner);
         let state = sources.entry(source).or_insert(Source {
             open: 0,
-            refused: ThrottleState::new(),
+            log_throttle: ThrottleState::new(),
         });
         if state.open < self.limit {
             state.open += 1;
@@ -65,7 +65,7 @@ impl SourceLimits {
             });
         }
         Err(SourceLimitError {
-            to_report: state.refused.count(now),
+            rejection_count: state.log_throttle.count(now),
         })
     }
 }
@@ -113,7 +113,7 @@ mod tests {
         let mut reports = Vec::new();
         for second in 0..=120 {
             let now = begin + Duration::from_secs(second);
-            reports.extend(limits.acquire(address, now).err().unwrap().to_report);
+            reports.extend(limits.acquire(address, now).err().unwrap().rejection_count);
         }
         assert_eq!(reports, [1, 60, 60]);
         let other = limits.acquire("192.0.2.2".parse().unwrap(), begin);

@@ -56,7 +56,7 @@ pub struct LoadedTls {
     pub names: Vec<String>,
     /// When the API certificate expires.
     pub expires: SystemTime,
-    own: ServerIdentity,
+    identity: ServerIdentity,
     clients: ClientTrust,
     verifier: Arc<ClientVerifier>,
     /// Cancelled when a reload replaces this version.
@@ -93,7 +93,7 @@ impl Tls {
     pub fn reload_server_certificate(&self) -> Result<(), String> {
         let identity = ServerIdentity::read(&self.files)?;
         // Startup accepts such a certificate, because the clock may be wrong. A reload keeps the working one.
-        if !(identity.certificate.begins..identity.certificate.ends).contains(&SystemTime::now()) {
+        if !(identity.certificate.not_before..identity.certificate.not_after).contains(&SystemTime::now()) {
             let path = self.files.api_certificate.display();
             return Err(format!(
                 "{path}: has expired or is not valid yet; no client would trust it"
@@ -109,15 +109,15 @@ impl Tls {
         let mut clients = in_use.clients.clone();
         let mut errors = Vec::new();
         match may_change.and_then(|()| read_client_cas(&self.files)) {
-            Ok(cas) => clients.authorities = cas,
+            Ok(cas) => clients.cas = cas,
             Err(error) => errors.push(format!("the client CAs were not reloaded: {error}")),
         }
-        match read_revocation_lists(&self.files, &clients.authorities) {
+        match read_revocation_lists(&self.files, &clients.cas) {
             Ok(lists) => clients.lists = lists,
             Err(error) => errors.push(format!("the client revocation lists were not reloaded: {error}")),
         }
         clients.log_warnings();
-        let replace_result = self.replace(in_use.own.clone(), clients);
+        let replace_result = self.replace(in_use.identity.clone(), clients);
         errors.extend(
             replace_result
                 .err()
@@ -197,8 +197,8 @@ impl LoadedTls {
             provider: provider(),
             versions,
             names: identity.certificate.names.clone(),
-            expires: identity.certificate.ends,
-            own: identity,
+            expires: identity.certificate.not_after,
+            identity,
             clients,
             verifier,
             replaced: CancellationToken::new(),
@@ -213,7 +213,7 @@ impl LoadedTls {
             .with_protocol_versions(self.versions)
             .expect("ring supports TLS 1.2 and 1.3")
             .with_client_cert_verifier(handshake)
-            .with_cert_resolver(self.own.shown.clone());
+            .with_cert_resolver(self.identity.certified_key.clone());
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
@@ -230,7 +230,7 @@ fn provider() -> Arc<CryptoProvider> {
 /// The API's own certificate and key.
 #[derive(Clone)]
 struct ServerIdentity {
-    shown: Arc<SingleCertAndKey>,
+    certified_key: Arc<SingleCertAndKey>,
     certificate: OwnCertificate,
 }
 
@@ -244,7 +244,7 @@ impl ServerIdentity {
         let certified_key = CertifiedKey::from_der(chain, key, &provider())
             .map_err(|error| format!("{path}: {}", describe_tls_error(&error)))?;
         Ok(Self {
-            shown: Arc::new(certified_key.into()),
+            certified_key: Arc::new(certified_key.into()),
             certificate,
         })
     }
@@ -253,7 +253,7 @@ impl ServerIdentity {
 /// The client CAs and their revocation lists.
 #[derive(Clone)]
 struct ClientTrust {
-    authorities: Vec<CertificateDer<'static>>,
+    cas: Vec<CertificateDer<'static>>,
     lists: RevocationLists,
 }
 
@@ -261,10 +261,7 @@ impl ClientTrust {
     fn read(files: &TlsSection) -> Result<Self, String> {
         let cas = read_client_cas(files)?;
         let lists = read_revocation_lists(files, &cas)?;
-        Ok(Self {
-            authorities: cas,
-            lists,
-        })
+        Ok(Self { cas, lists })
     }
 
     fn log_warnings(&self) {
@@ -284,7 +281,7 @@ impl ClientTrust {
             None => error.to_string(),
         };
         let mut roots = RootCertStore::empty();
-        for certificate in &self.authorities {
+        for certificate in &self.cas {
             roots.add(certificate.clone()).map_err(describe_error)?;
         }
         ClientVerifier::new(roots, &self.lists, certificates.clone(), provider()).map_err(describe_error)
@@ -315,8 +312,8 @@ fn read_revocation_lists(files: &TlsSection, cas: &[CertificateDer<'_>]) -> Resu
 #[derive(Clone)]
 struct OwnCertificate {
     names: Vec<String>,
-    begins: SystemTime,
-    ends: SystemTime,
+    not_before: SystemTime,
+    not_after: SystemTime,
 }
 
 impl OwnCertificate {
@@ -358,8 +355,8 @@ impl OwnCertificate {
         let validity = certificate.validity();
         Ok(Self {
             names: names.collect(),
-            begins: moment(validity.not_before),
-            ends: moment(validity.not_after),
+            not_before: moment(validity.not_before),
+            not_after: moment(validity.not_after),
         })
     }
 }
@@ -468,7 +465,7 @@ mod tests {
             CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
         };
         let (old, new, last) = (authority("old"), authority("new"), authority("last"));
-        let trusted = |tls: &Tls| tls.current().clients.authorities.clone();
+        let trusted = |tls: &Tls| tls.current().clients.cas.clone();
         fs::write(files.path("clients.pem"), old.pem()).unwrap();
         fs::write(files.path("revoked.pem"), list(&old)).unwrap();
         let tls = Tls::load(&section, Arc::default()).unwrap();
@@ -516,7 +513,7 @@ mod tests {
         let authority = fs::read_to_string(files.path("clients.pem")).unwrap();
         fs::write(files.path("clients.pem"), leaf.certificate_pem + &authority).unwrap();
         let tls = Tls::load(&section, Arc::default()).unwrap();
-        assert_eq!(tls.current().clients.authorities.len(), 1);
+        assert_eq!(tls.current().clients.cas.len(), 1);
     }
 
     #[test]

@@ -21,10 +21,10 @@ use std::{
 
 /// The wakers of one connection.
 pub(super) struct ConnectionWakers {
-    woken: Arc<WakeFlags>,
-    of_connection: Waker,
-    of_request: Waker,
-    of_others: Waker,
+    flags: Arc<WakeFlags>,
+    connection_waker: Waker,
+    request_waker: Waker,
+    other_waker: Waker,
 }
 
 /// The maximum number of consecutive polls before the task yields.
@@ -33,7 +33,7 @@ const POLLS_MAX: usize = 8;
 /// What has been woken since the connection was last polled.
 #[derive(Default)]
 struct WakeFlags {
-    who: AtomicU8,
+    bits: AtomicU8,
     /// Whether a future other than the connection or its handler was woken.
     others: AtomicBool,
     task: AtomicWaker,
@@ -52,10 +52,10 @@ impl ConnectionWakers {
     pub(super) fn new() -> Arc<Self> {
         let flags = Arc::new(WakeFlags::default());
         Arc::new(Self {
-            of_connection: Arc::new(ConnectionWaker(flags.clone())).into(),
-            of_request: Arc::new(RequestWaker(flags.clone())).into(),
-            of_others: Arc::new(OtherWaker(flags.clone())).into(),
-            woken: flags,
+            connection_waker: Arc::new(ConnectionWaker(flags.clone())).into(),
+            request_waker: Arc::new(RequestWaker(flags.clone())).into(),
+            other_waker: Arc::new(OtherWaker(flags.clone())).into(),
+            flags,
         })
     }
 
@@ -65,26 +65,26 @@ impl ConnectionWakers {
         mut connection: Pin<&mut F>,
         context: &Context<'_>,
     ) -> Poll<F::Output> {
-        self.woken.task.register(context.waker());
+        self.flags.task.register(context.waker());
         for _ in 0..POLLS_MAX {
             // This poll handles all earlier wake-ups. It must be a swap, not a store, to see what the wakers
             // wrote before.
-            self.woken.who.swap(POLLING, Ordering::SeqCst);
+            self.flags.bits.swap(POLLING, Ordering::SeqCst);
             let poll = connection
                 .as_mut()
-                .poll(&mut Context::from_waker(&self.of_connection));
+                .poll(&mut Context::from_waker(&self.connection_waker));
             if poll.is_ready() {
                 return poll;
             }
             let rests = self
-                .woken
-                .who
+                .flags
+                .bits
                 .compare_exchange(POLLING, 0, Ordering::SeqCst, Ordering::SeqCst);
             if rests.is_ok() {
                 return Poll::Pending;
             }
         }
-        self.woken.who.swap(0, Ordering::SeqCst);
+        self.flags.bits.swap(0, Ordering::SeqCst);
         context.waker().wake_by_ref();
         Poll::Pending
     }
@@ -93,8 +93,8 @@ impl ConnectionWakers {
     pub(super) async fn request<F: Future>(&self, work: F) -> F::Output {
         let mut work = pin!(work);
         poll_fn(|_| {
-            self.woken.who.fetch_and(!REQUEST, Ordering::SeqCst);
-            work.as_mut().poll(&mut Context::from_waker(&self.of_request))
+            self.flags.bits.fetch_and(!REQUEST, Ordering::SeqCst);
+            work.as_mut().poll(&mut Context::from_waker(&self.request_waker))
         })
         .await
     }
@@ -102,12 +102,12 @@ impl ConnectionWakers {
     /// Awaits another future, polling it only when it is woken. The same task must poll the connection first.
     pub(super) async fn other<F: Future>(&self, other: F) -> F::Output {
         let mut other = pin!(other);
-        self.woken.others.store(true, Ordering::SeqCst);
+        self.flags.others.store(true, Ordering::SeqCst);
         poll_fn(|_| {
-            if !self.woken.others.swap(false, Ordering::SeqCst) {
+            if !self.flags.others.swap(false, Ordering::SeqCst) {
                 return Poll::Pending;
             }
-            other.as_mut().poll(&mut Context::from_waker(&self.of_others))
+            other.as_mut().poll(&mut Context::from_waker(&self.other_waker))
         })
         .await
     }
@@ -115,7 +115,7 @@ impl ConnectionWakers {
 
 impl WakeFlags {
     fn wake(&self, bit: u8) {
-        if self.who.fetch_or(bit, Ordering::SeqCst) & POLLING == 0 {
+        if self.bits.fetch_or(bit, Ordering::SeqCst) & POLLING == 0 {
             self.task.wake();
         }
     }
@@ -205,14 +205,14 @@ mod tests {
         let wakes = ConnectionWakers::new();
         let mut work = pin!(wakes.request(std::future::pending::<()>()));
         let mut go_on = |_, _: &Context<'_>| {
-            wakes.of_request.wake_by_ref();
+            wakes.request_waker.wake_by_ref();
             let _ = work.as_mut().poll(&mut Context::from_waker(&noop_waker()));
         };
         assert_eq!(count_polls_and_wakes(&wakes, &mut go_on), (1, 0));
         let woken_afterwards = |look, context: &Context<'_>| {
             go_on(look, context);
             if look == 1 {
-                wakes.of_request.wake_by_ref();
+                wakes.request_waker.wake_by_ref();
             }
         };
         assert_eq!(count_polls_and_wakes(&wakes, woken_afterwards), (2, 0));
@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn a_wake_between_polls_wakes_the_task() {
         let (wakes, task) = (ConnectionWakers::new(), Arc::new(CountingWaker::default()));
-        for waker in [&wakes.of_connection, &wakes.of_request] {
+        for waker in [&wakes.connection_waker, &wakes.request_waker] {
             let waiting = Waker::from(task.clone());
             let pending = pin!(std::future::pending::<()>());
             let polled = wakes.poll_connection(pending, &Context::from_waker(&waiting));

@@ -272,7 +272,7 @@ pub(super) struct RoleSetting {
     pub(super) names: &'static [&'static str],
     /// A request body that resets the setting to its default.
     pub(super) default_body: &'static str,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
 }
 
 const fn role_setting(
@@ -285,7 +285,7 @@ const fn role_setting(
         route,
         names,
         default_body,
-        about: description,
+        description,
     }
 }
 

@@ -61,7 +61,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         ),
     ];
     let setting_route = |part: &RoleSetting| {
-        RouteSpec::new(part.about)
+        RouteSpec::new(part.description)
             .read(Info, read_setting)
             .write(Put, write_setting)
             .delete(Delete, reset_setting)

@@ -90,8 +90,8 @@ const METADATA_BYTES_MAX: usize = 16 * 1024;
 /// A request to generate a secret ID.
 pub(super) struct SecretIdRequest {
     metadata: BTreeMap<String, String>,
-    bound_to: Vec<IpNet>,
-    tokens_bound_to: Vec<IpNet>,
+    bound_cidrs: Vec<IpNet>,
+    token_bound_cidrs: Vec<IpNet>,
     uses: Option<u32>,
     ttl_ms: Option<u64>,
 }
@@ -100,8 +100,8 @@ impl SecretIdRequest {
     pub(super) fn parse(fields: &Fields) -> Result<Self, VaultError> {
         Ok(Self {
             metadata: parse_metadata(&fields.string(METADATA)?.unwrap_or_default())?,
-            bound_to: networks::parse(fields, CIDR_LIST)?.unwrap_or_default(),
-            tokens_bound_to: networks::parse(fields, TOKEN_BOUND_CIDRS)?.unwrap_or_default(),
+            bound_cidrs: networks::parse(fields, CIDR_LIST)?.unwrap_or_default(),
+            token_bound_cidrs: networks::parse(fields, TOKEN_BOUND_CIDRS)?.unwrap_or_default(),
             uses: Count::parse(fields, NUM_USES)?,
             ttl_ms: Millis::parse(fields, TTL)?,
         })
@@ -123,10 +123,10 @@ impl SecretIdRequest {
             ));
         }
         for (name, networks, role_networks) in [
-            (CIDR_LIST, &self.bound_to, &role.bound_to),
+            (CIDR_LIST, &self.bound_cidrs, &role.bound_to),
             (
                 TOKEN_BOUND_CIDRS,
-                &self.tokens_bound_to,
+                &self.token_bound_cidrs,
                 &role.parameters.bound_cidrs,
             ),
         ] {
@@ -137,8 +137,8 @@ impl SecretIdRequest {
         }
         let secret_id = SecretId {
             metadata: self.metadata,
-            bound_to: self.bound_to,
-            tokens_bound_to: self.tokens_bound_to,
+            bound_to: self.bound_cidrs,
+            tokens_bound_to: self.token_bound_cidrs,
             ttl_ms,
         };
         Ok((secret_id, uses))

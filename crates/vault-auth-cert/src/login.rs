@@ -66,9 +66,9 @@ async fn login(call: PublicCall, client_chain: ClientChain, body: Body) -> Resul
     let attempt = LoginAttempt {
         app: &app,
         address: &address,
-        shown: &client_chain,
+        client_chain: &client_chain,
         certificate: Arc::new(certificate),
-        revoked: crls.record_or_default(),
+        crls: crls.record_or_default(),
         deadline,
     };
     let login_name = name.clone().unwrap_or_else(|| alias.clone());
@@ -106,9 +106,9 @@ async fn login(call: PublicCall, client_chain: ClientChain, body: Body) -> Resul
 struct LoginAttempt<'a> {
     app: &'a AppState,
     address: &'a MountAddress,
-    shown: &'a ClientChain,
+    client_chain: &'a ClientChain,
     certificate: Arc<Certificate>,
-    revoked: Arc<Crls>,
+    crls: Arc<Crls>,
     deadline: Instant,
 }
 
@@ -118,7 +118,7 @@ impl LoginAttempt<'_> {
         &self,
         name: Option<String>,
     ) -> Result<Result<(String, LoginRecord<Role>), CertificateRejection>, VaultError> {
-        if self.shown.is_revoked(self.app, self.deadline).await? {
+        if self.client_chain.is_revoked(self.app, self.deadline).await? {
             return Ok(Err(CertificateRejection::revoked()));
         }
         let name = match name {
@@ -138,15 +138,15 @@ impl LoginAttempt<'_> {
         };
         let chain_check = role
             .record
-            .check_chain(&self.certificate, self.shown.chain(), &self.revoked);
+            .check_chain(&self.certificate, self.client_chain.chain(), &self.crls);
         Ok(chain_check.map(|()| (name, role)))
     }
 
     /// The name of the first role that accepts the certificate. Roles for a single client come before roles
     /// for a CA.
     async fn first_matching_role(&self) -> Result<Result<String, CertificateRejection>, VaultError> {
-        let (certificate, chain) = (self.certificate.clone(), self.shown.chain().clone());
-        let crls = self.revoked.clone();
+        let (certificate, chain) = (self.certificate.clone(), self.client_chain.chain().clone());
+        let crls = self.crls.clone();
         let check_role = move |record: &str, role: Arc<Role>| {
             let (_, name) = record.split_once('/')?;
             let chain_check = role.check_chain(&certificate, &chain, &crls);

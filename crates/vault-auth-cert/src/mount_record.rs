@@ -17,7 +17,7 @@ pub(super) struct MountRecord<R> {
     /// Its name in the registry.
     name: String,
     record: Option<Arc<R>>,
-    unchanged: Precondition,
+    precondition: Precondition,
 }
 
 impl<R: Record + Default + PartialEq> MountRecord<R> {
@@ -29,11 +29,14 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
         deadline: Instant,
     ) -> Result<Self, OperationError> {
         let lookup = app.operations.registry().lookup(home, &name, deadline);
-        let RecordLookup { record, unchanged } = lookup.await?;
+        let RecordLookup {
+            record,
+            unchanged: precondition,
+        } = lookup.await?;
         Ok(Self {
             name,
             record,
-            unchanged,
+            precondition,
         })
     }
 
@@ -49,11 +52,11 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
         app: &Arc<AppState>,
         home: &NamespacePath,
     ) -> AuthzPreconditions {
-        let precondition = self.unchanged;
+        let precondition = self.precondition;
         let authorizer = MountRecordAuthorizer {
             app: app.clone(),
             home: home.clone(),
-            found: self,
+            mount_record: self,
         };
         basis.and(Arc::new(authorizer), vec![precondition])
     }
@@ -62,7 +65,7 @@ impl<R: Record + Default + PartialEq> MountRecord<R> {
 struct MountRecordAuthorizer<R> {
     app: Arc<AppState>,
     home: NamespacePath,
-    found: MountRecord<R>,
+    mount_record: MountRecord<R>,
 }
 
 impl<R: Record + Default + PartialEq> Authorizer for MountRecordAuthorizer<R> {
@@ -73,16 +76,16 @@ impl<R: Record + Default + PartialEq> Authorizer for MountRecordAuthorizer<R> {
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             self.app.cluster.read_barrier(deadline).await?;
-            let name = self.found.name.clone();
+            let name = self.mount_record.name.clone();
             let now = MountRecord::<R>::load(&self.app, &self.home, name, deadline).await;
             let now = now.map_err(to_authz_error)?;
-            if now.record != self.found.record {
+            if now.record != self.mount_record.record {
                 // This is not a denial: a retry may succeed with the changed record.
                 return Err(AuthzError::Changed);
             }
             Ok(AuthzDecision {
                 is_allowed: true,
-                by: vec![now.unchanged],
+                by: vec![now.precondition],
             })
         })
     }

@@ -232,14 +232,14 @@ fn is_same_bundle(bundle: &str, other: &str) -> bool {
 
 /// The paths of a pod's service account files.
 pub(super) struct PodFiles<'a> {
-    authority: &'a str,
+    ca: &'a str,
     jwt: &'a str,
 }
 
 impl PodFiles<'static> {
     /// The paths at which Kubernetes mounts them.
     pub(super) const STANDARD: Self = Self {
-        authority: "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt",
+        ca: "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt",
         jwt: "/var/run/secrets/kubernetes.io/serviceaccount/token",
     };
 }
@@ -247,7 +247,7 @@ impl PodFiles<'static> {
 impl PodFiles<'_> {
     /// The files are read each time, because Kubernetes rotates them.
     fn ca_certificate(&self) -> Option<String> {
-        text::read(Path::new(self.authority), FILE_BYTES_MAX).ok()
+        text::read(Path::new(self.ca), FILE_BYTES_MAX).ok()
     }
 
     fn jwt(&self) -> Option<Zeroizing<String>> {
@@ -355,7 +355,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let paths = ["ca.crt", "token"].map(|name| folder.path().join(name).display().to_string());
         let own = PodFiles {
-            authority: &paths[0],
+            ca: &paths[0],
             jwt: &paths[1],
         };
         let (ours, other) = (ca_pem(), ca_pem());

@@ -205,7 +205,7 @@ struct MetadataRequest {
     custom: Option<Pairs>,
     check_and_set_required: Option<bool>,
     /// `metadata_cas`: the expected metadata version.
-    follows: Option<i64>,
+    metadata_cas: Option<i64>,
 }
 
 impl MetadataRequest {
@@ -224,14 +224,14 @@ impl MetadataRequest {
             rules: VersioningRequest::parse(fields)?,
             custom: pairs,
             check_and_set_required: fields.flag(METADATA_CAS_REQUIRED)?,
-            follows: fields.integer(METADATA_CAS)?,
+            metadata_cas: fields.integer(METADATA_CAS)?,
         })
     }
 
     /// As in OpenBao, a request with only `metadata_cas` changes nothing and succeeds without the check.
     fn changes_something(&self) -> bool {
         let empty_request = Self {
-            follows: self.follows,
+            metadata_cas: self.metadata_cas,
             ..Self::default()
         };
         *self != empty_request
@@ -287,7 +287,7 @@ impl MetadataRequest {
     /// Checks `metadata_cas` against the current metadata version.
     fn check_cas(&self, current: &SecretMetadata) -> Result<(), OperationError> {
         let reject = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
-        match self.follows {
+        match self.metadata_cas {
             None if current.check_and_set_required => {
                 reject("metadata check-and-set parameter required for this call")
             }

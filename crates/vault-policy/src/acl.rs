@@ -46,9 +46,9 @@ pub(super) struct RuleIndex {
     wildcards: Vec<(Wildcards, Rule)>,
     valid_until_ms: Option<u64>,
     /// The paths that came from templates.
-    rendered: Vec<String>,
+    templated_paths: Vec<String>,
     /// The same rules with case-insensitive names in lowercase. `None` if that changes no rule.
-    folded: Option<Box<Self>>,
+    case_folded_index: Option<Box<Self>>,
     /// These rules, and the granting ones whose templates have a forbidden value. A request must pass both sets, so such
     /// a rule grants nothing but still overrides a broader one. `None` if there is no such rule.
     with_forbidden_values: Option<Box<Acl>>,
@@ -200,7 +200,10 @@ impl Acl {
             AclKind::Root(_) => true,
             AclKind::Ruled(rules) => {
                 rules.exact.contains_key(path)
-                    && !rules.rendered.iter().any(|templated_path| templated_path == path)
+                    && !rules
+                        .templated_paths
+                        .iter()
+                        .any(|templated_path| templated_path == path)
             }
         };
         has_exact_rule && self.decide(&request).is_some()
@@ -368,14 +371,14 @@ impl RuleIndex {
     fn with_folded_names(paths: &[(String, &PathRule)]) -> Self {
         let mut rules = Self::new(paths.iter().map(|(path, rule)| (path.as_str(), *rule)));
         let templated_rules = paths.iter().filter(|(_, rule)| rule.path.is_templated());
-        rules.rendered = templated_rules.map(|(path, _)| path.clone()).collect();
+        rules.templated_paths = templated_rules.map(|(path, _)| path.clone()).collect();
         let folded_rules = paths
             .iter()
             .map(|(path, rule)| (case_folding::fold_case(path), *rule));
         let folded_rules: Vec<_> = folded_rules.collect();
         if folded_rules.iter().any(|(path, _)| matches!(path, Cow::Owned(_))) {
             let folded_rules = folded_rules.iter().map(|(path, rule)| (&**path, *rule));
-            rules.folded = Some(Self::new(folded_rules).into());
+            rules.case_folded_index = Some(Self::new(folded_rules).into());
         }
         rules
     }
@@ -418,7 +421,10 @@ impl RuleIndex {
             return (self, absolute_path);
         }
         let folded_path = case_folding::fold_case(&absolute_path).into_owned();
-        (self.folded.as_deref().unwrap_or(self), folded_path.into())
+        (
+            self.case_folded_index.as_deref().unwrap_or(self),
+            folded_path.into(),
+        )
     }
 
     /// The most specific rule for a path. For a list, a rule matches with or without the trailing slash.

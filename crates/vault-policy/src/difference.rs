@@ -196,11 +196,17 @@ fn constraint_change(old: &Permissions, new: &Permissions, is_listing: bool) -> 
         constraints.push((old.keys == new.keys, old.keys.is_some()));
     } else {
         constraints.push((
-            are_same_values(&old.allowed, &new.allowed),
-            !old.allowed.is_empty(),
+            are_same_values(&old.allowed_parameters, &new.allowed_parameters),
+            !old.allowed_parameters.is_empty(),
         ));
-        constraints.push((are_same_values(&old.denied, &new.denied), !old.denied.is_empty()));
-        constraints.push((old.required == new.required, !old.required.is_empty()));
+        constraints.push((
+            are_same_values(&old.denied_parameters, &new.denied_parameters),
+            !old.denied_parameters.is_empty(),
+        ));
+        constraints.push((
+            old.required_parameters == new.required_parameters,
+            !old.required_parameters.is_empty(),
+        ));
     }
     let changes = constraints.into_iter().filter(|(is_unchanged, _)| !is_unchanged);
     changes.map(|(_, was_set)| was_set).max()

@@ -19,18 +19,18 @@ pub enum PolicyError {
 
 /// An error at a byte offset of the text.
 pub struct SyntaxError {
-    pub(super) at: usize,
+    pub(super) offset: usize,
     pub(super) reason: Cow<'static, str>,
 }
 
 impl SyntaxError {
     pub fn at(offset: usize, reason: impl Into<Cow<'static, str>>) -> Self {
         let reason = reason.into();
-        Self { at: offset, reason }
+        Self { offset, reason }
     }
 
     pub(super) fn into_policy_error(self, text: &str) -> PolicyError {
-        let before = &text[..self.at];
+        let before = &text[..self.offset];
         let line_at = before.rfind('\n').map_or(0, |end| end + 1);
         let line = text[line_at..].lines().next().unwrap_or_default();
         let reason = if line.contains(is_typographic_quote) {
@@ -41,7 +41,7 @@ impl SyntaxError {
         };
         PolicyError::At {
             line: before.matches('\n').count() + 1,
-            column: text[line_at..self.at].chars().count() + 1,
+            column: text[line_at..self.offset].chars().count() + 1,
             reason,
         }
     }

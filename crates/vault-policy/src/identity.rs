@@ -61,7 +61,7 @@ pub(super) struct RenderedPath<'a> {
 /// A rule's path, which may contain templates.
 #[derive(Clone)]
 pub(super) struct Template {
-    beginning: String,
+    prefix: String,
     /// Each template's selector, and the literal text that follows it.
     gaps: Vec<(String, String)>,
 }
@@ -76,7 +76,7 @@ impl Template {
             (!text.contains("}}")).then(|| (selector.trim().to_owned(), text.to_owned()))
         };
         Some(Self {
-            beginning: prefix.to_owned(),
+            prefix: prefix.to_owned(),
             gaps: pieces.map(gap).collect::<Option<_>>()?,
         })
     }
@@ -88,7 +88,7 @@ impl Template {
     /// The path with its templates unfilled.
     pub(super) fn to_text(&self) -> String {
         let gaps = self.gaps.iter();
-        gaps.fold(self.beginning.clone(), |path, (selector, text)| {
+        gaps.fold(self.prefix.clone(), |path, (selector, text)| {
             format!("{path}{{{{{selector}}}}}{text}")
         })
     }
@@ -101,7 +101,7 @@ impl Template {
         options: TemplateOptions,
     ) -> Option<RenderedPath<'_>> {
         let mut path = RenderedPath {
-            pattern: Cow::Borrowed(self.beginning.as_str()),
+            pattern: Cow::Borrowed(self.prefix.as_str()),
             has_forbidden_value: false,
         };
         for (selector, text) in &self.gaps {

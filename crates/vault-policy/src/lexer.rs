@@ -10,7 +10,7 @@ use conclave_types::{name::is_format_character, object};
 pub(super) struct Lexer<'t> {
     text: &'t str,
     /// The current byte offset.
-    at: usize,
+    offset: usize,
     is_json: bool,
 }
 
@@ -40,7 +40,7 @@ impl<'t> Lexer<'t> {
     pub(super) fn new(text: &'t str) -> Self {
         Self {
             text,
-            at: 0,
+            offset: 0,
             is_json: text.trim_start().starts_with('{'),
         }
     }
@@ -52,7 +52,7 @@ impl<'t> Lexer<'t> {
     /// Returns the next token's offset and the token.
     pub(super) fn next(&mut self) -> Result<(usize, Token), SyntaxError> {
         self.skip_whitespace()?;
-        let (offset, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.offset, self.rest());
         let token = match rest.chars().next() {
             None => Token::End,
             Some('"') if self.is_json => self.json_string()?,
@@ -69,18 +69,18 @@ impl<'t> Lexer<'t> {
     }
 
     fn punctuation(&mut self, sign: char) -> Token {
-        self.at += 1;
+        self.offset += 1;
         Token::Sign(sign)
     }
 
     fn rest(&self) -> &'t str {
-        &self.text[self.at..]
+        &self.text[self.offset..]
     }
 
     /// Skips white space and comments.
     fn skip_whitespace(&mut self) -> Result<(), SyntaxError> {
         loop {
-            self.at = self.text.len() - self.rest().trim_start_matches(BLANK).len();
+            self.offset = self.text.len() - self.rest().trim_start_matches(BLANK).len();
             let rest = self.rest();
             let length = if self.is_json {
                 0
@@ -88,22 +88,22 @@ impl<'t> Lexer<'t> {
                 rest.find('\n').unwrap_or(rest.len())
             } else if let Some(comment) = rest.strip_prefix("/*") {
                 let end = comment.find("*/");
-                end.ok_or_else(|| SyntaxError::at(self.at, "unterminated comment"))? + 4
+                end.ok_or_else(|| SyntaxError::at(self.offset, "unterminated comment"))? + 4
             } else {
                 0
             };
             if length == 0 {
                 return Ok(());
             }
-            self.at += length;
+            self.offset += length;
         }
     }
 
     fn word(&mut self) -> Result<Token, SyntaxError> {
-        let (offset, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.offset, self.rest());
         let end = rest.find(|character: char| !character.is_alphanumeric() && !"_-.".contains(character));
         let word = &rest[..end.unwrap_or(rest.len())];
-        self.at += word.len();
+        self.offset += word.len();
         match word {
             "true" => Ok(Token::Bool(true)),
             "false" => Ok(Token::Bool(false)),
@@ -114,7 +114,7 @@ impl<'t> Lexer<'t> {
     }
 
     fn number(&mut self) -> Result<Token, SyntaxError> {
-        let (offset, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.offset, self.rest());
         // A sign is part of the number at its start and in an exponent.
         let mut before = 'e';
         let end = rest.find(|character: char| {
@@ -123,7 +123,7 @@ impl<'t> Lexer<'t> {
             !(is_sign || character == '.' || character.is_ascii_alphanumeric())
         });
         let text = &rest[..end.unwrap_or(rest.len())];
-        self.at += text.len();
+        self.offset += text.len();
         let number = parse_number(text, self.is_json);
         number
             .map(Token::Number)
@@ -131,7 +131,7 @@ impl<'t> Lexer<'t> {
     }
 
     fn json_string(&mut self) -> Result<Token, SyntaxError> {
-        let (offset, rest) = (self.at, self.rest());
+        let (offset, rest) = (self.offset, self.rest());
         let mut is_escaped = true;
         let end = rest.bytes().position(|byte| {
             let is_end = byte == b'\n' || (byte == b'"' && !is_escaped);
@@ -140,45 +140,45 @@ impl<'t> Lexer<'t> {
         });
         let end = end.filter(|end| rest.as_bytes()[*end] == b'"');
         let string = &rest[..=end.ok_or_else(|| SyntaxError::at(offset, UNTERMINATED))?];
-        self.at += string.len();
+        self.offset += string.len();
         let text = object::decode_json_string(string)
             .ok_or_else(|| SyntaxError::at(offset, "invalid escape in a JSON string"))?;
         Ok(Token::Text(text.to_string()))
     }
 
     fn hcl_string(&mut self) -> Result<Token, SyntaxError> {
-        let begin = self.at;
+        let begin = self.offset;
         let unterminated_error = || SyntaxError::at(begin, UNTERMINATED);
-        self.at += 1;
+        self.offset += 1;
         // Bytes, because one character may be written as several escapes.
         let mut text = Vec::new();
         loop {
-            let rest = &self.text.as_bytes()[self.at..];
+            let rest = &self.text.as_bytes()[self.offset..];
             match rest {
                 [b'"', ..] => break,
                 [] | [b'\n', ..] => return Err(unterminated_error()),
                 [b'\\', ..] => {
                     let (length, bytes) = decode_escape(rest).ok_or_else(|| {
                         SyntaxError::at(
-                            self.at,
+                            self.offset,
                             "unknown escape; write a literal backslash as two backslashes",
                         )
                     })?;
-                    self.at += length;
+                    self.offset += length;
                     text.extend(bytes);
                 }
                 [b'$', b'{', ..] => {
                     let length = interpolation_length(rest).ok_or_else(unterminated_error)?;
                     text.extend_from_slice(&rest[..length]);
-                    self.at += length;
+                    self.offset += length;
                 }
                 [byte, ..] => {
                     text.push(*byte);
-                    self.at += 1;
+                    self.offset += 1;
                 }
             }
         }
-        self.at += 1;
+        self.offset += 1;
         let text = String::from_utf8(text);
         text.map(Token::Text)
             .map_err(|_| SyntaxError::at(begin, "the escapes in this string are not valid UTF-8"))
@@ -187,7 +187,7 @@ impl<'t> Lexer<'t> {
     /// Reads lines up to one that has only the word after `<<`. With `<<-`, that line's indentation is
     /// removed from all lines, provided that all have it.
     fn heredoc(&mut self) -> Result<Token, SyntaxError> {
-        let begin = self.at;
+        let begin = self.offset;
         let header = &self.rest()[2..];
         let indented_header = header.strip_prefix('-');
         let (word, body) = indented_header
@@ -204,7 +204,7 @@ impl<'t> Lexer<'t> {
                 length += line.len();
                 continue;
             }
-            self.at = self.text.len() - body.len() + length + line.trim_end_matches('\n').len();
+            self.offset = self.text.len() - body.len() + length + line.trim_end_matches('\n').len();
             let (lines, indentation) = (&body[..length], &line[..line.len() - trimmed_line.len()]);
             let text = if indented_header.is_none() {
                 lines.to_owned() + indentation

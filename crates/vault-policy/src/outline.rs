@@ -22,7 +22,9 @@ impl Policy {
             is_restrictive: match &rule.rule {
                 Rule::Deny => true,
                 Rule::Permit(permit) => {
-                    !(permit.allowed.is_empty() && permit.denied.is_empty() && permit.required.is_empty())
+                    !(permit.allowed_parameters.is_empty()
+                        && permit.denied_parameters.is_empty()
+                        && permit.required_parameters.is_empty())
                         || permit.wrap_min.or(permit.wrap_max).is_some()
                         || permit.page_max.is_some()
                         || permit.keys.is_some()

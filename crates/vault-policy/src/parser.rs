@@ -200,7 +200,7 @@ mod tests {
     }
 
     fn read(text: &str) -> Result<Json, String> {
-        let fields = parse(text).map_err(|fault| format!("{} {}", fault.at, fault.reason))?;
+        let fields = parse(text).map_err(|fault| format!("{} {}", fault.offset, fault.reason))?;
         Ok(object(&fields))
     }
 

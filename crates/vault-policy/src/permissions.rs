@@ -29,10 +29,10 @@ pub(super) struct Permissions {
     /// The limits on the wrapping TTL. If both are `None`, wrapping is optional.
     pub(super) wrap_min: Option<Duration>,
     pub(super) wrap_max: Option<Duration>,
-    pub(super) allowed: Values,
-    pub(super) denied: Values,
+    pub(super) allowed_parameters: Values,
+    pub(super) denied_parameters: Values,
     /// The required parameters, in lowercase.
-    pub(super) required: BTreeSet<String>,
+    pub(super) required_parameters: BTreeSet<String>,
     pub(super) page_max: Option<u64>,
     pub(super) keys: Option<KeysFilter>,
 }
@@ -79,9 +79,9 @@ impl Rule {
         match self {
             Self::Deny => false,
             Self::Permit(permissions) => {
-                !(permissions.allowed.is_empty()
-                    && permissions.denied.is_empty()
-                    && permissions.required.is_empty())
+                !(permissions.allowed_parameters.is_empty()
+                    && permissions.denied_parameters.is_empty()
+                    && permissions.required_parameters.is_empty())
             }
         }
     }
@@ -102,9 +102,10 @@ impl Permissions {
         self.wrap_min = min_if_set(self.wrap_min, other.wrap_min);
         self.wrap_max = min_if_set(self.wrap_max, other.wrap_max);
         self.page_max = min_if_set(self.page_max, other.page_max);
-        merge_values(&mut self.allowed, &other.allowed);
-        merge_values(&mut self.denied, &other.denied);
-        self.required.extend(other.required.iter().cloned());
+        merge_values(&mut self.allowed_parameters, &other.allowed_parameters);
+        merge_values(&mut self.denied_parameters, &other.denied_parameters);
+        self.required_parameters
+            .extend(other.required_parameters.iter().cloned());
         if self.keys.is_none() {
             self.keys.clone_from(&other.keys);
         }
@@ -142,18 +143,22 @@ impl Permissions {
 
     /// Whether the parameters satisfy the required, allowed and denied lists.
     fn allows_parameters(&self, parameters: &Parameters<'_>) -> bool {
-        if !self.required.iter().all(|name| parameters.has(name)) {
+        if !self.required_parameters.iter().all(|name| parameters.has(name)) {
             return false;
         }
-        if self.denied.is_empty() && self.allowed.is_empty() {
+        if self.denied_parameters.is_empty() && self.allowed_parameters.is_empty() {
             return true;
         }
-        let allows_others = self.allowed.is_empty() || self.allowed.contains_key(ANY_PARAMETER);
-        let denies_all = self.denied.contains_key(ANY_PARAMETER);
+        let allows_others =
+            self.allowed_parameters.is_empty() || self.allowed_parameters.contains_key(ANY_PARAMETER);
+        let denies_all = self.denied_parameters.contains_key(ANY_PARAMETER);
         parameters.all(|name, value| {
             let name = name.to_lowercase();
             let kind = parameters.kind(&name);
-            let (denied_values, allowed_values) = (self.denied.get(&name), self.allowed.get(&name));
+            let (denied_values, allowed_values) = (
+                self.denied_parameters.get(&name),
+                self.allowed_parameters.get(&name),
+            );
             !denies_all
                 && !denied_values.is_some_and(|values| is_denied(&value, kind, values))
                 && allowed_values.map_or(allows_others, |values| is_allowed(&value, kind, values))
@@ -173,7 +178,7 @@ impl Permissions {
             );
         };
         match limit_text.as_deref() {
-            None if self.required.contains(NAME) => None,
+            None if self.required_parameters.contains(NAME) => None,
             None | Some("" | MAX) => Some(Some(max)),
             Some(limit_text) => match limit_text.parse::<u64>().ok()? {
                 0 => Some(Some(max)),

@@ -98,11 +98,11 @@ fn parse_rule(offset: usize, path: &str, fields: Vec<Field>) -> Result<PathRule,
             }
             "comment" => {}
             "expiration" => until_ms = time_ms(node)?,
-            "allowed_parameters" => add_parameter_values(node, &mut permissions.allowed)?,
-            "denied_parameters" => add_parameter_values(node, &mut permissions.denied)?,
+            "allowed_parameters" => add_parameter_values(node, &mut permissions.allowed_parameters)?,
+            "denied_parameters" => add_parameter_values(node, &mut permissions.denied_parameters)?,
             "required_parameters" => {
                 for node in list(node)? {
-                    permissions.required.insert(text(node)?.to_lowercase());
+                    permissions.required_parameters.insert(text(node)?.to_lowercase());
                 }
             }
             "min_wrapping_ttl" => permissions.wrap_min = duration(node)?,
@@ -390,13 +390,13 @@ mod tests {
             comment = [\"anything\"]",
         );
         let names: Vec<_> = read
-            .allowed
+            .allowed_parameters
             .iter()
             .map(|(name, values)| (name.as_str(), values.len()))
             .collect();
         assert_eq!(names, [("zap", 2), ("zip", 0)]);
-        assert_eq!(read.denied["zip"], [Value::Bool(false)]);
-        assert!(read.required.contains("foo"));
+        assert_eq!(read.denied_parameters["zip"], [Value::Bool(false)]);
+        assert!(read.required_parameters.contains("foo"));
         assert_eq!(read.wrap_min, Some(Duration::from_secs(300)));
         assert_eq!(read.wrap_max, Some(Duration::from_secs(3600)));
         assert_eq!(read.page_max, Some(12345));

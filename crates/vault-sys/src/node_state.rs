@@ -56,7 +56,7 @@ pub(super) struct NodeStatus {
     /// The node has its keys and is in contact with a quorum.
     pub(super) serves: bool,
     /// The state of the Shamir seal. `None` if the cluster has no unseal keys.
-    pub(super) shared: Option<ShamirSealState>,
+    pub(super) shamir_state: Option<ShamirSealState>,
     cluster_id: Option<String>,
 }
 
@@ -86,7 +86,7 @@ impl NodeStatus {
             is_sealed,
             is_removed: status.removed,
             serves: has_majority && without_keys.is_none(),
-            shared: shamir_state,
+            shamir_state,
             cluster_id: raft.cluster_id.map(|id| id.to_string()),
         }
     }

@@ -59,7 +59,7 @@ pub(super) async fn revoke_prefix(call: Call, body: Body) -> Result<ApiResponse,
         logins: caller_mount
             .as_ref()
             .and_then(|located_mount| located_mount.mount.logins),
-        own_ancestry: caller_lineage,
+        caller_lineage,
     };
     let tokens = app
         .leases
@@ -99,7 +99,7 @@ struct DeferredLeases {
     /// The parent of all logins at the caller's own mount, if that mount is below the prefix.
     logins: Option<LeaseId>,
     /// The caller's token and its ancestors.
-    own_ancestry: Vec<LeaseId>,
+    caller_lineage: Vec<LeaseId>,
 }
 
 /// Revokes what a scan finds, except deferred leases. Returns the highest of the caller's token and its
@@ -112,7 +112,7 @@ async fn revoke_all<T: PathIndexed>(
 ) -> Result<Option<Lease<T>>, VaultError> {
     let (mut caller_lease, mut batch) = (None::<Lease<T>>, Vec::new());
     while let Some(lease) = scan.next_lease(call.deadline()).await? {
-        if deferred_leases.own_ancestry.contains(&lease.id) {
+        if deferred_leases.caller_lineage.contains(&lease.id) {
             caller_lease = caller_lease
                 .into_iter()
                 .chain([lease])

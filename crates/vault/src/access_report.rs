@@ -172,9 +172,9 @@ struct TemplatedPolicies {
 #[derive(Default)]
 struct SinglePolicies {
     /// What each allows, if anything.
-    allowed: BTreeMap<String, Vec<AllowedAccess>>,
+    access_by_policy: BTreeMap<String, Vec<AllowedAccess>>,
     /// Those with identity templates.
-    templated: BTreeSet<String>,
+    templated_names: BTreeSet<String>,
 }
 
 /// Evaluates the holders of one namespace. Every method blocks.
@@ -194,7 +194,7 @@ impl Evaluator<'_> {
         for (name, is_templated) in separate::policy_names(app, namespace, &records)? {
             let accesses = self.allowed_with(vec![name.clone()], None)?;
             if !accesses.is_empty() {
-                policies.allowed.insert(name.clone(), accesses.clone());
+                policies.access_by_policy.insert(name.clone(), accesses.clone());
             }
             visit(access_rows(
                 HolderKind::Policy,
@@ -202,7 +202,7 @@ impl Evaluator<'_> {
                 &self.describe(""),
                 accesses,
             ))?;
-            policies.templated.extend(is_templated.then_some(name));
+            policies.templated_names.extend(is_templated.then_some(name));
         }
         let mut mount_policies = BTreeMap::new();
         for located_mount in self.runtime.block_on(app.mounts.all(namespace, app.deadline()))? {
@@ -267,7 +267,7 @@ impl Evaluator<'_> {
                                 .as_ref()
                                 .is_some_and(|can_select| can_select(name))
                     };
-                    templated_names.extend(policies.templated.iter().filter(can_give).cloned());
+                    templated_names.extend(policies.templated_names.iter().filter(can_give).cloned());
                     ("role", None)
                 };
                 let accesses = self.allowed_for_role(&role, entity, policies)?;
@@ -294,7 +294,7 @@ impl Evaluator<'_> {
     ) -> Result<Vec<AllowedAccess>, OperationError> {
         let default_accesses = self.allowed_with(role.policies.clone(), entity)?;
         let mut accesses = default_accesses.clone();
-        for (name, policy_accesses) in &policies.allowed {
+        for (name, policy_accesses) in &policies.access_by_policy {
             if role
                 .can_select
                 .as_ref()

@@ -97,7 +97,7 @@ pub struct RequestTarget {
     /// All backends of this node.
     pub backends: Backends,
     /// Preconditions that fail a command if the path resolves differently by then.
-    pub(super) by: Vec<Precondition>,
+    pub(super) preconditions: Vec<Precondition>,
     /// Set once the path is known to resolve differently.
     is_stale: AtomicBool,
 }
@@ -143,7 +143,7 @@ impl RequestTarget {
         Ok(Self {
             backend: backends.for_engine(engine.unwrap_or(Engine::Unsupported)),
             backends,
-            by: supported_preconditions(app, resolution.by),
+            preconditions: supported_preconditions(app, resolution.by),
             namespace: resolution.namespace,
             above: resolution.above,
             path: resolution.path.into(),

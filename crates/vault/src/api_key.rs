@@ -56,7 +56,7 @@ pub(super) async fn admit_with_credential(
             error => error.into(),
         });
     }
-    let caller = MountUnchanged::require(&app.mounts, target.clone(), target.by.clone(), caller);
+    let caller = MountUnchanged::require(&app.mounts, target.clone(), target.preconditions.clone(), caller);
     // A request without a command has no precondition that would notice a revoked key.
     if route_operation.options.is_unaudited {
         let is_allowed = caller

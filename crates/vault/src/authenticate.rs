@@ -82,11 +82,11 @@ pub(super) async fn admit_token(
     };
     let account = presented_token
         .as_ref()
-        .map(|presented_token| presented_token.cached.account.clone());
+        .map(|presented_token| presented_token.cache_entry.account.clone());
     let mut caller = admission::admit_with_shared_limits(app, parts, Ok(identity), account, api, action)?;
     caller.identity = presented_token
         .as_ref()
-        .map(|presented_token| presented_token.cached.audit_identity.clone());
+        .map(|presented_token| presented_token.cache_entry.audit_identity.clone());
     Ok((caller, presented_token))
 }
 
@@ -122,7 +122,7 @@ pub(super) async fn admit_share_holder(
     };
     let account = presented_token
         .as_ref()
-        .map(|presented_token| presented_token.cached.account.clone());
+        .map(|presented_token| presented_token.cache_entry.account.clone());
     let caller = admission::admit_with_shared_limits(
         app,
         parts,
@@ -134,7 +134,7 @@ pub(super) async fn admit_share_holder(
     let mut caller = caller?;
     caller.identity = presented_token
         .as_ref()
-        .map(|presented_token| presented_token.cached.audit_identity.clone());
+        .map(|presented_token| presented_token.cache_entry.audit_identity.clone());
     caller.asked = Some(describe_for_audit(
         presented_token.as_ref(),
         &target,
@@ -212,7 +212,7 @@ async fn look_up_token(
         ));
     };
     let presented_token = PresentedToken {
-        cached: CachedToken::of(app, &token),
+        cache_entry: CachedToken::of(app, &token),
         token,
         namespace: namespaces[index].clone(),
         session: None,
@@ -253,7 +253,7 @@ async fn look_up_session(
         return Ok(session_ended());
     };
     let presented_token = PresentedToken {
-        cached: CachedToken::of(app, &token),
+        cache_entry: CachedToken::of(app, &token),
         token,
         namespace,
         session: Some(session),
@@ -271,9 +271,9 @@ fn accept_if_usable(presented_token: PresentedToken, is_on_the_way: bool, from: 
         return TokenLookup::Not(CallerAuthError::TokenUnknown, unidentified_error());
     }
     let identity = Identity {
-        principal: presented_token.cached.principal.clone(),
+        principal: presented_token.cache_entry.principal.clone(),
         device: None,
-        grants: presented_token.cached.grants.clone(),
+        grants: presented_token.cache_entry.grants.clone(),
     };
     TokenLookup::As(identity, Some(presented_token))
 }

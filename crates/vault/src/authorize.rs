@@ -58,7 +58,7 @@ pub(super) struct PresentedToken {
     pub(super) namespace: Namespace,
     /// The session through which the token was presented. The request needs it to stay valid too.
     pub(super) session: Option<Lease<BrowserSession>>,
-    pub(super) cached: Arc<CachedToken>,
+    pub(super) cache_entry: Arc<CachedToken>,
 }
 
 /// A request's token and its permissions.
@@ -72,7 +72,7 @@ pub struct Bearer {
     pub(super) has_sudo: bool,
     /// `None` if policies do not restrict the caller.
     acl: Option<Arc<Acl>>,
-    asked: Option<Arc<PolicyRequest>>,
+    request: Option<Arc<PolicyRequest>>,
 }
 
 impl Bearer {
@@ -82,7 +82,7 @@ impl Bearer {
             namespace: Namespace::root(),
             has_sudo: true,
             acl: None,
-            asked: None,
+            request: None,
         }
     }
 
@@ -106,7 +106,7 @@ impl Bearer {
 
     /// Whether the token has any capability within this mount of the request's namespace.
     pub fn has_capability_below(&self, mount: &str) -> bool {
-        let request = self.asked.as_ref();
+        let request = self.request.as_ref();
         request.is_none_or(|request| self.has_capability_in(request.namespace(), mount))
     }
 
@@ -123,7 +123,7 @@ impl Bearer {
 
     /// Whether a `deny` applies to the KV path that lists this directory, or that describes this secret, of the request's mount.
     pub fn has_metadata_deny(&self, name: &str) -> bool {
-        let (Some(acl), Some(request)) = (&self.acl, &self.asked) else {
+        let (Some(acl), Some(request)) = (&self.acl, &self.request) else {
             return false;
         };
         let path = request.target.mounted.as_ref();
@@ -133,12 +133,12 @@ impl Bearer {
 
     /// Removes the keys that the token's policies hide from a list response.
     pub fn retain_visible(&self, keys: &mut Vec<String>) {
-        let (Some(acl), Some(request)) = (&self.acl, &self.asked) else {
+        let (Some(acl), Some(request)) = (&self.acl, &self.request) else {
             return;
         };
         let list = Request {
             parameters: Parameters::None,
-            ..request.request(request.asked.operation)
+            ..request.request(request.route_operation.operation)
         };
         if let Some(filter) = acl.decide(&list).and_then(|decision| decision.keys) {
             keys.retain(|key| acl.passes_keys_filter(filter, &list, key));
@@ -172,9 +172,10 @@ pub(super) async fn authorize_request(
     question: PolicyRequest,
     presented_token: Option<PresentedToken>,
 ) -> Result<(Bearer, Option<u64>), VaultError> {
-    let (route_operation, question, deadline) = (question.asked, Arc::new(question), app.deadline());
+    let (route_operation, question, deadline) =
+        (question.route_operation, Arc::new(question), app.deadline());
     let authorizer = Arc::new(PolicyAuthorizer::new(app, question.clone(), presented_token));
-    let path_preconditions = question.target.by.clone();
+    let path_preconditions = question.target.preconditions.clone();
     let mut decision = authorizer
         .decide(path_preconditions, PreconditionGranularity::Namespaces, deadline)
         .await?;
@@ -188,7 +189,7 @@ pub(super) async fn authorize_request(
             .operations
             .deny(caller, route_operation.action, question.subject(), deadline);
         let is_session = authorizer
-            .held
+            .presented_token
             .as_ref()
             .is_some_and(|presented_token| presented_token.session.is_some());
         return Err(match Box::pin(denial).await {
@@ -198,10 +199,10 @@ pub(super) async fn authorize_request(
         });
     };
     let _ = authorizer.permission.set(permission);
-    caller.basis = std::mem::take(&mut caller.basis).and(authorizer.clone(), decision.by);
-    let (Some(mut token), Some(presented_token)) = (decision.token, &authorizer.held) else {
+    caller.basis = std::mem::take(&mut caller.basis).and(authorizer.clone(), decision.preconditions);
+    let (Some(mut token), Some(presented_token)) = (decision.token, &authorizer.presented_token) else {
         let bearer = Bearer {
-            asked: Some(question),
+            request: Some(question),
             ..Bearer::for_dev_root_token()
         };
         return Ok((bearer, permission.limit));
@@ -219,20 +220,20 @@ pub(super) async fn authorize_request(
         namespace: presented_token.namespace.clone(),
         has_sudo: permission.has_sudo,
         acl: decision.acl,
-        asked: Some(question),
+        request: Some(question),
     };
     Ok((bearer, permission.limit))
 }
 
 /// Everything about a request that policies can depend on.
 pub(super) struct PolicyRequest {
-    asked: RouteOperation,
+    route_operation: RouteOperation,
     target: Arc<RequestTarget>,
     /// The normalized path that policies match.
     path: Arc<str>,
     parameters: RequestParameters,
     /// The requested wrapping TTL.
-    wrap_for: Option<Duration>,
+    wrap_ttl: Option<Duration>,
     /// The secret that the path names, for the audit entry of a denial.
     secret: Option<FullName>,
 }
@@ -246,7 +247,7 @@ pub(super) enum RequestParameters {
     Query(String),
     Body {
         object: Arc<Object>,
-        declared: FieldTypes,
+        field_types: FieldTypes,
     },
 }
 
@@ -258,12 +259,12 @@ impl PolicyRequest {
         parameters: RequestParameters,
     ) -> Self {
         Self {
-            asked: route_operation,
+            route_operation,
             secret: target_secret(&target),
             path: paths::normalize_for_policies(&target.path, route_operation.operation),
             target,
             parameters,
-            wrap_for: None,
+            wrap_ttl: None,
         }
     }
 
@@ -285,17 +286,17 @@ impl PolicyRequest {
             let object = Body::read_early(app, &mut parts.extensions).await?.to_object()?;
             let format = parts.extensions.get::<BodyFormat>();
             let field_types = format
-                .and_then(|format| format.declared.clone())
+                .and_then(|format| format.field_types.clone())
                 .unwrap_or_default();
             object.map_or(RequestParameters::None, |object| RequestParameters::Body {
                 object,
-                declared: field_types,
+                field_types,
             })
         } else {
             RequestParameters::None
         };
         Ok(Self {
-            wrap_for: wrap_ttl,
+            wrap_ttl,
             ..Self::new(target, route_operation, parameters)
         })
     }
@@ -308,14 +309,17 @@ impl PolicyRequest {
         let parameters = match &self.parameters {
             RequestParameters::None | RequestParameters::Unknown => Parameters::None,
             RequestParameters::Query(query) => Parameters::Query(query),
-            RequestParameters::Body { object, declared } => Parameters::Typed(TypedBody { object, declared }),
+            RequestParameters::Body { object, field_types } => Parameters::Typed(TypedBody {
+                object,
+                declared: field_types,
+            }),
         };
         Request {
             namespace: self.namespace(),
             path: &self.path,
             operation,
             parameters,
-            wrap_for: self.wrap_for,
+            wrap_for: self.wrap_ttl,
         }
     }
 
@@ -324,7 +328,10 @@ impl PolicyRequest {
     fn path_without_slash(&self) -> Option<&str> {
         self.target.mounted.as_ref()?;
         let names_secret = self.target.backend.trailing_slash_is_significant;
-        let is_single = matches!(self.asked.operation, Operation::Read | Operation::Delete);
+        let is_single = matches!(
+            self.route_operation.operation,
+            Operation::Read | Operation::Delete
+        );
         self.path.strip_suffix('/').filter(|_| is_single && !names_secret)
     }
 
@@ -363,11 +370,11 @@ pub(super) struct PolicyAuthorizer {
     app: Arc<AppState>,
     question: Arc<PolicyRequest>,
     /// `None` if the request is allowed as long as its path resolves to the same mount.
-    held: Option<PresentedToken>,
+    presented_token: Option<PresentedToken>,
     /// The request has spent a use of its token. It continues even if that was the last one.
     is_use_spent: AtomicBool,
     /// The parent of a limited-use token, while that parent is valid.
-    lives_by: Mutex<Option<LeaseId>>,
+    live_parent: Mutex<Option<LeaseId>>,
     /// The first decision. A later one must be equal, because the handler has acted on it.
     permission: OnceLock<AccessDetails>,
 }
@@ -388,7 +395,7 @@ pub(super) struct Decision {
     is_token_invalid: bool,
     /// `None` if policies do not restrict the caller.
     pub(super) acl: Option<Arc<Acl>>,
-    pub(super) by: Vec<Precondition>,
+    pub(super) preconditions: Vec<Precondition>,
 }
 
 impl Decision {
@@ -406,9 +413,9 @@ impl PolicyAuthorizer {
         Self {
             app: app.clone(),
             question,
-            held: presented_token,
+            presented_token,
             is_use_spent: AtomicBool::new(false),
-            lives_by: Mutex::default(),
+            live_parent: Mutex::default(),
             permission: OnceLock::new(),
         }
     }
@@ -428,16 +435,19 @@ impl PolicyAuthorizer {
                 limit: None,
             }),
             token: self
-                .held
+                .presented_token
                 .as_ref()
                 .map(|presented_token| presented_token.token.clone()),
             is_token_invalid: false,
             acl: None,
-            by: preconditions,
+            preconditions,
         };
         let is_restricted = |presented_token: &&PresentedToken| !presented_token.token.content.is_root();
-        if let Some(presented_token) = self.held.as_ref().filter(is_restricted) {
-            let (token, cache) = (&presented_token.token.content, Some(&presented_token.cached.acl));
+        if let Some(presented_token) = self.presented_token.as_ref().filter(is_restricted) {
+            let (token, cache) = (
+                &presented_token.token.content,
+                Some(&presented_token.cache_entry.acl),
+            );
             let acl_future = policies::acl_with_cache(
                 &self.app,
                 &presented_token.namespace,
@@ -449,7 +459,7 @@ impl PolicyAuthorizer {
             let (acl, acl_preconditions) = acl_future.await?;
             decision.permission = self.evaluate(&acl, deadline).await?;
             decision.acl = Some(acl);
-            decision.by.extend(acl_preconditions);
+            decision.preconditions.extend(acl_preconditions);
         }
         Ok(decision)
     }
@@ -461,7 +471,7 @@ impl PolicyAuthorizer {
         deadline: Instant,
     ) -> Result<Decision, OperationError> {
         let (app, target) = (&self.app, &self.question.target);
-        let current_token = match &self.held {
+        let current_token = match &self.presented_token {
             Some(PresentedToken {
                 token,
                 namespace,
@@ -490,7 +500,7 @@ impl PolicyAuthorizer {
         let mut decision = self.decide(path_preconditions, granularity, deadline).await?;
         match current_token {
             Some(token) => decision.token = Some(token),
-            None if self.held.is_none() || self.is_use_spent.load(Ordering::Acquire) => {}
+            None if self.presented_token.is_none() || self.is_use_spent.load(Ordering::Acquire) => {}
             None => {
                 decision.permission = None;
                 decision.is_token_invalid = true;
@@ -502,11 +512,11 @@ impl PolicyAuthorizer {
     /// Preconditions on the leases that must stay valid: the token until its use is spent, the parent of
     /// a limited-use token, and the session.
     fn lease_preconditions(&self) -> io::Result<Vec<Precondition>> {
-        let Some(PresentedToken { token, session, .. }) = &self.held else {
+        let Some(PresentedToken { token, session, .. }) = &self.presented_token else {
             return Ok(Vec::new());
         };
         let is_own_left = !self.is_use_spent.load(Ordering::Acquire);
-        let mut live_parent = self.lives_by.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut live_parent = self.live_parent.lock().unwrap_or_else(PoisonError::into_inner);
         if is_own_left {
             // A valid token whose parent has ended was orphaned.
             let parent = token.parent.filter(|_| token.uses_left.is_some());
@@ -535,7 +545,7 @@ impl PolicyAuthorizer {
     async fn evaluate(&self, acl: &Acl, deadline: Instant) -> Result<Option<AccessDetails>, OperationError> {
         let RouteOperation {
             operation, options, ..
-        } = self.question.asked;
+        } = self.question.route_operation;
         let default_access = AccessDetails {
             has_sudo: false,
             limit: None,
@@ -561,12 +571,11 @@ impl PolicyAuthorizer {
             if let Some(path) = self.question.path_without_slash() {
                 decision.with_sudo &= acl.decide(&Request { path, ..request })?.with_sudo;
             }
-            (decision.with_sudo || !options.requires_sudo_for(self.question.asked.operation)).then_some(
-                AccessDetails {
+            (decision.with_sudo || !options.requires_sudo_for(self.question.route_operation.operation))
+                .then_some(AccessDetails {
                     has_sudo: decision.with_sudo,
                     limit: decision.limit,
-                },
-            )
+                })
         };
         let permission = permission_for(operation);
         if let (Some(existence_check), Operation::Update) = (options.existence_check, operation) {
@@ -603,7 +612,7 @@ impl Authorizer for PolicyAuthorizer {
             Ok(AuthzDecision {
                 is_allowed: decision.permission.is_some()
                     && decision.permission.as_ref() == self.permission.get(),
-                by: decision.by,
+                by: decision.preconditions,
             })
         })
     }

@@ -21,7 +21,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct Body {
     /// `None`: the request has no parameters. An error is kept so that a malformed login still counts against its quota.
-    parsed: Result<Option<Arc<Object>>, ObjectError>,
+    object: Result<Option<Arc<Object>>, ObjectError>,
 }
 
 /// The name and type of each body field that a route declares.
@@ -34,9 +34,9 @@ pub struct BodyFormat {
     /// Whether field names are matched case-insensitively.
     pub ignores_case: bool,
     /// The fields that the route declares.
-    pub(super) declared: Option<FieldTypes>,
+    pub(super) field_types: Option<FieldTypes>,
     /// Whether the `Content-Type` is that of a form.
-    may_be_form: bool,
+    is_form: bool,
     /// The query of a `DELETE`, which supplies the parameters if there is no body.
     query: Option<String>,
 }
@@ -86,8 +86,8 @@ impl BodyFormat {
         Self {
             limit,
             ignores_case: false,
-            declared: None,
-            may_be_form: media_type.trim().eq_ignore_ascii_case(form::MEDIA_TYPE),
+            field_types: None,
+            is_form: media_type.trim().eq_ignore_ascii_case(form::MEDIA_TYPE),
             query: query.map(str::to_owned),
         }
     }
@@ -96,7 +96,7 @@ impl BodyFormat {
         let values_max = self.limit.values_max();
         let form = match &self.query {
             Some(query) if bytes.is_empty() => form::parse(query.as_bytes(), values_max.min(VALUES_MAX))?,
-            _ if self.may_be_form => form::parse(bytes, values_max.min(VALUES_MAX))?,
+            _ if self.is_form => form::parse(bytes, values_max.min(VALUES_MAX))?,
             _ => None,
         };
         let object = match form {
@@ -129,7 +129,7 @@ impl Body {
             read => read?,
         };
         let object = format.parse(&bytes).map(|object| object.map(Arc::new));
-        let body = Self { parsed: object };
+        let body = Self { object };
         extensions.insert(body.clone());
         Ok(body)
     }
@@ -137,7 +137,7 @@ impl Body {
 
 impl FieldSource for Body {
     fn to_object(&self) -> Result<Option<Arc<Object>>, VaultError> {
-        self.parsed.clone().map_err(VaultError::Json)
+        self.object.clone().map_err(VaultError::Json)
     }
 }
 

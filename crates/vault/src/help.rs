@@ -22,7 +22,7 @@ pub(super) struct Help {
 pub(super) struct RouteDescription {
     /// The router's pattern, such as `/kv2/data/{*path}`.
     pub(super) route: &'static str,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     pub(super) fields: Vec<Field>,
     pub(super) operations: Vec<Operation>,
     pub(super) is_public: bool,
@@ -33,7 +33,7 @@ impl RouteDescription {
     pub(super) fn new(route: &'static str, spec: &RouteSpec) -> Self {
         Self {
             route,
-            about: spec.about,
+            description: spec.description,
             fields: spec.fields.clone(),
             operations: spec.operations().collect(),
             is_public: spec.is_public(),
@@ -95,7 +95,12 @@ fn mount_help(path: &str, paths: &[&RouteDescription]) -> String {
     let mut text = format!("{path}\n\n## PATHS\n");
     for path in paths {
         let (_, route) = path.split_route();
-        let _ = write!(text, "\n    {}\n        {}\n", display_route(&route), path.about);
+        let _ = write!(
+            text,
+            "\n    {}\n        {}\n",
+            display_route(&route),
+            path.description
+        );
     }
     text.push_str("\nAdd `?help=1` to any of these paths for details.\n");
     text
@@ -111,7 +116,7 @@ fn path_help(request_path: &str, path: &RouteDescription) -> String {
     let mut text = format!(
         "Request:        {request_path}\nMatching Route: {}\n\n{}\n",
         display_route(&route),
-        path.about
+        path.description
     );
     let operations = path.operations.iter().map(|operation| match operation {
         Operation::Read => "GET",

@@ -122,7 +122,7 @@ fn path_item(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value
         .chain(route_parameters)
         .map(|name| json!({ "name": name, "in": "path", "required": true, "schema": { "type": "string" } }));
     let mut item = Map::from_iter([
-        ("description".to_owned(), path.about.into()),
+        ("description".to_owned(), path.description.into()),
         ("parameters".to_owned(), parameters.collect()),
     ]);
     if path.requires_sudo {
@@ -169,7 +169,8 @@ fn path_item(path: &RouteDescription, route: &str, mount: Option<&str>) -> Value
 }
 
 fn operation(path: &RouteDescription, parameters: Option<Vec<Value>>, has_body: bool) -> Value {
-    let mut operation = json!({ "summary": path.about, "responses": { "200": { "description": "OK" } } });
+    let mut operation =
+        json!({ "summary": path.description, "responses": { "200": { "description": "OK" } } });
     if let Some(parameters) = parameters {
         operation["parameters"] = parameters.into();
     }

@@ -34,7 +34,7 @@ use tokio::time::Instant;
 /// The definition of a route: what can be done at one path.
 pub struct RouteSpec {
     /// The help text, in one sentence.
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     /// The request fields.
     pub(super) fields: Vec<Field>,
     read: Option<RouteHandler>,
@@ -179,8 +179,8 @@ pub fn build_router(backends: Backends, app: Arc<AppState>) -> Router {
         let field_types = body_fields.map(|field| (field.name, field.kind)).collect();
         RouteService(Arc::new(Route {
             route,
-            at: spec,
-            declared: field_types,
+            spec,
+            field_types,
             help: help.clone(),
         }))
     };
@@ -202,9 +202,9 @@ pub fn build_router(backends: Backends, app: Arc<AppState>) -> Router {
 struct Route {
     /// The path pattern. `None` for the fallback.
     route: Option<&'static str>,
-    at: RouteSpec,
-    /// The body fields of `at`, shared with each request.
-    declared: FieldTypes,
+    spec: RouteSpec,
+    /// The body fields of `spec`, shared with each request.
+    field_types: FieldTypes,
     help: Arc<Help>,
 }
 
@@ -264,7 +264,7 @@ impl RouteSpec {
     /// A route without handlers. `description` is its help text, in one sentence.
     pub fn new(description: &'static str) -> Self {
         Self {
-            about: description,
+            description,
             fields: Vec::new(),
             read: None,
             list: None,
@@ -364,7 +364,7 @@ impl RouteSpec {
 impl Route {
     async fn handle(&self, request: Request, app: Arc<AppState>) -> Result<Response, VaultError> {
         let (mut parts, body) = request.into_parts();
-        let spec = wrapping::cubbyhole_route(&parts).unwrap_or(&self.at);
+        let spec = wrapping::cubbyhole_route(&parts).unwrap_or(&self.spec);
         if spec.is_only_in_root
             && !RequestTarget::from_extensions(&parts.extensions)
                 .namespace
@@ -447,19 +447,19 @@ impl Route {
     }
 
     fn body_format(&self, parts: &Parts, operation: Operation, is_public: bool) -> BodyFormat {
-        let options = self.at.options;
+        let options = self.spec.options;
         let is_for_key_holders =
             matches!(options.callers, AllowedCallers::ShareHolders(theirs) if theirs.contains(&operation));
         let limit = if is_public || is_for_key_holders {
             BodyLimit::Unauthenticated
-        } else if self.at.has_data_body {
+        } else if self.spec.has_data_body {
             BodyLimit::Data
         } else {
             BodyLimit::Parameters
         };
         let mut format = BodyFormat::new(parts, limit);
         format.ignores_case = options.ignores_field_case;
-        format.declared = Some(self.declared.clone());
+        format.field_types = Some(self.field_types.clone());
         format
     }
 }

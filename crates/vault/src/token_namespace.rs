@@ -71,7 +71,7 @@ pub(super) async fn retarget(
     let namespace = match request_subject(&original_target.path) {
         None => None,
         Some(RequestSubject::OwnToken) => token_namespace(),
-        Some(RequestSubject::Named { field, in_path }) => {
+        Some(RequestSubject::Named { field, path_value }) => {
             let identifier = match parts.method {
                 Method::POST | Method::PUT => {
                     let body = Body::read_early(app, &mut parts.extensions).await?;
@@ -82,7 +82,10 @@ pub(super) async fn retarget(
                 _ => None,
             };
             let identifier = identifier.as_ref().map(|identifier| identifier.as_str());
-            match identifier.filter(|identifier| !identifier.is_empty()).or(in_path) {
+            match identifier
+                .filter(|identifier| !identifier.is_empty())
+                .or(path_value)
+            {
                 None if &*original_target.path == "auth/token/lookup" => token_namespace(),
                 None => None,
                 Some(identifier) => {
@@ -117,7 +120,7 @@ enum RequestSubject<'a> {
     /// The one in a body field, or otherwise in the path.
     Named {
         field: &'static str,
-        in_path: Option<&'a str>,
+        path_value: Option<&'a str>,
     },
 }
 
@@ -127,7 +130,7 @@ fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
             "lookup-self" | "renew-self" | "revoke-self" => Some(RequestSubject::OwnToken),
             "lookup" | "renew" | "revoke" | "revoke-orphan" => Some(RequestSubject::Named {
                 field: "token",
-                in_path: None,
+                path_value: None,
             }),
             _ => None,
         };
@@ -136,7 +139,7 @@ fn request_subject(path: &str) -> Option<RequestSubject<'_>> {
     let is_about_one = matches!((operation, path_id), ("renew" | "revoke", _) | ("lookup", None));
     is_about_one.then_some(RequestSubject::Named {
         field: lease_id::ID,
-        in_path: path_id,
+        path_value: path_id,
     })
 }
 
@@ -168,7 +171,7 @@ mod tests {
         let request_subject = |path| match request_subject(path) {
             None => None,
             Some(RequestSubject::OwnToken) => Some(("own", None)),
-            Some(RequestSubject::Named { field, in_path }) => Some((field, in_path)),
+            Some(RequestSubject::Named { field, path_value }) => Some((field, path_value)),
         };
         for (path, expected) in [
             ("auth/token/renew-self", Some(("own", None))),

@@ -19,7 +19,7 @@ use std::{collections::BTreeMap, io, sync::Arc};
 /// Creates the proposal for a new cluster and accepts it durably on this node. Only the first configured node
 /// does so, and only after all others have reported that they are empty.
 pub(super) async fn propose(identity: &OwnIdentity) -> io::Result<()> {
-    let config = &identity.configured;
+    let config = &identity.config;
     let members = (1..).map(RaftId).zip(&config.nodes);
     let proposal = Proposal {
         cluster_id: ClusterId(Runtime::random_16_bytes()),
@@ -53,7 +53,7 @@ pub(crate) async fn collect_acceptances(
         members: member_records(formation),
         dev: formation.dev,
     };
-    let requests = other_nodes(&identity.configured).map(|node| {
+    let requests = other_nodes(&identity.config).map(|node| {
         let proposal = &proposal;
         async move {
             let mut last_reason = String::new();
@@ -81,7 +81,7 @@ pub(crate) async fn handle_proposal(
     from: &Peer,
     proposal: Proposal,
 ) -> Result<(), String> {
-    let config = &identity.configured;
+    let config = &identity.config;
     let first = config.nodes.first().map(|(name, _)| name);
     if first != Some(&from.name) {
         return Err(format!(
@@ -105,7 +105,7 @@ pub(crate) async fn handle_proposal(
     }
     let formation = formation_of(config, &proposal, false)
         .ok_or_else(|| "this node is not among the proposed members".to_owned())?;
-    let _one_step_at_a_time = identity.forming.lock().await;
+    let _one_step_at_a_time = identity.change_lock.lock().await;
     match identity.current() {
         Identity::Empty => {
             if let Some(cluster_id) = identity.set_aside_from {

@@ -39,7 +39,7 @@ pub(crate) async fn find_cluster(
         }
         let pause = match discovery {
             Discovery::Formable => {
-                let _one_step_at_a_time = local_identity.forming.lock().await;
+                let _one_step_at_a_time = local_identity.change_lock.lock().await;
                 if local_identity.current() == Identity::Empty {
                     bootstrap::propose(local_identity).await?;
                 }
@@ -82,7 +82,7 @@ enum Discovery {
 }
 
 async fn discover(identity: &OwnIdentity, transport: &Arc<Transport>) -> Discovery {
-    let config = &identity.configured;
+    let config = &identity.config;
     let inquiries = other_nodes(config).map(|node| async move {
         (
             node,
@@ -196,7 +196,7 @@ async fn join(
     }
     match response {
         FormationResponse::Granted(grant) => {
-            let _one_step_at_a_time = identity.forming.lock().await;
+            let _one_step_at_a_time = identity.change_lock.lock().await;
             if identity.current() != Identity::Empty {
                 return Ok(());
             }
@@ -208,7 +208,7 @@ async fn join(
             }
             tracing::info!(cluster_id = %grant.cluster_id, raft_id = %grant.raft_id, "joining a cluster");
             identity
-                .advance(Identity::Member(formation_of(&identity.configured, grant)))
+                .advance(Identity::Member(formation_of(&identity.config, grant)))
                 .await
                 .map_err(|error| error.to_string())
         }

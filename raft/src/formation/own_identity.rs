@@ -20,12 +20,12 @@ use tokio::sync::watch;
 /// A data directory's identity.
 pub(crate) struct OwnIdentity {
     /// The cluster settings from the configuration.
-    pub configured: ClusterConfig,
+    pub config: ClusterConfig,
     /// The cluster whose data was set aside here. The directory may join no other.
     pub set_aside_from: Option<ClusterId>,
     /// Serializes changes of the identity.
-    pub forming: tokio::sync::Mutex<()>,
-    present: watch::Sender<Identity>,
+    pub change_lock: tokio::sync::Mutex<()>,
+    current: watch::Sender<Identity>,
     /// Keeps the log open. `None` after the node has stopped.
     store: Mutex<Option<IdentityStore>>,
 }
@@ -53,22 +53,22 @@ impl OwnIdentity {
         let store = IdentityStore::new(engine, on_fatal);
         let identity = store.load_for(&config.cluster_name, &config.node_name)?;
         Ok(Self {
-            configured: config,
+            config,
             set_aside_from: previous_cluster_id(data_dir)?,
-            forming: tokio::sync::Mutex::default(),
-            present: watch::Sender::new(identity),
+            change_lock: tokio::sync::Mutex::default(),
+            current: watch::Sender::new(identity),
             store: Mutex::new(Some(store)),
         })
     }
 
     /// Returns the current identity.
     pub fn current(&self) -> Identity {
-        self.present.borrow().clone()
+        self.current.borrow().clone()
     }
 
     /// The cluster ID and Raft ID, if the node may take part in Raft.
     pub fn incarnation(&self) -> Option<(ClusterId, RaftId)> {
-        match &*self.present.borrow() {
+        match &*self.current.borrow() {
             Identity::Empty | Identity::Reverted { .. } | Identity::Disproved { .. } => None,
             Identity::Accepted(formation) | Identity::Member(formation) => {
                 Some((formation.cluster_id, formation.raft_id))
@@ -78,7 +78,7 @@ impl OwnIdentity {
 
     /// Subscribes to changes of the identity.
     pub fn watch(&self) -> watch::Receiver<Identity> {
-        self.present.subscribe()
+        self.current.subscribe()
     }
 
     /// Durably replaces the identity.
@@ -91,7 +91,7 @@ impl OwnIdentity {
             store.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))?;
         let identity = next.clone();
         run_blocking(move || store.save(&identity)).await?;
-        self.present.send_replace(next);
+        self.current.send_replace(next);
         Ok(())
     }
 

@@ -35,7 +35,7 @@ const OLD_DATA_PREFIX: &str = "before-";
 /// A new cluster that is being staged. Dropping it before the commit removes all its files.
 pub struct StagedCluster<'d> {
     directory: &'d DirectoryLock,
-    folder: PathBuf,
+    staging_dir: PathBuf,
 }
 
 /// The result of creating a cluster in a data directory.
@@ -56,14 +56,14 @@ impl<'d> StagedCluster<'d> {
         fs::create_dir(&staging_dir).map_err(with_path(&staging_dir))?;
         Ok(Self {
             directory,
-            folder: staging_dir,
+            staging_dir,
         })
     }
 
     /// The staging directory, whose contents will move to the data directory. This module creates the log and
     /// the snapshot directory in it.
     pub fn folder(&self) -> &Path {
-        &self.folder
+        &self.staging_dir
     }
 
     /// Commits the new cluster. Its state must be in [`Self::folder`], durable and closed, and `term` is the
@@ -74,11 +74,11 @@ impl<'d> StagedCluster<'d> {
     pub fn commit(self, formation: Formation, term: u64) -> io::Result<RestoredCluster> {
         let cluster_id = formation.cluster_id;
         self.write_log(formation, term)?;
-        fs::create_dir(self.folder.join(SNAPSHOT_DIRECTORY))?;
-        sync(&self.folder)?;
+        fs::create_dir(self.staging_dir.join(SNAPSHOT_DIRECTORY))?;
+        sync(&self.staging_dir)?;
         let data_dir = self.directory.path();
         let committed_dir = data_dir.join(format!("{COMMITTED_PREFIX}{cluster_id}"));
-        fs::rename(&self.folder, &committed_dir).map_err(with_path(&committed_dir))?;
+        fs::rename(&self.staging_dir, &committed_dir).map_err(with_path(&committed_dir))?;
         sync(data_dir)?;
         let set_aside = finish_staged_cluster(self.directory)?.and_then(|cluster| cluster.set_aside);
         Ok(RestoredCluster {
@@ -89,7 +89,7 @@ impl<'d> StagedCluster<'d> {
 
     /// Writes an empty log that starts where the state ends. The vote tells openraft that the term is taken.
     fn write_log(&self, formation: Formation, term: u64) -> io::Result<()> {
-        let engine = SegmentDisk::within(&self.folder).open()?;
+        let engine = SegmentDisk::within(&self.staging_dir).open()?;
         let leader_id = LeaderId {
             term,
             voted_for: formation.raft_id.0,
@@ -108,7 +108,7 @@ impl<'d> StagedCluster<'d> {
 impl Drop for StagedCluster<'_> {
     fn drop(&mut self) {
         // After a commit the directory does not exist. Leftovers are removed at the next start.
-        let _ = fs::remove_dir_all(&self.folder);
+        let _ = fs::remove_dir_all(&self.staging_dir);
     }
 }
 

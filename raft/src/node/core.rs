@@ -54,7 +54,7 @@ pub(crate) struct Core {
     /// The data directory's identity.
     pub identity: OwnIdentity,
     /// Serializes membership changes.
-    pub changing: tokio::sync::Mutex<()>,
+    pub membership_lock: tokio::sync::Mutex<()>,
     /// The published status.
     pub status: watch::Sender<RaftStatus>,
     /// The applied index. It is updated immediately, whereas the status lags slightly.
@@ -64,7 +64,7 @@ pub(crate) struct Core {
     /// Admits entries according to the free disk space.
     pub space: SpaceGate,
     /// How often a member rejected this node's snapshot as invalid.
-    pub doubts: watch::Sender<u64>,
+    pub snapshot_rejections: watch::Sender<u64>,
     /// The round-trip times to the other members.
     pub distances: PeerRoundTrips,
     /// How far the standbys are behind this node, while it is the leader.
@@ -74,13 +74,13 @@ pub(crate) struct Core {
     probe: Arc<dyn SpaceProbe>,
     raft: watch::Sender<Option<Raft>>,
     /// Set when shutdown is requested. The node keeps participating until it has transferred leadership.
-    leaving: AtomicBool,
+    is_leaving: AtomicBool,
     /// Set when the node begins to stop.
-    stopping: AtomicBool,
+    is_stopping: AtomicBool,
     /// Set once this data directory must not take part in Raft any more.
     withdrawn: AtomicBool,
     /// Keeps the storage open. `None` after the node has stopped.
-    opened: Mutex<Option<Resources>>,
+    resources: Mutex<Option<Resources>>,
     peer_space: PeerSpace,
 }
 
@@ -90,7 +90,7 @@ pub(crate) struct Resources {
     pub engine: Arc<dyn LogEngine>,
     pub log: LogStore,
     pub snapshots: SnapshotStore,
-    pub machine: StateMachineThread,
+    pub state_machine: StateMachineThread,
     pub service: Arc<dyn PeerService>,
 }
 
@@ -105,21 +105,21 @@ impl Core {
         Arc::new(Self {
             options,
             identity,
-            changing: tokio::sync::Mutex::default(),
+            membership_lock: tokio::sync::Mutex::default(),
             status: watch::Sender::default(),
-            applied_index: resources.machine.applied_index(),
+            applied_index: resources.state_machine.applied_index(),
             may_lead: AtomicBool::new(true),
             space,
-            doubts: watch::Sender::default(),
+            snapshot_rejections: watch::Sender::default(),
             distances: PeerRoundTrips::default(),
             standby_lags: StandbyLags::default(),
             pace: ScaledClock::default(),
             probe,
             raft: watch::Sender::default(),
-            leaving: AtomicBool::new(false),
-            stopping: AtomicBool::new(false),
+            is_leaving: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
             withdrawn: AtomicBool::new(false),
-            opened: Mutex::new(Some(resources)),
+            resources: Mutex::new(Some(resources)),
             peer_space: PeerSpace::new(),
         })
     }
@@ -193,7 +193,7 @@ impl Core {
 
     /// Stops standing for election, because the node is about to shut down.
     pub fn prepare_to_leave(&self) {
-        self.leaving.store(true, Ordering::Release);
+        self.is_leaving.store(true, Ordering::Release);
         if let Some(raft) = self.running() {
             raft.runtime_config().elect(false);
         }
@@ -216,12 +216,12 @@ impl Core {
 
     /// Marks the node as stopping. From now on, a task that ends does not halt it.
     pub fn mark_stopping(&self) {
-        self.stopping.store(true, Ordering::Release);
+        self.is_stopping.store(true, Ordering::Release);
     }
 
     /// Whether Raft may be shutting down.
     pub fn is_stopping(&self) -> bool {
-        self.stopping.load(Ordering::Acquire)
+        self.is_stopping.load(Ordering::Acquire)
     }
 
     /// Runs a background task. A panic halts the node, which would otherwise keep running without the task.
@@ -282,7 +282,7 @@ impl Core {
         };
         let leader = LeaderState {
             term: status.term,
-            own: local_id,
+            raft_id: local_id,
             has_space,
             voter_sets: &status.voter_sets,
         };
@@ -313,7 +313,7 @@ impl Core {
     }
 
     fn lock_resources(&self) -> MutexGuard<'_, Option<Resources>> {
-        self.opened.lock().unwrap_or_else(PoisonError::into_inner)
+        self.resources.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Whether a node of this name is a known member or is configured. The configuration is included because
@@ -413,7 +413,7 @@ impl Host for Core {
                 FormationRequest::Inquire if self.is_withdrawn() || self.status.borrow().halted.is_some() => {
                     FormationResponse::Refused("this node is about to halt".into())
                 }
-                FormationRequest::Inquire if self.leaving.load(Ordering::Acquire) => {
+                FormationRequest::Inquire if self.is_leaving.load(Ordering::Acquire) => {
                     FormationResponse::Refused("this node is about to stop".into())
                 }
                 FormationRequest::Inquire => FormationResponse::Standing(self.formation_state()),
@@ -458,7 +458,7 @@ impl Host for Core {
             return Ok(());
         }
         Runtime::spawn(async move {
-            let _one_step_at_a_time = self.identity.forming.lock().await;
+            let _one_step_at_a_time = self.identity.change_lock.lock().await;
             if let Identity::Accepted(formation) | Identity::Member(formation) = self.identity.current() {
                 let new_identity = Identity::Reverted {
                     was: formation,
@@ -514,7 +514,7 @@ impl Host for Core {
     }
 
     fn may_lead(&self) -> bool {
-        self.may_lead.load(Ordering::Relaxed) && !self.leaving.load(Ordering::Acquire)
+        self.may_lead.load(Ordering::Relaxed) && !self.is_leaving.load(Ordering::Acquire)
     }
 
     fn has_room_for(&self, snapshot_bytes: u64) -> bool {
@@ -541,7 +541,7 @@ impl Host for Core {
 
     fn verify_snapshot(&self, meta: SnapshotMeta, data: SnapshotData) -> BoxFuture<'static, io::Result<()>> {
         let resources = self.resources();
-        async move { resources?.machine.verify(&meta, &data).await }.boxed()
+        async move { resources?.state_machine.verify(&meta, &data).await }.boxed()
     }
 
     fn verify_own_snapshot(
@@ -552,11 +552,13 @@ impl Host for Core {
         let resources = self.resources();
         async move {
             let Resources {
-                snapshots, machine, ..
+                snapshots,
+                state_machine,
+                ..
             } = resources?;
             let original = data.clone();
             let copy = run_blocking(move || snapshots.copy_for_verification(&original)).await?;
-            machine.verify(&meta, &copy).await?;
+            state_machine.verify(&meta, &copy).await?;
             data.mark_verified();
             Ok(())
         }
@@ -564,7 +566,7 @@ impl Host for Core {
     }
 
     fn snapshot_disproved(&self) {
-        self.doubts.send_modify(|count| *count += 1);
+        self.snapshot_rejections.send_modify(|count| *count += 1);
     }
 
     fn disk_failed(&self, reason: &str) {

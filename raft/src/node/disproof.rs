@@ -62,7 +62,7 @@ pub(super) fn halt_and_mark(
 }
 
 async fn mark_directory(core: &Core, reason: String, evidence: Evidence) {
-    let _one_step_at_a_time = core.identity.forming.lock().await;
+    let _one_step_at_a_time = core.identity.change_lock.lock().await;
     if let Identity::Accepted(formation) | Identity::Member(formation) = core.identity.current() {
         let new_identity = Identity::Disproved {
             was: formation,
@@ -169,7 +169,7 @@ mod tests {
         {
             let node = LoneNode::start().await;
             wait_until_leader(&node).await;
-            *node.state.fails.lock().unwrap() = Some(kind);
+            *node.state.apply_error.lock().unwrap() = Some(kind);
             let raft = node.core.running().expect("it runs");
             let proposal = crate::types::Proposal("a".into());
             let proposed = raft.client_write(proposal).await;

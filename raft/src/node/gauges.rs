@@ -15,11 +15,11 @@ use std::{
 #[derive(Default)]
 pub(super) struct NodeGauges {
     /// The followers that have ever been reported. Their series exist until the process exits.
-    shown: Mutex<BTreeSet<String>>,
+    reported_followers: Mutex<BTreeSet<String>>,
     /// The members whose round-trip time has ever been reported.
-    shown_distances: Mutex<BTreeSet<String>>,
+    reported_members: Mutex<BTreeSet<String>>,
     /// The standbys whose lag has ever been reported.
-    shown_standbys: Mutex<BTreeSet<String>>,
+    reported_standbys: Mutex<BTreeSet<String>>,
 }
 
 impl NodeGauges {
@@ -30,7 +30,10 @@ impl NodeGauges {
             status.applied_index,
         );
         let followers = followers(status);
-        let mut reported_names = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported_names = self
+            .reported_followers
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner);
         for name in reported_names
             .iter()
             .filter(|name| !followers.contains_key(name.as_str()))
@@ -48,11 +51,11 @@ impl NodeGauges {
     }
 
     pub(super) fn update_round_trips(&self, status: &RaftStatus, round_trips: &BTreeMap<RaftId, Duration>) {
-        update_by_member(&self.shown_distances, status, round_trips, metric::round_trip);
+        update_by_member(&self.reported_members, status, round_trips, metric::round_trip);
     }
 
     pub(super) fn update_standby_lags(&self, status: &RaftStatus, lags: &BTreeMap<RaftId, Duration>) {
-        update_by_member(&self.shown_standbys, status, lags, metric::standby_lag);
+        update_by_member(&self.reported_standbys, status, lags, metric::standby_lag);
     }
 }
 

@@ -161,7 +161,7 @@ pub(super) async fn stop(core: &Arc<Core>, transport: &Arc<Transport>) {
         }
     }
     if let Ok(resources) = core.resources() {
-        resources.machine.write_out_before_the_end().await;
+        resources.state_machine.write_out_before_the_end().await;
     }
     let Some(engine) = core.close() else { return };
     engine.stop_reclaiming();
@@ -213,7 +213,7 @@ fn open(
         engine,
         log,
         snapshots,
-        machine: state_machine,
+        state_machine,
         service,
     };
     Ok((identity, applied, resources))
@@ -322,10 +322,10 @@ async fn form_and_run(core: &Arc<Core>, transport: &Arc<Transport>) -> io::Resul
         raft,
         resources.log,
         resources.snapshots,
-        resources.machine,
+        resources.state_machine,
         core.space.clone(),
         core.options.snapshots,
-        transport.purging.clone(),
+        transport.purge_target.clone(),
     );
     spawn("takes snapshots", policy.boxed());
     if let Identity::Accepted(formation) = identity.current() {
@@ -346,8 +346,8 @@ async fn run(core: &Arc<Core>, transport: &Arc<Transport>, formation: &Formation
         transport: Arc::clone(transport),
         log_end: resources.log.end(),
     };
-    let (log, thread) = (resources.log.clone(), resources.machine.clone());
-    let adapter = StateMachineAdapter::new(resources.machine, resources.snapshots);
+    let (log, thread) = (resources.log.clone(), resources.state_machine.clone());
+    let adapter = StateMachineAdapter::new(resources.state_machine, resources.snapshots);
     let startup = Raft::new(formation.raft_id.0, config, network, resources.log, adapter);
     let startup = Runtime::paced(core.pace.clone(), startup);
     let raft = with_progress_log(startup, &log, &thread)

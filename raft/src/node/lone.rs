@@ -149,11 +149,11 @@ impl SpaceProbe for FakeSpaceProbe {
 pub(crate) struct State {
     applied: Mutex<AppliedState>,
     /// If set, apply fails with this error.
-    pub fails: Mutex<Option<io::ErrorKind>>,
+    pub apply_error: Mutex<Option<io::ErrorKind>>,
     /// The number of verifications started, running, and running concurrently at most. Each runs until it is
     /// canceled.
     pub verifications: AtomicU32,
-    pub verifying: AtomicU32,
+    pub running_verifications: AtomicU32,
     pub most_verifying: AtomicU32,
 }
 
@@ -172,7 +172,7 @@ impl StateMachine for State {
     }
 
     fn apply(&self, entries: Vec<CommittedEntry>) -> io::Result<Vec<Bytes>> {
-        if let Some(kind) = *self.fails.lock().expect("no holder panics") {
+        if let Some(kind) = *self.apply_error.lock().expect("no holder panics") {
             return Err(io::Error::new(kind, "a row is not what was written"));
         }
         let mut applied_state = self.applied.lock().expect("no holder panics");
@@ -194,13 +194,13 @@ impl StateMachine for State {
     }
 
     fn verify(&self, _checkpoint: &Checkpoint, should_continue: &dyn Fn() -> bool) -> io::Result<()> {
-        let running_count = self.verifying.fetch_add(1, Ordering::SeqCst) + 1;
+        let running_count = self.running_verifications.fetch_add(1, Ordering::SeqCst) + 1;
         self.most_verifying.fetch_max(running_count, Ordering::SeqCst);
         self.verifications.fetch_add(1, Ordering::SeqCst);
         while should_continue() {
             std::thread::sleep(Duration::from_millis(1));
         }
-        self.verifying.fetch_sub(1, Ordering::SeqCst);
+        self.running_verifications.fetch_sub(1, Ordering::SeqCst);
         Err(io::ErrorKind::Interrupted.into())
     }
 

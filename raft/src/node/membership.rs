@@ -108,7 +108,7 @@ pub(super) async fn finish_changes(core: Arc<Core>) {
             return;
         }
         // A change in progress on this node is finished by the holder of this lock.
-        let guard = core.changing.lock().await;
+        let guard = core.membership_lock.lock().await;
         match finish_if_joint(&core).await {
             Ok(true) => tracing::info!("finished a membership change that was left in joint consensus"),
             Ok(false) => {}
@@ -203,7 +203,7 @@ pub(super) async fn transfer(
     loop {
         let metrics = raft.metrics().borrow_watched().clone();
         let view = MembershipView::of(core, &metrics)?;
-        let local_id = view.own;
+        let local_id = view.local_id;
         if to == Successor::This(local_id) {
             return Ok(local_id);
         }
@@ -262,7 +262,7 @@ pub(super) async fn transfer_when_disk_is_full(core: Arc<Core>) {
 
 /// The leader's view of the membership, against which a change is validated.
 struct MembershipView {
-    own: RaftId,
+    local_id: RaftId,
     last_log_index: u64,
     members: BTreeMap<RaftId, Member>,
     /// One set of voters, or two during joint consensus.
@@ -287,7 +287,7 @@ impl MembershipView {
             false => core.peer_is_below_reserve(*raft_id) == Some(true),
         };
         Ok(Self {
-            own: local_id,
+            local_id,
             last_log_index: metrics.last_log_index.unwrap_or(0),
             full: members.keys().copied().filter(is_full).collect(),
             members,
@@ -366,7 +366,7 @@ impl MembershipView {
             return Ok(to);
         }
         self.voters()
-            .filter(|voter| *voter != self.own && self.is_responding(*voter))
+            .filter(|voter| *voter != self.local_id && self.is_responding(*voter))
             .filter(|voter| match to {
                 Successor::AnyWithSpace => {
                     core.peer_has_space(*voter, Duration::from_millis(self.answering_ms))
@@ -392,7 +392,7 @@ impl MembershipView {
     }
 
     fn is_responding(&self, raft_id: RaftId) -> bool {
-        raft_id == self.own
+        raft_id == self.local_id
             || self
                 .members
                 .get(&raft_id)
@@ -474,7 +474,7 @@ mod tests {
         };
         let voters = members.iter().filter(|(_, voter, _)| *voter);
         MembershipView {
-            own: RaftId(members[0].0),
+            local_id: RaftId(members[0].0),
             last_log_index: 9,
             members: members.iter().map(member).collect(),
             voter_sets: vec![voters.map(|(raft_id, ..)| RaftId(*raft_id)).collect()],

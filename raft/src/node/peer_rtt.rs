@@ -53,7 +53,7 @@ pub(crate) struct PeerRoundTrips(Mutex<BTreeMap<RaftId, RoundTripSamples>>);
 
 struct RoundTripSamples {
     round_trips: VecDeque<Duration>,
-    heard: Instant,
+    last_response_at: Instant,
 }
 
 impl PeerRoundTrips {
@@ -71,7 +71,7 @@ impl PeerRoundTrips {
         let peers = self.lock();
         let responsive_peers = peers
             .iter()
-            .filter(|(_, samples)| samples.heard.elapsed() < SILENT_AFTER);
+            .filter(|(_, samples)| samples.last_response_at.elapsed() < SILENT_AFTER);
         responsive_peers.map(|(member, _)| *member).collect()
     }
 
@@ -79,9 +79,9 @@ impl PeerRoundTrips {
         let mut peers = self.lock();
         let samples = peers.entry(member).or_insert_with(|| RoundTripSamples {
             round_trips: VecDeque::new(),
-            heard: Instant::now(),
+            last_response_at: Instant::now(),
         });
-        samples.heard = Instant::now();
+        samples.last_response_at = Instant::now();
         samples.round_trips.push_back(round_trip);
         if samples.round_trips.len() > SAMPLE_COUNT {
             samples.round_trips.pop_front();
@@ -99,7 +99,7 @@ impl PeerRoundTrips {
 
 impl RoundTripSamples {
     fn round_trip(&self) -> Option<Duration> {
-        if self.heard.elapsed() > SAMPLE_TTL {
+        if self.last_response_at.elapsed() > SAMPLE_TTL {
             return None;
         }
         let mut sorted: Vec<_> = self.round_trips.iter().copied().collect();

@@ -14,20 +14,20 @@ use tokio::time::Instant;
 
 /// The last reported disk state of each peer.
 pub(crate) struct PeerSpace {
-    known: Mutex<DiskReports>,
+    reports: Mutex<DiskReports>,
 }
 
 struct DiskReports {
     /// Only reports received in this term, after `since`, count.
     term: u64,
     since: Instant,
-    heard: HashMap<RaftId, DiskReport>,
+    by_peer: HashMap<RaftId, DiskReport>,
 }
 
 #[derive(Clone, Copy)]
 struct DiskReport {
     below_reserve: bool,
-    at: Instant,
+    received_at: Instant,
 }
 
 /// The leader's own state, as input to [`PeerSpace::majorities_have_space`].
@@ -35,7 +35,7 @@ pub(crate) struct LeaderState<'l> {
     /// The leader's term.
     pub term: u64,
     /// The leader's Raft ID.
-    pub own: RaftId,
+    pub raft_id: RaftId,
     /// Whether the leader's disk has space.
     pub has_space: bool,
     /// The voter sets. A commit needs a majority of each.
@@ -52,10 +52,10 @@ enum Disk {
 impl PeerSpace {
     pub fn new() -> Self {
         Self {
-            known: Mutex::new(DiskReports {
+            reports: Mutex::new(DiskReports {
                 term: 0,
                 since: Instant::now(),
-                heard: HashMap::new(),
+                by_peer: HashMap::new(),
             }),
         }
     }
@@ -64,27 +64,27 @@ impl PeerSpace {
     pub fn record_report(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
         let report = DiskReport {
             below_reserve,
-            at: now,
+            received_at: now,
         };
-        let before = self.lock().heard.insert(peer, report);
+        let before = self.lock().by_peer.insert(peer, report);
         before.is_some_and(|before| before.below_reserve) != below_reserve
     }
 
     /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
     pub fn is_below_reserve(&self, peer: RaftId) -> Option<bool> {
-        self.lock().heard.get(&peer).map(|report| report.below_reserve)
+        self.lock().by_peer.get(&peer).map(|report| report.below_reserve)
     }
 
     /// When a member last answered a heartbeat.
     pub fn last_heard(&self, peer: RaftId) -> Option<Instant> {
-        self.lock().heard.get(&peer).map(|report| report.at)
+        self.lock().by_peer.get(&peer).map(|report| report.received_at)
     }
 
     /// Whether a voter reported within `max_age` that its disk has space.
     pub fn has_space(&self, peer: RaftId, max_age: Duration, now: Instant) -> bool {
-        let report = self.lock().heard.get(&peer).copied();
+        let report = self.lock().by_peer.get(&peer).copied();
         report.is_some_and(|report| {
-            !report.below_reserve && now.saturating_duration_since(report.at) <= max_age
+            !report.below_reserve && now.saturating_duration_since(report.received_at) <= max_age
         })
     }
 
@@ -99,13 +99,13 @@ impl PeerSpace {
         let reports = &*reports;
         let disk = |voter: RaftId| {
             let report = reports
-                .heard
+                .by_peer
                 .get(&voter)
-                .filter(|report| report.at >= reports.since);
-            let last = report.map_or(reports.since, |report| report.at);
+                .filter(|report| report.received_at >= reports.since);
+            let last = report.map_or(reports.since, |report| report.received_at);
             match report {
-                _ if voter == leader.own && leader.has_space => Disk::HasSpace,
-                _ if voter == leader.own => Disk::BelowReserve,
+                _ if voter == leader.raft_id && leader.has_space => Disk::HasSpace,
+                _ if voter == leader.raft_id => Disk::BelowReserve,
                 _ if now.saturating_duration_since(last) > silence => Disk::Silent,
                 Some(report) if report.below_reserve => Disk::BelowReserve,
                 _ => Disk::HasSpace,
@@ -121,7 +121,7 @@ impl PeerSpace {
     }
 
     fn lock(&self) -> MutexGuard<'_, DiskReports> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -142,7 +142,7 @@ mod tests {
     ) -> bool {
         let leader = LeaderState {
             term: 1,
-            own: OWN,
+            raft_id: OWN,
             has_space,
             voter_sets,
         };

@@ -22,7 +22,7 @@ pub(crate) struct StandbyLags(Mutex<BTreeMap<RaftId, Backlog>>);
 
 struct Backlog {
     /// The standby's last response, or when this leader began to track it.
-    heard: Instant,
+    last_response_at: Instant,
     /// The unacknowledged commits, oldest first.
     commits: VecDeque<Commit>,
 }
@@ -42,7 +42,7 @@ impl StandbyLags {
         backlogs.retain(|raft_id, _| status.members.get(raft_id).is_some_and(is_tracked));
         for (raft_id, member) in status.members.iter().filter(|(_, member)| is_tracked(member)) {
             let backlog = backlogs.entry(*raft_id).or_insert_with(|| Backlog {
-                heard: now,
+                last_response_at: now,
                 commits: VecDeque::new(),
             });
             backlog.observe(member, status.committed_index.unwrap_or(0), now);
@@ -67,7 +67,7 @@ impl Backlog {
     fn observe(&mut self, standby: &Member, committed_index: u64, now: Instant) {
         let silence = standby.last_acknowledged_ms.map(Duration::from_millis);
         if let Some(response_time) = silence.and_then(|silence| now.checked_sub(silence)) {
-            self.heard = self.heard.max(response_time);
+            self.last_response_at = self.last_response_at.max(response_time);
         }
         if self
             .commits
@@ -96,7 +96,7 @@ impl Backlog {
 
     fn lag(&self, now: Instant) -> Duration {
         let oldest = self.commits.front().map_or(now, |commit| commit.time);
-        now.saturating_duration_since(oldest.min(self.heard))
+        now.saturating_duration_since(oldest.min(self.last_response_at))
     }
 }
 

@@ -124,7 +124,7 @@ fn halt(core: &Arc<Core>, transport: &Arc<Transport>, reason: String) {
     match core
         .resources()
         .ok()
-        .and_then(|resources| resources.machine.corruption())
+        .and_then(|resources| resources.state_machine.corruption())
     {
         Some(damage) => drop(disproof::halt_and_mark(
             core,

@@ -80,9 +80,9 @@ impl ScaledClock {
         let state = self.lock();
         match state.since {
             Some((since, scaled_since)) => {
-                since + state.stretch(instant.reading.saturating_duration_since(scaled_since))
+                since + state.stretch(instant.scaled_time.saturating_duration_since(scaled_since))
             }
-            None => instant.reading,
+            None => instant.scaled_time,
         }
     }
 
@@ -117,7 +117,7 @@ impl State {
 /// A reading of a [`ScaledClock`] clock. Comparisons use only that reading, not the real time.
 #[derive(Clone, Copy, Debug)]
 pub struct ScaledInstant {
-    reading: Instant,
+    scaled_time: Instant,
     /// The same moment by tokio's clock.
     read: Instant,
 }
@@ -136,20 +136,23 @@ impl OpenraftInstant for ScaledInstant {
             let state = scope.pace.as_ref()?.lock();
             let read = Instant::now();
             Some(Self {
-                reading: state.reading(read),
+                scaled_time: state.reading(read),
                 read,
             })
         });
         pace.ok().flatten().unwrap_or_else(|| {
             let read = Instant::now();
-            Self { reading: read, read }
+            Self {
+                scaled_time: read,
+                read,
+            }
         })
     }
 }
 
 impl PartialEq for ScaledInstant {
     fn eq(&self, other: &Self) -> bool {
-        self.reading == other.reading
+        self.scaled_time == other.scaled_time
     }
 }
 
@@ -163,7 +166,7 @@ impl PartialOrd for ScaledInstant {
 
 impl Ord for ScaledInstant {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.reading.cmp(&other.reading)
+        self.scaled_time.cmp(&other.scaled_time)
     }
 }
 
@@ -172,7 +175,7 @@ impl Add<Duration> for ScaledInstant {
 
     fn add(self, duration: Duration) -> Self {
         Self {
-            reading: self.reading + duration,
+            scaled_time: self.scaled_time + duration,
             read: self.read + duration,
         }
     }
@@ -189,7 +192,7 @@ impl Sub<Duration> for ScaledInstant {
 
     fn sub(self, duration: Duration) -> Self {
         Self {
-            reading: self.reading - duration,
+            scaled_time: self.scaled_time - duration,
             read: self.read - duration,
         }
     }
@@ -205,7 +208,7 @@ impl Sub for ScaledInstant {
     type Output = Duration;
 
     fn sub(self, earlier: Self) -> Duration {
-        self.reading - earlier.reading
+        self.scaled_time - earlier.scaled_time
     }
 }
 

@@ -567,8 +567,8 @@ impl Shared {
     fn fail(&self, reason: &str) {
         let first = {
             let mut memory = self.lock();
-            let first = memory.failed.is_none();
-            memory.failed.get_or_insert_with(|| reason.to_owned());
+            let first = memory.failure.is_none();
+            memory.failure.get_or_insert_with(|| reason.to_owned());
             first
         };
         if first {
@@ -604,10 +604,10 @@ pub(super) struct Memory {
     tail_bytes: usize,
     /// Counts appends; the writer has written all up to `written`.
     sequence: u64,
-    written: u64,
+    written_sequence: u64,
     /// Counts truncations and purges.
     generation: u64,
-    failed: Option<String>,
+    failure: Option<String>,
 }
 
 struct TailEntry {
@@ -618,7 +618,7 @@ struct TailEntry {
 
 impl Memory {
     fn check_not_failed(&self) -> io::Result<()> {
-        match &self.failed {
+        match &self.failure {
             Some(reason) => Err(io::Error::other(reason.clone())),
             None => Ok(()),
         }
@@ -700,7 +700,7 @@ impl Memory {
             && self
                 .tail
                 .front()
-                .is_some_and(|entry| entry.sequence <= self.written)
+                .is_some_and(|entry| entry.sequence <= self.written_sequence)
         {
             self.tail_bytes -= self.tail.pop_front().map_or(0, |entry| entry.bytes);
         }
@@ -943,7 +943,7 @@ impl Operation {
     fn mark_written(&self, memory: &mut Memory) {
         match self {
             Self::Append(append) => {
-                memory.written = append.sequence;
+                memory.written_sequence = append.sequence;
                 memory.durable_last = append.last;
             }
             Self::SaveVote { vote, .. } => memory.vote = Some(*vote),

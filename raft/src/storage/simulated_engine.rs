@@ -42,13 +42,13 @@ impl LogDisk for SimulatedDisk {
         let engine = self.engine();
         {
             let mut state = engine.lock();
-            state.durable = state.present.clone();
+            state.durable = state.visible.clone();
         }
         Ok(Arc::new(engine))
     }
 
     fn exists(&self) -> bool {
-        !self.engine().lock().present.is_empty()
+        !self.engine().lock().visible.is_empty()
     }
 
     /// Discards the log.
@@ -61,20 +61,20 @@ impl LogDisk for SimulatedDisk {
 /// A [`LogEngine`] for tests and simulations. Clones share the same data.
 #[derive(Clone, Default)]
 pub struct SimulatedEngine {
-    machine: Arc<Mutex<EngineState>>,
+    state: Arc<Mutex<EngineState>>,
 }
 
 #[derive(Default)]
 struct EngineState {
     /// What reads see.
-    present: BTreeMap<Bytes, Bytes>,
+    visible: BTreeMap<Bytes, Bytes>,
     /// What survives a power cut.
     durable: BTreeMap<Bytes, Bytes>,
     /// How many synced writes there were.
     syncs: u64,
     fail_next_sync: bool,
     /// Why all writes fail, if they do.
-    stopped: Option<&'static str>,
+    failure: Option<&'static str>,
 }
 
 impl SimulatedEngine {
@@ -82,15 +82,15 @@ impl SimulatedEngine {
     /// from now on.
     pub fn crash(&self) -> Self {
         let mut state = self.lock();
-        state.stopped = Some("the power is cut");
+        state.failure = Some("the power is cut");
         let durable = state.durable.clone();
         let next = EngineState {
-            present: durable.clone(),
+            visible: durable.clone(),
             durable,
             ..EngineState::default()
         };
         Self {
-            machine: Arc::new(Mutex::new(next)),
+            state: Arc::new(Mutex::new(next)),
         }
     }
 
@@ -107,7 +107,7 @@ impl SimulatedEngine {
     /// Flips one bit of a stored value, durably. Returns false if there is no such key.
     pub fn damage(&self, key: &[u8]) -> bool {
         let mut state = self.lock();
-        let Some(value) = state.present.get(key) else {
+        let Some(value) = state.visible.get(key) else {
             return false;
         };
         let mut corrupt_value = value.to_vec();
@@ -116,13 +116,13 @@ impl SimulatedEngine {
         };
         *byte ^= 1;
         let (key, corrupt_value) = (Bytes::copy_from_slice(key), Bytes::from(corrupt_value));
-        state.present.insert(key.clone(), corrupt_value.clone());
+        state.visible.insert(key.clone(), corrupt_value.clone());
         state.durable.insert(key, corrupt_value);
         true
     }
 
     fn lock(&self) -> MutexGuard<'_, EngineState> {
-        self.machine.lock().expect("no holder of the lock panics")
+        self.state.lock().expect("no holder of the lock panics")
     }
 }
 
@@ -132,7 +132,7 @@ impl LogEngine for SimulatedEngine {
     }
 
     fn get(&self, key: &[u8]) -> io::Result<Option<Bytes>> {
-        Ok(self.lock().present.get(key).cloned())
+        Ok(self.lock().visible.get(key).cloned())
     }
 
     fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
@@ -141,7 +141,7 @@ impl LogEngine for SimulatedEngine {
         }
         let pairs: Vec<_> = self
             .lock()
-            .present
+            .visible
             .range(keys)
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
@@ -155,24 +155,24 @@ impl LogEngine for SimulatedEngine {
 
     fn write(&self, batch: Batch, durability: Durability) -> io::Result<()> {
         let mut state = self.lock();
-        if let Some(reason) = state.stopped {
+        if let Some(reason) = state.failure {
             return Err(io::Error::other(reason));
         }
         if durability == Durability::Synced && state.fail_next_sync {
-            state.stopped = Some("the disk failed to sync");
+            state.failure = Some("the disk failed to sync");
             return Err(io::Error::other("the disk failed to sync"));
         }
         for change in batch.into_changes() {
             match change {
                 Change::Put { key, value } => {
-                    state.present.insert(key, value);
+                    state.visible.insert(key, value);
                 }
-                Change::DeleteRange { keys } => state.present.retain(|key, _| !keys.contains(key)),
+                Change::DeleteRange { keys } => state.visible.retain(|key, _| !keys.contains(key)),
             }
         }
         if durability == Durability::Synced {
             state.syncs += 1;
-            state.durable = state.present.clone();
+            state.durable = state.visible.clone();
         }
         Ok(())
     }

@@ -115,7 +115,7 @@ pub async fn run(
         // Purge in large steps, because each purge syncs the log and frees only whole segments.
         let worth_purging = |index: &u64| {
             let purged_bytes = log.log_bytes().saturating_sub(log.bytes_after(Some(*index)));
-            purged_bytes >= inputs.kept_bytes / 2
+            purged_bytes >= inputs.retained_bytes / 2
         };
         let purge_result = match inputs.purge_up_to().filter(worth_purging) {
             Some(index) => {
@@ -245,7 +245,7 @@ impl<'n> Observer<'n> {
             is_outdated: self.snapshots.is_current_outdated(),
             obsolete_bytes,
             since_snapshot: self.last_change.elapsed(),
-            kept_bytes: retained_bytes,
+            retained_bytes,
             purgeable: log.purgeable_keeping(retained_bytes),
             beyond_limit: log.purgeable_keeping(options.log_limit_bytes),
             beyond_far_limit: log.purgeable_keeping(far_limit_bytes),
@@ -273,8 +273,8 @@ struct PolicyInputs {
     obsolete_bytes: u64,
     since_snapshot: Duration,
     /// The minimum bytes of log to retain.
-    kept_bytes: u64,
-    /// The highest index that can be purged while retaining `kept_bytes`.
+    retained_bytes: u64,
+    /// The highest index that can be purged while retaining `retained_bytes`.
     purgeable: Option<u64>,
     /// The index up to which the log exceeds the ordinary limit, and likewise for the far limit.
     beyond_limit: Option<u64>,

@@ -36,11 +36,11 @@ pub struct SnapshotStore {
 struct Shared {
     directory: PathBuf,
     /// Async tasks take this lock, so it is never held during I/O.
-    kept: Mutex<RetainedSnapshots>,
+    snapshots: Mutex<RetainedSnapshots>,
     /// Held while the current snapshot is replaced, so that the file and the memory agree.
-    replacing: Mutex<()>,
+    replace_lock: Mutex<()>,
     /// A counter that makes directory names unique within this process.
-    named: AtomicU64,
+    name_counter: AtomicU64,
 }
 
 #[derive(Default)]
@@ -84,9 +84,9 @@ struct SnapshotDirectory {
     path: PathBuf,
     keep: AtomicBool,
     /// Shared with the previous snapshot, because the two may have hard-linked files in common.
-    damaged: Arc<AtomicBool>,
-    verified: AtomicBool,
-    outdated: AtomicBool,
+    is_corrupt: Arc<AtomicBool>,
+    is_verified: AtomicBool,
+    is_outdated: AtomicBool,
 }
 
 impl SnapshotStore {
@@ -134,9 +134,9 @@ impl SnapshotStore {
         Ok(Self {
             shared: Arc::new(Shared {
                 directory: directory.to_owned(),
-                kept: snapshots,
-                replacing: Mutex::default(),
-                named: AtomicU64::new(0),
+                snapshots,
+                replace_lock: Mutex::default(),
+                name_counter: AtomicU64::new(0),
             }),
         })
     }
@@ -233,13 +233,13 @@ impl SnapshotStore {
         let record_bytes = record::encode_checksummed(&record);
         let mut directory = SnapshotDirectory::new(checkpoint.directory.clone(), false);
         if let Some(base_snapshot) = &base_snapshot {
-            directory.damaged = Arc::clone(&base_snapshot.directory.damaged);
+            directory.is_corrupt = Arc::clone(&base_snapshot.directory.is_corrupt);
         }
         let (meta, data) = record.into_snapshot(directory)?;
 
         let _guard = self
             .shared
-            .replacing
+            .replace_lock
             .lock()
             .expect("no holder of the lock panics");
         let is_late = self
@@ -267,7 +267,7 @@ impl SnapshotStore {
 
     fn unused_path(&self, kind: &str) -> PathBuf {
         loop {
-            let number = self.shared.named.fetch_add(1, Ordering::Relaxed);
+            let number = self.shared.name_counter.fetch_add(1, Ordering::Relaxed);
             let path = self.shared.directory.join(format!("{kind}-{number}"));
             if !path.exists() {
                 return path;
@@ -276,7 +276,10 @@ impl SnapshotStore {
     }
 
     fn lock(&self) -> MutexGuard<'_, RetainedSnapshots> {
-        self.shared.kept.lock().expect("no holder of the lock panics")
+        self.shared
+            .snapshots
+            .lock()
+            .expect("no holder of the lock panics")
     }
 }
 
@@ -326,35 +329,35 @@ impl SnapshotData {
     pub fn report_damage(&self, file_name: &str) {
         let file = self.directory.path.join(file_name);
         tracing::error!(file = %file.display(), "the snapshot file is damaged; a new snapshot will be taken");
-        self.directory.damaged.store(true, Ordering::Relaxed);
+        self.directory.is_corrupt.store(true, Ordering::Relaxed);
     }
 
     /// Marks the snapshot as corrupt because verification failed, although its files match their checksums.
     pub fn report_disproved(&self) {
-        self.directory.damaged.store(true, Ordering::Relaxed);
+        self.directory.is_corrupt.store(true, Ordering::Relaxed);
     }
 
     /// Whether the snapshot is corrupt and must not be sent.
     pub fn is_damaged(&self) -> bool {
-        self.directory.damaged.load(Ordering::Relaxed)
+        self.directory.is_corrupt.load(Ordering::Relaxed)
     }
 
     /// Requests a more recent snapshot. Transfers of this one continue, but no further one begins.
     pub(crate) fn mark_outdated(&self) {
-        self.directory.outdated.store(true, Ordering::Relaxed);
+        self.directory.is_outdated.store(true, Ordering::Relaxed);
     }
 
     pub(crate) fn is_outdated(&self) -> bool {
-        self.directory.outdated.load(Ordering::Relaxed)
+        self.directory.is_outdated.load(Ordering::Relaxed)
     }
 
     /// Whether the snapshot has passed verification.
     pub(crate) fn is_verified(&self) -> bool {
-        self.directory.verified.load(Ordering::Acquire)
+        self.directory.is_verified.load(Ordering::Acquire)
     }
 
     pub(crate) fn mark_verified(&self) {
-        self.directory.verified.store(true, Ordering::Release);
+        self.directory.is_verified.store(true, Ordering::Release);
     }
 }
 
@@ -363,9 +366,9 @@ impl SnapshotDirectory {
         Self {
             path,
             keep: AtomicBool::new(keep),
-            damaged: Arc::default(),
-            verified: AtomicBool::new(false),
-            outdated: AtomicBool::new(false),
+            is_corrupt: Arc::default(),
+            is_verified: AtomicBool::new(false),
+            is_outdated: AtomicBool::new(false),
         }
     }
 }

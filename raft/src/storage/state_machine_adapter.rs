@@ -62,7 +62,7 @@ impl StateMachineAdapter {
         if self.thread.has_concurrent_checkpoints() {
             return CheckpointSource::Concurrent {
                 thread: self.thread.clone(),
-                _in_progress: Arc::clone(&self.thread.checkpointing).lock_owned().await,
+                _guard: Arc::clone(&self.thread.checkpoint_lock).lock_owned().await,
             };
         }
         let path = self.snapshots.checkpoint_path();
@@ -130,7 +130,7 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
     /// Apply waits for this call, so it takes the checkpoint only if the builder cannot.
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder {
-            began: Instant::now(),
+            started_at: Instant::now(),
             source: Some(self.begin_checkpoint().await),
             snapshots: self.snapshots.clone(),
         }
@@ -168,7 +168,7 @@ impl RaftStateMachine<LogTypes> for StateMachineAdapter {
 
 /// Writes a checkpoint if necessary, syncs it and makes it the current snapshot.
 pub struct SnapshotBuilder {
-    began: Instant,
+    started_at: Instant,
     source: Option<CheckpointSource>,
     snapshots: SnapshotStore,
 }
@@ -180,7 +180,7 @@ enum CheckpointSource {
     Concurrent {
         thread: StateMachineThread,
         // Dropped after `thread`, so that a node that has stopped no longer has its state open.
-        _in_progress: OwnedMutexGuard<()>,
+        _guard: OwnedMutexGuard<()>,
     },
 }
 
@@ -193,7 +193,7 @@ impl RaftSnapshotBuilder<LogTypes> for SnapshotBuilder {
         let checkpoint = source.into_checkpoint(&self.snapshots).await?;
         let snapshots = self.snapshots.clone();
         let (meta, snapshot) = blocking(move || snapshots.record(&checkpoint)).await?;
-        metric::snapshot_taken(self.began.elapsed());
+        metric::snapshot_taken(self.started_at.elapsed());
         Ok(Snapshot { meta, snapshot })
     }
 }
@@ -272,10 +272,10 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send
 #[derive(Clone)]
 pub struct StateMachineThread {
     calls: Arc<Calls>,
-    machine: Arc<dyn StateMachine>,
+    state_machine: Arc<dyn StateMachine>,
     on_fatal: OnFatal,
     /// Set after a failed flush. The disk's content is then unknown, and all further calls fail.
-    failed: Arc<AtomicBool>,
+    has_failed: Arc<AtomicBool>,
     /// The first corruption that was found in the state.
     damage: Arc<OnceLock<String>>,
     /// See [`Self::applied_index`].
@@ -283,11 +283,11 @@ pub struct StateMachineThread {
     /// The number of log entries that are known to be durable in the state.
     durable: Arc<AtomicU64>,
     /// Serializes flushes.
-    flushing: Arc<tokio::sync::Mutex<()>>,
+    flush_lock: Arc<tokio::sync::Mutex<()>>,
     /// Held while a checkpoint is written concurrently with apply.
-    checkpointing: Arc<tokio::sync::Mutex<()>>,
+    checkpoint_lock: Arc<tokio::sync::Mutex<()>>,
     /// Serializes verifications.
-    verifying: Arc<tokio::sync::Mutex<()>>,
+    verify_lock: Arc<tokio::sync::Mutex<()>>,
 }
 
 type Call = Box<dyn FnOnce(&dyn StateMachine) + Send>;
@@ -320,15 +320,15 @@ impl StateMachineThread {
                 sender,
                 _thread: thread,
             }),
-            machine: state_machine,
+            state_machine,
             on_fatal,
-            failed: Arc::default(),
+            has_failed: Arc::default(),
             damage: Arc::default(),
             applied: watch::Sender::new(applied),
             durable: Arc::default(),
-            flushing: Arc::default(),
-            checkpointing: Arc::default(),
-            verifying: Arc::default(),
+            flush_lock: Arc::default(),
+            checkpoint_lock: Arc::default(),
+            verify_lock: Arc::default(),
         })
     }
 
@@ -339,8 +339,8 @@ impl StateMachineThread {
     /// # Errors
     /// As [`StateMachine::verify`].
     pub async fn verify(&self, meta: &SnapshotMeta, data: &SnapshotData) -> io::Result<()> {
-        let guard = Arc::clone(&self.verifying).lock_owned().await;
-        let (state_machine, meta, snapshot) = (Arc::clone(&self.machine), meta.clone(), data.clone());
+        let guard = Arc::clone(&self.verify_lock).lock_owned().await;
+        let (state_machine, meta, snapshot) = (Arc::clone(&self.state_machine), meta.clone(), data.clone());
         let caller = Arc::new(());
         let weak_caller = Arc::downgrade(&caller);
         let verification = blocking(move || {
@@ -384,8 +384,8 @@ impl StateMachineThread {
     /// # Errors
     /// A failed flush is fatal and never tried again: every later call fails too.
     pub async fn flush(&self) -> io::Result<Option<LogPosition>> {
-        let guard = Arc::clone(&self.flushing).lock_owned().await;
-        let (state_machine, has_failed) = (Arc::clone(&self.machine), Arc::clone(&self.failed));
+        let guard = Arc::clone(&self.flush_lock).lock_owned().await;
+        let (state_machine, has_failed) = (Arc::clone(&self.state_machine), Arc::clone(&self.has_failed));
         let on_fatal = self.on_fatal.clone();
         let flush = blocking(move || {
             let _guard = guard;
@@ -407,18 +407,18 @@ impl StateMachineThread {
 
     /// See [`StateMachine::has_concurrent_checkpoints`].
     pub(super) fn has_concurrent_checkpoints(&self) -> bool {
-        self.machine.has_concurrent_checkpoints()
+        self.state_machine.has_concurrent_checkpoints()
     }
 
     /// See [`StateMachine::obsolete_bytes`].
     pub(super) fn obsolete_bytes(&self) -> u64 {
-        self.machine.obsolete_bytes()
+        self.state_machine.obsolete_bytes()
     }
 
     /// Writes a checkpoint of at least everything applied so far, while apply continues.
     async fn flush_and_checkpoint(&self, directory: PathBuf) -> io::Result<Checkpoint> {
         self.flush().await?;
-        let state_machine = Arc::clone(&self.machine);
+        let state_machine = Arc::clone(&self.state_machine);
         let checkpoint = blocking(move || state_machine.checkpoint_flushed(directory)).await;
         checkpoint.inspect_err(|error| self.record_corruption(error))
     }
@@ -431,8 +431,8 @@ impl StateMachineThread {
     /// Flushes the state at shutdown, so that the next start replays less. A failure is only logged. It first
     /// waits for a checkpoint in progress, which has the state open.
     pub async fn write_out_before_the_end(&self) {
-        drop(self.checkpointing.lock().await);
-        let state_machine = Arc::clone(&self.machine);
+        drop(self.checkpoint_lock.lock().await);
+        let state_machine = Arc::clone(&self.state_machine);
         if let Err(error) = blocking(move || state_machine.flush()).await {
             tracing::warn!(%error, "failed to flush the state at shutdown; the next start will take longer");
         }
@@ -478,7 +478,7 @@ impl StateMachineThread {
         &self,
         call: impl FnOnce(&dyn StateMachine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        if self.failed.load(Ordering::Acquire) {
+        if self.has_failed.load(Ordering::Acquire) {
             return Err(disk_failed());
         }
         let stopped_error = || io::Error::other("the state machine's thread has stopped");
@@ -526,7 +526,7 @@ mod tests {
                 () = state.wait_for_verifications(round) => {}
             }
         }
-        while state.verifying.load(Ordering::SeqCst) > 0 {
+        while state.running_verifications.load(Ordering::SeqCst) > 0 {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         assert_eq!(state.most_verifying.load(Ordering::SeqCst), 1);

@@ -17,7 +17,7 @@ pub(super) struct AppendPacer {
     /// One past the last entry of this node's log.
     log_end: watch::Receiver<u64>,
     /// One past the last entry that the stream has yielded.
-    given_end: u64,
+    stream_end: u64,
 }
 
 impl AppendPacer {
@@ -25,19 +25,19 @@ impl AppendPacer {
     pub fn new(log_end: watch::Receiver<u64>) -> Self {
         Self {
             log_end,
-            given_end: 0,
+            stream_end: 0,
         }
     }
 
     /// Records an append that the stream yielded.
     pub fn record_append(&mut self, append: &AppendEntriesRequest<LogTypes>) {
-        self.given_end = end(append);
+        self.stream_end = end(append);
     }
 
     /// Waits until the stream should be polled.
     pub async fn wait_until_due(&mut self, is_all_answered: bool) {
         if !is_all_answered {
-            let stream_end = self.given_end;
+            let stream_end = self.stream_end;
             // If the log is closed, openraft is stopping, and polling the stream reports that.
             let _ = self.log_end.wait_for(|end| *end > stream_end).await;
         }

@@ -58,28 +58,28 @@ pub(crate) struct Appender {
     target: Target,
     /// One past the last entry of this node's log.
     log_end: watch::Receiver<u64>,
-    connected: Option<AppendConnection>,
+    connection: Option<AppendConnection>,
     portion: ChunkSizer,
 }
 
 struct AppendConnection {
     writer: Writer,
     /// Responses, with their arrival times.
-    answers: mpsc::Receiver<(AppendFrameResponse, Instant)>,
+    responses: mpsc::Receiver<(AppendFrameResponse, Instant)>,
     session: u64,
-    in_force: Arc<CertificateValidity>,
-    _reading: AbortOnDropHandle<()>,
+    validity: Arc<CertificateValidity>,
+    _reader_task: AbortOnDropHandle<()>,
 }
 
 impl AppendConnection {
     fn is_usable(&self) -> bool {
-        !self.in_force.is_withdrawn() && !self.answers.is_closed()
+        !self.validity.is_withdrawn() && !self.responses.is_closed()
     }
 }
 
 /// An append that awaits its response.
 struct InFlightAppend {
-    at: Instant,
+    sent_at: Instant,
     has_entries: bool,
     bytes: usize,
     term: u64,
@@ -92,7 +92,7 @@ impl Appender {
             transport,
             target,
             log_end,
-            connected: None,
+            connection: None,
             portion: ChunkSizer::of(INITIAL_CHUNK_BYTES, WINDOW_BYTES),
         }
     }
@@ -110,25 +110,25 @@ impl Appender {
         let Some(first) = input.next().await else {
             return Ok(stream::empty().boxed());
         };
-        let mut connection = match self.connected.take() {
+        let mut connection = match self.connection.take() {
             Some(connection) if connection.is_usable() => connection,
             _ => self.connect().await?,
         };
         connection.session += 1;
         let session = Session {
-            reached: match &first.prev_log_id {
+            follower_index: match &first.prev_log_id {
                 // This stream only carries the commit index, possibly to a follower that is receiving a
                 // snapshot.
                 _ if first.entries.is_empty() => u64::MAX,
                 previous => previous.as_ref().map_or(0, |log_id| log_id.index),
             },
-            purging: self.transport.purging.subscribe(),
-            asking: AppendPacer::new(self.log_end.clone()),
+            purge_target: self.transport.purge_target.subscribe(),
+            pacer: AppendPacer::new(self.log_end.clone()),
             appender: self,
-            connected: Some(connection),
+            connection: Some(connection),
             input: Some(stream::iter([first]).chain(input).peekable()),
             rest: None,
-            sent: VecDeque::new(),
+            in_flight: VecDeque::new(),
             sent_bytes: 0,
             answered_at: Instant::now(),
             due: Instant::now(),
@@ -144,12 +144,12 @@ impl Appender {
         let Connection {
             mut reader,
             writer,
-            in_force,
+            validity,
             ..
         } = dial(&self.transport, &self.target, Lane::Append)
             .await
             .map_err(unreachable)?;
-        let validity = Arc::new(in_force);
+        let validity = Arc::new(validity);
         let still_in_force = Arc::clone(&validity);
         let (response_sender, responses) = mpsc::channel(WINDOW_REQUESTS * 2);
         let reader_task = Runtime::spawn(async move {
@@ -164,10 +164,10 @@ impl Appender {
         });
         Ok(AppendConnection {
             writer,
-            answers: responses,
+            responses,
             session: 0,
-            in_force: validity,
-            _reading: AbortOnDropHandle::new(reader_task),
+            validity,
+            _reader_task: AbortOnDropHandle::new(reader_task),
         })
     }
 }
@@ -176,18 +176,18 @@ impl Appender {
 struct Session<'s, S: Stream> {
     appender: &'s mut Appender,
     /// `None` once the session has ended, and while a frame is half written.
-    connected: Option<AppendConnection>,
+    connection: Option<AppendConnection>,
     input: Option<Peekable<S>>,
-    asking: AppendPacer,
+    pacer: AppendPacer,
     /// The unsent remainder of a request that was split.
     rest: Option<AppendEntriesRequest<LogTypes>>,
-    sent: VecDeque<InFlightAppend>,
+    in_flight: VecDeque<InFlightAppend>,
     sent_bytes: usize,
     answered_at: Instant,
     due: Instant,
     /// The last index that the follower is known or assumed to have.
-    reached: u64,
-    purging: watch::Receiver<u64>,
+    follower_index: u64,
+    purge_target: watch::Receiver<u64>,
 }
 
 enum Step {
@@ -203,16 +203,16 @@ where
 {
     async fn next(&mut self) -> Option<Outcome> {
         loop {
-            let connection = self.connected.as_mut()?;
-            let open =
-                self.sent.len() < WINDOW_REQUESTS && (self.sent.is_empty() || self.sent_bytes < WINDOW_BYTES);
+            let connection = self.connection.as_mut()?;
+            let open = self.in_flight.len() < WINDOW_REQUESTS
+                && (self.in_flight.is_empty() || self.sent_bytes < WINDOW_BYTES);
             let has_input = self.input.is_some();
-            if !has_input && self.sent.is_empty() {
-                self.appender.connected = self.connected.take();
+            if !has_input && self.in_flight.is_empty() {
+                self.appender.connection = self.connection.take();
                 return None;
             }
-            let (input, rest, follower_index) = (&mut self.input, &mut self.rest, self.reached);
-            let (pacer, is_all_answered) = (&mut self.asking, self.sent.is_empty());
+            let (input, rest, follower_index) = (&mut self.input, &mut self.rest, self.follower_index);
+            let (pacer, is_all_answered) = (&mut self.pacer, self.in_flight.is_empty());
             let request = async {
                 if rest.is_some() {
                     return rest.take();
@@ -224,10 +224,10 @@ where
             };
             let step = tokio::select! {
                 biased;
-                response = connection.answers.recv() => Step::Answered(response),
+                response = connection.responses.recv() => Step::Answered(response),
                 request = request, if open && has_input => Step::Requested(request),
-                () = wait_until_purged_past(&mut self.purging, follower_index) => Step::LeftBehind,
-                () = tokio::time::sleep_until(self.due), if !self.sent.is_empty() => Step::TimedOut,
+                () = wait_until_purged_past(&mut self.purge_target, follower_index) => Step::LeftBehind,
+                () = tokio::time::sleep_until(self.due), if !self.in_flight.is_empty() => Step::TimedOut,
             };
             match step {
                 Step::Requested(None) => self.input = None,
@@ -239,7 +239,7 @@ where
                 Step::Answered(Some((response, received_at))) if response.session == connection.session => {
                     // If the next append ends at the same entry, openraft would credit this response to it
                     // too, and use it to confirm reads that started in between.
-                    let is_repeated = self.sent.get(1).is_some_and(|next| !next.has_entries);
+                    let is_repeated = self.in_flight.get(1).is_some_and(|next| !next.has_entries);
                     let outcome = self.handle_response(response, received_at);
                     if !(is_repeated && matches!(outcome, Ok(Ok(_)))) {
                         return Some(outcome);
@@ -247,16 +247,16 @@ where
                 }
                 Step::Answered(Some(_)) => {}
                 Step::Answered(None) => {
-                    self.connected = None;
+                    self.connection = None;
                     return Some(Err(unreachable("the append connection broke")));
                 }
                 Step::LeftBehind => {
                     // Close the connection, because appends in flight would only delay the snapshot.
-                    self.connected = None;
+                    self.connection = None;
                     return Some(Err(unreachable(PURGED_MESSAGE)));
                 }
                 Step::TimedOut => {
-                    self.connected = None;
+                    self.connection = None;
                     self.appender.portion.on_timeout();
                     return Some(Err(unreachable(
                         "timed out waiting for the response to an append",
@@ -273,12 +273,12 @@ where
         let has_entries = !request.entries.is_empty();
         let (mut append, body) = Append::of(request);
         append.draining = self.appender.transport.host.drains();
-        let mut connection = self.connected.take().ok_or(io::ErrorKind::NotConnected)?;
-        if connection.in_force.is_withdrawn() {
-            return Err(connection.in_force.withdrawn().await);
+        let mut connection = self.connection.take().ok_or(io::ErrorKind::NotConnected)?;
+        if connection.validity.is_withdrawn() {
+            return Err(connection.validity.withdrawn().await);
         }
         let pending_append = InFlightAppend {
-            at: Instant::now(),
+            sent_at: Instant::now(),
             has_entries,
             bytes: body.iter().map(bytes::Bytes::len).sum(),
             term: append.vote.term,
@@ -299,15 +299,15 @@ where
                     self.appender.portion.on_timeout();
                 }
             })?,
-            () = wait_until_purged_past(&mut self.purging, self.reached) => return Err(io::Error::other(PURGED_MESSAGE)),
+            () = wait_until_purged_past(&mut self.purge_target, self.follower_index) => return Err(io::Error::other(PURGED_MESSAGE)),
         }
-        self.connected = Some(connection);
-        if self.sent.is_empty() {
+        self.connection = Some(connection);
+        if self.in_flight.is_empty() {
             self.due = Instant::now() + RESPONSE_TIMEOUT;
         }
         metric::append_sent_bytes(pending_append.bytes);
         self.sent_bytes += pending_append.bytes;
-        self.sent.push_back(pending_append);
+        self.in_flight.push_back(pending_append);
         Ok(())
     }
 
@@ -323,13 +323,13 @@ where
 
     fn handle_response(&mut self, response: AppendFrameResponse, received_at: Instant) -> Outcome {
         self.due = Instant::now() + RESPONSE_TIMEOUT;
-        let Some(pending_append) = self.sent.pop_front() else {
-            self.connected = None;
+        let Some(pending_append) = self.in_flight.pop_front() else {
+            self.connection = None;
             return Err(unreachable("received a response without a pending append"));
         };
         self.sent_bytes -= pending_append.bytes;
         // The link was busy with the previous append until that was answered.
-        let start = pending_append.at.max(self.answered_at);
+        let start = pending_append.sent_at.max(self.answered_at);
         let latency = received_at.saturating_duration_since(start);
         self.appender.portion.on_response(pending_append.bytes, latency);
         self.answered_at = received_at;
@@ -341,9 +341,9 @@ where
             }
         };
         if let AppendOutcome::Matched(position) = outcome {
-            self.reached = position.map_or(0, |position| position.index);
+            self.follower_index = position.map_or(0, |position| position.index);
             if let Some(peer) = self.appender.target.raft_id {
-                self.appender.transport.acknowledged.record_append(
+                self.appender.transport.acknowledgements.record_append(
                     peer,
                     pending_append.term,
                     position,
@@ -358,7 +358,7 @@ where
 
     /// Ends the session, and returns the connection for reuse.
     fn end(&mut self) {
-        self.appender.connected = self.connected.take();
+        self.appender.connection = self.connection.take();
         self.input = None;
         self.rest = None;
     }
@@ -464,12 +464,12 @@ mod tests {
         let mut appender = Appender::new(Arc::clone(&node.transport), target, log_end.subscribe());
         let (near, far) = duplex(1024);
         let (answering, responses) = mpsc::channel(1);
-        appender.connected = Some(AppendConnection {
+        appender.connection = Some(AppendConnection {
             writer: FrameWriter::new(split(Box::new(near) as Box<dyn ByteStream>).1),
-            answers: responses,
+            responses,
             session: 0,
-            in_force: Arc::new(CertificateValidity::always()),
-            _reading: AbortOnDropHandle::new(Runtime::spawn(async {})),
+            validity: Arc::new(CertificateValidity::always()),
+            _reader_task: AbortOnDropHandle::new(Runtime::spawn(async {})),
         });
         let mut follower = FrameReader::new(far);
         let mut entries_received = || {

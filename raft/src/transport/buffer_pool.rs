@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 /// A pool of buffers that are released in the order in which they were shared. The default pool keeps none.
 #[derive(Default)]
 pub(super) struct BufferPool {
-    shared: VecDeque<Bytes>,
+    buffers: VecDeque<Bytes>,
     buffers_max: usize,
 }
 
@@ -16,17 +16,17 @@ impl BufferPool {
     /// A pool for a pipeline that works on one chunk while it fills the next.
     pub(super) fn for_chunks() -> Self {
         Self {
-            shared: VecDeque::new(),
+            buffers: VecDeque::new(),
             buffers_max: 3,
         }
     }
 
     /// Returns an empty buffer with at least this capacity.
     pub(super) fn take(&mut self, capacity_bytes: usize) -> BytesMut {
-        if !self.shared.front().is_some_and(Bytes::is_unique) {
+        if !self.buffers.front().is_some_and(Bytes::is_unique) {
             return BytesMut::with_capacity(capacity_bytes);
         }
-        let mut buffer = self.shared.pop_front().map(BytesMut::from).unwrap_or_default();
+        let mut buffer = self.buffers.pop_front().map(BytesMut::from).unwrap_or_default();
         buffer.clear();
         buffer.reserve(capacity_bytes);
         buffer
@@ -35,8 +35,8 @@ impl BufferPool {
     /// Freezes a filled buffer. The pool reuses it once the result and all its slices are dropped.
     pub(super) fn share(&mut self, buffer: BytesMut) -> Bytes {
         let bytes = buffer.freeze();
-        if self.shared.len() < self.buffers_max {
-            self.shared.push_back(bytes.clone());
+        if self.buffers.len() < self.buffers_max {
+            self.buffers.push_back(bytes.clone());
         }
         bytes
     }

@@ -19,7 +19,7 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// Tracks whether a connection's certificates are still valid.
 pub struct CertificateValidity {
     withdrawn: CancellationToken,
-    _watching: Vec<AbortOnDropHandle<()>>,
+    _watch_tasks: Vec<AbortOnDropHandle<()>>,
     _certificate: Option<CertificateUseGuard>,
 }
 
@@ -28,7 +28,7 @@ impl CertificateValidity {
     pub fn always() -> Self {
         Self {
             withdrawn: CancellationToken::new(),
-            _watching: Vec::new(),
+            _watch_tasks: Vec::new(),
             _certificate: None,
         }
     }
@@ -50,7 +50,7 @@ impl CertificateValidity {
         });
         Self {
             withdrawn,
-            _watching: vec![AbortOnDropHandle::new(watch_task)],
+            _watch_tasks: vec![AbortOnDropHandle::new(watch_task)],
             _certificate: None,
         }
     }
@@ -63,7 +63,7 @@ impl CertificateValidity {
             revocation.await;
             withdrawn.cancel();
         });
-        self._watching.push(AbortOnDropHandle::new(watch_task));
+        self._watch_tasks.push(AbortOnDropHandle::new(watch_task));
         self._certificate = Some(certificate);
         self
     }

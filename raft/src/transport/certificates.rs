@@ -35,8 +35,8 @@ pub struct ParseFingerprintError;
 /// The revoked certificates, the recently presented ones, and the nodes' public keys.
 #[derive(Default)]
 pub struct Certificates {
-    revoked: watch::Sender<BTreeSet<FingerprintPrefix>>,
-    shown: Mutex<BTreeMap<Fingerprint, SeenCertificate>>,
+    revocations: watch::Sender<BTreeSet<FingerprintPrefix>>,
+    seen_certificates: Mutex<BTreeMap<Fingerprint, SeenCertificate>>,
     /// Hashes of the nodes' public keys. No certificate for one of these may be issued to anyone else.
     node_keys: watch::Sender<BTreeSet<KeyHash>>,
 }
@@ -83,7 +83,7 @@ const NODE_KEYS_MAX: usize = 256;
 impl Certificates {
     /// Rejects these certificates from now on.
     pub fn revoke(&self, prefixes: impl IntoIterator<Item = FingerprintPrefix>) {
-        self.revoked.send_if_modified(|revocations| {
+        self.revocations.send_if_modified(|revocations| {
             let before = revocations.len();
             revocations.extend(prefixes);
             revocations.len() > before
@@ -92,12 +92,12 @@ impl Certificates {
 
     /// Whether a certificate is revoked.
     pub fn is_revoked(&self, fingerprint: &Fingerprint) -> bool {
-        self.revoked.borrow().contains(&fingerprint.start())
+        self.revocations.borrow().contains(&fingerprint.start())
     }
 
     /// How many are revoked.
     pub fn revoked_count(&self) -> usize {
-        self.revoked.borrow().len()
+        self.revocations.borrow().len()
     }
 
     /// Records that a certificate was presented and is in use.
@@ -167,7 +167,9 @@ impl Certificates {
     }
 
     fn lock_seen(&self) -> MutexGuard<'_, BTreeMap<Fingerprint, SeenCertificate>> {
-        self.shown.lock().unwrap_or_else(PoisonError::into_inner)
+        self.seen_certificates
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -179,7 +181,10 @@ pub fn key_hash(public_key: &[u8]) -> KeyHash {
 impl CertificateUseGuard {
     /// Returns once the certificate is revoked.
     pub fn revoked(&self) -> impl Future<Output = ()> + Send + 'static {
-        let (mut receiver, start) = (self.certificates.revoked.subscribe(), self.fingerprint.start());
+        let (mut receiver, start) = (
+            self.certificates.revocations.subscribe(),
+            self.fingerprint.start(),
+        );
         async move {
             if receiver
                 .wait_for(|revocations| revocations.contains(&start))

@@ -24,7 +24,7 @@ pub(crate) struct Connection {
     pub reader: Reader,
     pub writer: Writer,
     /// Tracks whether the connection's certificates are still valid.
-    pub in_force: CertificateValidity,
+    pub validity: CertificateValidity,
 }
 
 pub(crate) type Reader = FrameReader<ReadHalf<Box<dyn ByteStream>>>;
@@ -37,8 +37,11 @@ pub(crate) enum ConnectError {
     TimedOut,
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("the certificate belongs to node {certified:?}, not {wanted:?}")]
-    OtherNode { certified: String, wanted: String },
+    #[error("the certificate belongs to node {certified_name:?}, not {expected_name:?}")]
+    OtherNode {
+        certified_name: String,
+        expected_name: String,
+    },
     #[error("{0}")]
     Certificate(#[from] super::tls::CertifiedNameError),
     #[error("this node rejected {peer}: {rejection}")]
@@ -80,18 +83,18 @@ async fn dial_and_greet(
     target: &Target,
     lane: Lane,
 ) -> Result<Connection, ConnectError> {
-    let acknowledgements = transport.acknowledged.snapshot();
+    let acknowledgements = transport.acknowledgements.snapshot();
     let configured_address = transport.host.configured_address(&target.name);
     let address = configured_address.unwrap_or(&target.address);
     let AuthenticatedStream {
         node_name,
         stream,
-        in_force,
+        in_force: validity,
     } = transport.network.dial(address).await?;
     if node_name != target.name {
         return Err(ConnectError::OtherNode {
-            certified: node_name,
-            wanted: target.name.clone(),
+            certified_name: node_name,
+            expected_name: target.name.clone(),
         });
     }
     let (reader, writer) = tokio::io::split(stream);
@@ -101,14 +104,14 @@ async fn dial_and_greet(
     writer.write(&local_greeting, &[]).await?;
     let check_result = peer_greeting.check(&local_greeting, &node_name, &acknowledgements, &*transport.host);
     let peer = exchange_verdicts(transport, &mut reader, &mut writer, &peer_greeting, check_result).await?;
-    if in_force.is_withdrawn() {
-        return Err(in_force.withdrawn().await.into());
+    if validity.is_withdrawn() {
+        return Err(validity.withdrawn().await.into());
     }
     Ok(Connection {
         peer,
         reader,
         writer,
-        in_force,
+        validity,
     })
 }
 
@@ -121,11 +124,11 @@ pub(crate) async fn accept(
         let AuthenticatedStream {
             node_name,
             stream,
-            in_force,
+            in_force: validity,
         } = incoming.proving.await?;
         let (reader, writer) = tokio::io::split(stream);
         let (mut reader, mut writer) = (FrameReader::new(reader), FrameWriter::new(writer));
-        let acknowledgements = transport.acknowledged.snapshot();
+        let acknowledgements = transport.acknowledgements.snapshot();
         let local_greeting = Greeting::of(&*transport.host, None, None)?;
         writer.write(&local_greeting, &[]).await?;
         writer.flush().await?;
@@ -142,7 +145,7 @@ pub(crate) async fn accept(
             peer,
             reader,
             writer,
-            in_force,
+            validity,
         };
         Ok((lane, connection))
     })

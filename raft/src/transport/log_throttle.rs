@@ -20,7 +20,7 @@ pub struct LogThrottleByKind(Mutex<BTreeMap<&'static str, ThrottleState>>);
 #[derive(Default)]
 pub struct ThrottleState {
     events: u64,
-    reported: Option<Instant>,
+    reported_at: Option<Instant>,
 }
 
 impl LogThrottle {
@@ -56,7 +56,7 @@ impl ThrottleState {
     pub const fn new() -> Self {
         Self {
             events: 0,
-            reported: None,
+            reported_at: None,
         }
     }
 
@@ -65,10 +65,10 @@ impl ThrottleState {
     pub fn count(&mut self, now: Instant) -> Option<u64> {
         self.events += 1;
         let is_due = self
-            .reported
+            .reported_at
             .is_none_or(|reported_at| now.duration_since(reported_at) >= Self::INTERVAL);
         is_due.then(|| {
-            self.reported = Some(now);
+            self.reported_at = Some(now);
             std::mem::take(&mut self.events)
         })
     }

@@ -83,21 +83,21 @@ pub(crate) struct Transport {
     /// The node that the transport serves.
     pub host: Arc<dyn Host>,
     /// What peers acknowledged.
-    pub acknowledged: Acknowledgements,
+    pub acknowledgements: Acknowledgements,
     /// The progress of outgoing snapshots.
     pub snapshots_sent: SnapshotTransfers,
     /// Deduplicates log lines about problems with peers.
     pub reports: PeerProblems,
     /// The index up to which the log is due to be purged. Append streams to followers behind it are ended.
-    pub purging: watch::Sender<u64>,
+    pub purge_target: watch::Sender<u64>,
     links: Mutex<BTreeMap<(Target, Lane), Link>>,
     /// The peers and lanes that have been connected before, for the reconnect metric.
-    connected: Mutex<BTreeSet<(String, Lane)>>,
+    seen_lanes: Mutex<BTreeSet<(String, Lane)>>,
     tasks: TaskTracker,
     /// The runtime that the node started on. A link also carries votes and heartbeats, so it must run there even
     /// if a request on another runtime is the first to use it.
     runtime: Option<tokio::runtime::Handle>,
-    stopping: CancellationToken,
+    stop_token: CancellationToken,
 }
 
 impl Transport {
@@ -105,15 +105,15 @@ impl Transport {
         Arc::new(Self {
             network,
             host,
-            acknowledged: Acknowledgements::default(),
+            acknowledgements: Acknowledgements::default(),
             snapshots_sent: SnapshotTransfers::default(),
             reports: PeerProblems::default(),
-            purging: watch::Sender::default(),
+            purge_target: watch::Sender::default(),
             links: Mutex::default(),
-            connected: Mutex::default(),
+            seen_lanes: Mutex::default(),
             tasks: TaskTracker::new(),
             runtime: tokio::runtime::Handle::try_current().ok(),
-            stopping: CancellationToken::new(),
+            stop_token: CancellationToken::new(),
         })
     }
 
@@ -129,7 +129,7 @@ impl Transport {
     /// Records a new connection, and returns whether it is a reconnect. Snapshot connections never are,
     /// because each snapshot has its own.
     fn record_connection(&self, target: &Target, lane: Lane) -> bool {
-        let mut seen_lanes = self.connected.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen_lanes = self.seen_lanes.lock().unwrap_or_else(PoisonError::into_inner);
         lane != Lane::Snapshot && !seen_lanes.insert((target.name.clone(), lane))
     }
 
@@ -141,7 +141,7 @@ impl Transport {
 
     /// Runs a task until it ends or the transport stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        let stop_token = self.stopping.clone();
+        let stop_token = self.stop_token.clone();
         let task = Runtime::inherited(async move {
             stop_token.run_until_cancelled_owned(task).await;
         });
@@ -153,7 +153,7 @@ impl Transport {
 
     /// Closes every connection and waits until nothing runs any more.
     pub async fn stop(&self) {
-        self.stopping.cancel();
+        self.stop_token.cancel();
         self.links.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.tasks.close();
         self.tasks.wait().await;
@@ -161,7 +161,7 @@ impl Transport {
 
     /// Closes every connection without waiting.
     pub fn close_connections(&self) {
-        self.stopping.cancel();
+        self.stop_token.cancel();
     }
 }
 

@@ -34,7 +34,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A handle for sending requests to one node. Cheap to clone; dropping the last one closes the connection.
 #[derive(Clone)]
 pub(crate) struct Link {
-    asked: mpsc::Sender<QueuedRequest>,
+    queue: mpsc::Sender<QueuedRequest>,
     in_flight: Arc<Semaphore>,
 }
 
@@ -64,7 +64,7 @@ impl Link {
     pub fn start(transport: &Arc<Transport>, target: Target, lane: Lane) -> Self {
         let (queue, questions) = mpsc::channel(PENDING_REQUESTS_MAX);
         let link = Self {
-            asked: queue,
+            queue,
             in_flight: Arc::new(Semaphore::new(PENDING_REQUESTS_MAX)),
         };
         let speaker = LinkTask {
@@ -91,12 +91,12 @@ impl Link {
         let request = QueuedRequest {
             question,
             body,
-            waiting: Waiter {
-                answer: response_sender,
+            waiter: Waiter {
+                response_sender,
                 _permit: permit,
             },
         };
-        self.asked.try_send(request).map_err(|error| match error {
+        self.queue.try_send(request).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => LinkError::Busy,
             mpsc::error::TrySendError::Closed(_) => LinkError::Unreachable("this node is stopping".into()),
         })?;
@@ -111,19 +111,21 @@ impl Link {
 struct QueuedRequest {
     question: RequestMessage,
     body: Bytes,
-    waiting: Waiter,
+    waiter: Waiter,
 }
 
 /// A caller that is waiting for a response.
 struct Waiter {
-    answer: oneshot::Sender<Result<(ResponseMessage, Bytes), LinkError>>,
+    response_sender: oneshot::Sender<Result<(ResponseMessage, Bytes), LinkError>>,
     _permit: OwnedSemaphorePermit,
 }
 
 impl Waiter {
     fn fail(self, reason: &str) {
         // The caller may have canceled.
-        let _ = self.answer.send(Err(LinkError::Unreachable(reason.to_owned())));
+        let _ = self
+            .response_sender
+            .send(Err(LinkError::Unreachable(reason.to_owned())));
     }
 }
 
@@ -141,7 +143,7 @@ impl LinkTask {
         let mut reason = String::new();
         while let Some(first) = self.questions.recv().await {
             if pause.is_active() {
-                first.waiting.fail(&reason);
+                first.waiter.fail(&reason);
                 continue;
             }
             let Some(transport) = self.transport.upgrade() else {
@@ -161,7 +163,7 @@ impl LinkTask {
                     run_connection(connection, first, &mut self.questions).await
                 }
                 Err(error) => {
-                    first.waiting.fail(&error.to_string());
+                    first.waiter.fail(&error.to_string());
                     error.to_string()
                 }
             };
@@ -174,7 +176,7 @@ impl LinkTask {
             }
             pause.increase();
             while let Ok(request) = self.questions.try_recv() {
-                request.waiting.fail(&reason);
+                request.waiter.fail(&reason);
             }
         }
     }
@@ -189,7 +191,7 @@ async fn run_connection(
     let Connection {
         mut reader,
         mut writer,
-        in_force,
+        validity,
         ..
     } = connection;
     let waiters = Mutex::new(BTreeMap::<u64, Waiter>::new());
@@ -205,12 +207,12 @@ async fn run_connection(
                     None => return Ok(()),
                 },
             };
-            if !queued_request.waiting.answer.is_closed() {
+            if !queued_request.waiter.response_sender.is_closed() {
                 next_id += 1;
                 {
                     let mut waiters = lock_waiters();
-                    waiters.retain(|_, waiter| !waiter.answer.is_closed());
-                    waiters.insert(next_id, queued_request.waiting);
+                    waiters.retain(|_, waiter| !waiter.response_sender.is_closed());
+                    waiters.insert(next_id, queued_request.waiter);
                 }
                 let request = LinkRequest {
                     id: next_id,
@@ -229,7 +231,7 @@ async fn run_connection(
             let (response, body) = reader.read::<LinkResponse>().await?;
             if let Some(waiter) = lock_waiters().remove(&response.id) {
                 // The caller may have canceled.
-                let _ = waiter.answer.send(Ok((response.reply, body)));
+                let _ = waiter.response_sender.send(Ok((response.reply, body)));
             }
         }
     };
@@ -237,7 +239,7 @@ async fn run_connection(
         biased;
         outcome = read => outcome,
         outcome = write => outcome,
-        withdrawn = in_force.withdrawn() => Err(withdrawn),
+        withdrawn = validity.withdrawn() => Err(withdrawn),
     };
     let reason = outcome.map_or_else(
         |error| format!("the connection broke: {error}"),

@@ -11,7 +11,7 @@ use std::{
 /// The current problem for each peer and subject. The number of configured peers bounds its size.
 #[derive(Default)]
 pub(crate) struct PeerProblems {
-    present: Mutex<BTreeMap<(String, Subject), String>>,
+    problems: Mutex<BTreeMap<(String, Subject), String>>,
 }
 
 /// What a problem concerns.
@@ -28,7 +28,7 @@ pub(crate) enum Subject {
 impl PeerProblems {
     /// Records a problem, and returns whether it differs from the previous one.
     pub fn record_if_changed(&self, peer: &str, subject: Subject, reason: &str) -> bool {
-        let mut problems = self.present.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         let last = problems.entry((peer.to_owned(), subject)).or_default();
         if last == reason {
             return false;
@@ -39,7 +39,7 @@ impl PeerProblems {
 
     /// Clears the problem, and returns whether there was one.
     pub fn resolve(&self, peer: &str, subject: Subject) -> bool {
-        let mut problems = self.present.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         problems.remove(&(peer.to_owned(), subject)).is_some()
     }
 }

@@ -176,7 +176,7 @@ async fn send_heartbeat(
         transport.host.peer_out_of_space(peer, out_of_space);
         if let AppendOutcome::Matched(position) = outcome {
             transport
-                .acknowledged
+                .acknowledgements
                 .record_append(peer, term, position, committed);
         }
     }
@@ -228,7 +228,7 @@ impl NetVote<LogTypes> for Network {
         {
             ResponseMessage::Vote(reply) => {
                 if reply.granted {
-                    self.transport.acknowledged.record_vote(self.peer(), term);
+                    self.transport.acknowledgements.record_vote(self.peer(), term);
                 }
                 Ok(reply.into())
             }

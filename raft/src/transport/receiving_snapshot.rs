@@ -266,7 +266,7 @@ async fn sync(file: File, on_failure: impl FnOnce(&str)) -> io::Result<()> {
 }
 
 async fn next(connection: &mut Connection) -> io::Result<(SnapshotFrame, Bytes)> {
-    let next = connection.reader.read_while_valid(&connection.in_force);
+    let next = connection.reader.read_while_valid(&connection.validity);
     timeout(CHUNK_TIMEOUT, next).await?
 }
 

@@ -27,7 +27,7 @@ use x509_parser::{
 pub struct RevocationLists {
     /// The newest first.
     lists: Arc<[List]>,
-    authorities: Arc<[CertificateDer<'static>]>,
+    ca_certificates: Arc<[CertificateDer<'static>]>,
     /// When the first of the lists expires.
     pub expires: Option<SystemTime>,
     /// Warnings for the operator, each starting with the file's path.
@@ -37,7 +37,7 @@ pub struct RevocationLists {
 /// One list.
 #[derive(Debug)]
 struct List {
-    encoded: CertificateRevocationListDer<'static>,
+    der: CertificateRevocationListDer<'static>,
     /// The issuer's DER-encoded name.
     issuer: Vec<u8>,
     content: CertRevocationList<'static>,
@@ -104,13 +104,13 @@ impl RevocationLists {
         let next_updates = lists.iter().filter_map(|(list, ..)| list.next_update());
         let expires = next_updates.min().map(to_system_time);
         let lists = lists.into_iter().map(|(list, der, content)| List {
-            encoded: der.clone(),
+            der: der.clone(),
             issuer: list.issuer().as_raw().to_vec(),
             content: content.into(),
         });
         Ok(Self {
             lists: lists.collect(),
-            authorities: ca_certificates.iter().map(|ca| ca.clone().into_owned()).collect(),
+            ca_certificates: ca_certificates.iter().map(|ca| ca.clone().into_owned()).collect(),
             expires,
             remarks: warnings,
         })
@@ -150,7 +150,7 @@ impl RevocationLists {
         if chain.len() > CHAIN_LENGTH_MAX {
             return true;
         }
-        let cas = parsed(self.authorities.iter());
+        let cas = parsed(self.ca_certificates.iter());
         let keys: Vec<_> = cas
             .iter()
             .chain(chain)
@@ -185,7 +185,7 @@ impl List {
     }
 
     fn is_signed_by(&self, key: &SubjectPublicKeyInfo<'_>) -> bool {
-        CertificateRevocationList::from_der(&self.encoded).is_ok_and(|(_, list)| is_list_signed(&list, key))
+        CertificateRevocationList::from_der(&self.der).is_ok_and(|(_, list)| is_list_signed(&list, key))
     }
 }
 
@@ -286,7 +286,7 @@ mod tests {
 
         let lists = read(both.as_bytes(), &[&ours]).unwrap();
         // The newest list is first.
-        assert_eq!((lists.lists.len(), &*lists.lists[0].encoded), (2, &**new.der()));
+        assert_eq!((lists.lists.len(), &*lists.lists[0].der), (2, &**new.der()));
         assert_eq!(lists.remarks, Vec::<String>::new());
         assert_eq!(read(new.der(), &[&ours]).unwrap().lists.len(), 1);
 

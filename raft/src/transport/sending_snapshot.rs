@@ -66,7 +66,7 @@ pub(crate) async fn send(
     let mut conversation = SnapshotSender {
         connection,
         step_deadline,
-        sending: transport.snapshots_sent.begin(target.raft_id, total_bytes),
+        transfer: transport.snapshots_sent.begin(target.raft_id, total_bytes),
     };
     let (meta, data) = (snapshot.meta.clone(), snapshot.snapshot.clone());
     let error = match conversation.send(vote, snapshot).await {
@@ -119,7 +119,7 @@ async fn diagnose_rejected_snapshot(transport: &Transport, meta: SnapshotMeta, d
 struct SnapshotSender {
     connection: Connection,
     step_deadline: Duration,
-    sending: TransferGuard,
+    transfer: TransferGuard,
 }
 
 /// How many bytes may be unacknowledged, and how many are.
@@ -166,10 +166,10 @@ impl SnapshotSender {
         let Connection {
             reader,
             writer,
-            in_force,
+            validity,
             ..
         } = &mut self.connection;
-        let (deadline, progress) = (self.step_deadline, &self.sending);
+        let (deadline, progress) = (self.step_deadline, &self.transfer);
         let window = watch::Sender::new(Window {
             limit: ChunkSizer::minimum(WINDOW_BYTES),
             used_bytes: 0,
@@ -177,7 +177,7 @@ impl SnapshotSender {
         let (in_flight, mut pending_chunks) = mpsc::channel::<InFlightChunk>(WINDOW_CHUNKS);
         let mut ack_loop = pin!(async {
             while let Some(chunk) = pending_chunks.recv().await {
-                read_response(reader, in_force, deadline).await?;
+                read_response(reader, validity, deadline).await?;
                 window.send_modify(|window| {
                     window.used_bytes -= chunk.bytes;
                     window
@@ -209,7 +209,7 @@ impl SnapshotSender {
     async fn step(&mut self, frame: &SnapshotFrame) -> io::Result<SnapshotFrameResponse> {
         let connection = &mut self.connection;
         write_frame(&mut connection.writer, frame, Bytes::new(), self.step_deadline).await?;
-        read_response(&mut connection.reader, &connection.in_force, self.step_deadline).await
+        read_response(&mut connection.reader, &connection.validity, self.step_deadline).await
     }
 }
 
@@ -359,10 +359,10 @@ mod tests {
                 },
                 reader: FrameReader::new(read),
                 writer: FrameWriter::new(write),
-                in_force: CertificateValidity::always(),
+                validity: CertificateValidity::always(),
             },
             step_deadline: Duration::from_secs(45),
-            sending: SnapshotTransfers::default().begin(None, 0),
+            transfer: SnapshotTransfers::default().begin(None, 0),
         }
     }
 

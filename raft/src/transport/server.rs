@@ -105,21 +105,21 @@ fn log_rejection(from: &str, error: &ConnectError) {
 /// The connections that have not completed the greeting, oldest first.
 #[derive(Default)]
 struct PendingHandshakes {
-    here: VecDeque<oneshot::Sender<()>>,
+    senders: VecDeque<oneshot::Sender<()>>,
 }
 
 impl PendingHandshakes {
     /// Registers a connection. The returned receiver completes if it is evicted, and must be dropped after
     /// the greeting.
     fn admit(&mut self) -> oneshot::Receiver<()> {
-        if self.here.len() >= PENDING_HANDSHAKES_MAX {
-            self.here.retain(|sender| !sender.is_closed());
+        if self.senders.len() >= PENDING_HANDSHAKES_MAX {
+            self.senders.retain(|sender| !sender.is_closed());
         }
-        if self.here.len() >= PENDING_HANDSHAKES_MAX {
-            self.here.pop_front();
+        if self.senders.len() >= PENDING_HANDSHAKES_MAX {
+            self.senders.pop_front();
         }
         let (sender, eviction) = oneshot::channel();
-        self.here.push_back(sender);
+        self.senders.push_back(sender);
         eviction
     }
 }
@@ -162,13 +162,13 @@ async fn serve_requests(transport: &Arc<Transport>, connection: Connection) -> i
         peer,
         mut reader,
         writer,
-        in_force,
+        validity,
     } = connection;
     let requests = Arc::new(Semaphore::new(REQUESTS_MAX));
     let (response_sender, responses) = mpsc::channel(REQUESTS_MAX);
     let read = async {
         loop {
-            let (request, body) = reader.read_while_valid::<LinkRequest>(&in_force).await?;
+            let (request, body) = reader.read_while_valid::<LinkRequest>(&validity).await?;
             let permit = wait_for_capacity(Arc::clone(&requests).acquire_owned()).await?;
             let (task_transport, peer, response_sender) =
                 (Arc::clone(transport), peer.clone(), response_sender.clone());
@@ -260,7 +260,7 @@ async fn handle_raft_request(
         RequestMessage::Vote(ballot) => {
             check_candidate(ballot.vote.node)?;
             // A candidate has stored its vote before it asks for another's.
-            transport.acknowledged.record_vote(peer, ballot.vote.term);
+            transport.acknowledgements.record_vote(peer, ballot.vote.term);
             ResponseMessage::Vote(raft.vote(ballot.into()).await.map_err(stopping_rejection)?.into())
         }
         RequestMessage::PreVote(ballot) => {
@@ -314,7 +314,10 @@ enum AppendResponse {
         sizes: mpsc::UnboundedReceiver<OwnedSemaphorePermit>,
     },
     /// A rejection that ends the session.
-    Refused { session: u64, refusal: RequestRejection },
+    Refused {
+        session: u64,
+        rejection: RequestRejection,
+    },
 }
 
 async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io::Result<()> {
@@ -322,7 +325,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
         peer,
         mut reader,
         writer,
-        in_force,
+        validity,
     } = connection;
     let Some(peer) = peer.raft_id else {
         return Err(io::Error::other("a node without a Raft ID cannot send entries"));
@@ -333,7 +336,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
         let mut current_session = None::<AppendSession>;
         loop {
             let (AppendFrame { session, append }, body) =
-                reader.read_while_valid::<AppendFrame>(&in_force).await?;
+                reader.read_while_valid::<AppendFrame>(&validity).await?;
             if append.vote.node != peer.0 {
                 return Err(io::Error::other(
                     "an append names a different leader than its sender",
@@ -345,14 +348,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
             {
                 let Some(raft) = transport.host.raft() else {
                     let rejection = RequestRejection::Unformed;
-                    send(
-                        &outgoing,
-                        AppendResponse::Refused {
-                            session,
-                            refusal: rejection,
-                        },
-                    )
-                    .await?;
+                    send(&outgoing, AppendResponse::Refused { session, rejection }).await?;
                     continue;
                 };
                 let (new_session, outcomes) = AppendSession::start(session, &raft, &window);
@@ -363,14 +359,7 @@ async fn serve_appends(transport: &Arc<Transport>, connection: Connection) -> io
                 continue;
             };
             if let Some(rejection) = open.append(transport, append, body, &window).await? {
-                send(
-                    &outgoing,
-                    AppendResponse::Refused {
-                        session,
-                        refusal: rejection,
-                    },
-                )
-                .await?;
+                send(&outgoing, AppendResponse::Refused { session, rejection }).await?;
             }
         }
     };
@@ -477,8 +466,8 @@ async fn write_outcomes(mut writer: Writer, mut outgoing: mpsc::Receiver<AppendR
                     write_outcome(&mut writer, AppendFrameResponse { session, outcome }).await?;
                 }
             }
-            AppendResponse::Refused { session, refusal } => {
-                let outcome = Err(refusal);
+            AppendResponse::Refused { session, rejection } => {
+                let outcome = Err(rejection);
                 write_outcome(&mut writer, AppendFrameResponse { session, outcome }).await?;
             }
         }

@@ -20,7 +20,7 @@ pub(super) struct SnapshotChunks {
 
 struct OpenFile {
     file: File,
-    left_bytes: u64,
+    remaining_bytes: u64,
     /// The checksum of what was read so far.
     crc32c: u32,
 }
@@ -47,16 +47,16 @@ impl SnapshotChunks {
                         .begin_file(&recorded_file.name, recorded_file.size_bytes);
                     OpenFile {
                         file: File::open(self.data.directory().join(&recorded_file.name))?,
-                        left_bytes: recorded_file.size_bytes,
+                        remaining_bytes: recorded_file.size_bytes,
                         crc32c: 0,
                     }
                 }
             };
-            if open.left_bytes > 0 {
+            if open.remaining_bytes > 0 {
                 let mut chunk = self.buffers.take(bytes_max);
-                chunk.resize(open.left_bytes.min(bytes_max as u64) as usize, 0);
+                chunk.resize(open.remaining_bytes.min(bytes_max as u64) as usize, 0);
                 open.file.read_exact(&mut chunk)?;
-                open.left_bytes -= chunk.len() as u64;
+                open.remaining_bytes -= chunk.len() as u64;
                 open.crc32c = crc32c::crc32c_append(open.crc32c, &chunk);
                 self.open = Some(open);
                 self.digest.update(&chunk);

@@ -129,7 +129,7 @@ pub enum CertifiedNameError {
 /// This node's certificates, reloadable while it runs.
 pub struct NodeTls {
     files: TlsFiles,
-    own: CertifiedName,
+    local_name: CertifiedName,
     current: RwLock<TlsConfigs>,
 }
 
@@ -144,7 +144,7 @@ impl NodeTls {
         let current = RwLock::new(current);
         Ok(Self {
             files,
-            own: local_name,
+            local_name,
             current,
         })
     }
@@ -154,10 +154,12 @@ impl NodeTls {
     /// # Errors
     /// A file is unusable. The old certificates then stay in use.
     pub fn reload(&self) -> Result<(), CertificateLoadError> {
-        let new_configs = TlsConfigs::load(&self.files, &self.own)?;
+        let new_configs = TlsConfigs::load(&self.files, &self.local_name)?;
         new_configs.log_warnings();
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
-        std::mem::replace(&mut *current, new_configs).replaced.cancel();
+        std::mem::replace(&mut *current, new_configs)
+            .reload_token
+            .cancel();
         Ok(())
     }
 
@@ -182,7 +184,7 @@ impl NodeTls {
         let end_entity = chain
             .and_then(|chain| chain.first())
             .ok_or(CertifiedNameError::Missing)?;
-        Ok(certified_name_in(end_entity, &self.own.cluster)?.node)
+        Ok(certified_name_in(end_entity, &self.local_name.cluster)?.node)
     }
 }
 
@@ -257,12 +259,12 @@ pub(crate) struct TlsConfigs {
     client: Arc<ClientConfig>,
     expires: SystemTime,
     /// Canceled when a reload replaces this configuration.
-    replaced: CancellationToken,
+    reload_token: CancellationToken,
     lists: RevocationLists,
     certificates: Arc<Certificates>,
     flaw: Option<CertificateFlaw>,
     /// Lists this node's own certificate as in use.
-    _own: Arc<CertificateUseGuard>,
+    _use_guard: Arc<CertificateUseGuard>,
 }
 
 impl TlsConfigs {
@@ -302,7 +304,7 @@ impl TlsConfigs {
             peer_expiry,
         );
         Ok(
-            CertificateValidity::begin(&self.replaced, self.expires.min(peer_expiry))
+            CertificateValidity::begin(&self.reload_token, self.expires.min(peer_expiry))
                 .unless_revoked(use_guard),
         )
     }
@@ -411,11 +413,11 @@ impl TlsConfigs {
             server: Arc::new(server),
             client: Arc::new(client),
             expires,
-            replaced: CancellationToken::new(),
+            reload_token: CancellationToken::new(),
             lists,
             certificates,
             flaw,
-            _own: Arc::new(use_guard),
+            _use_guard: Arc::new(use_guard),
         })
     }
 }

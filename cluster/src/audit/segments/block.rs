@@ -54,7 +54,7 @@ pub(crate) struct BlockEntry {
 /// Encodes the audit entries of the Raft entry that is being applied.
 #[derive(Default)]
 pub(crate) struct BlockBuilder {
-    ends: Vec<u8>,
+    end_offsets: Vec<u8>,
     entries: Vec<u8>,
     gap_entries: u32,
     gap_attempts: u64,
@@ -125,7 +125,7 @@ impl BlockBuilder {
         let start = self.entries.len();
         codec::encode_into(&entry, &mut self.entries);
         let end = u32::try_from(self.entries.len()).expect("a Raft entry is far smaller than 4 GiB");
-        self.ends.extend_from_slice(&end.to_be_bytes());
+        self.end_offsets.extend_from_slice(&end.to_be_bytes());
         if record.action == Action::Prune {
             self.gap_entries += 1;
             self.gap_attempts += u64::from(record.attempts);
@@ -134,7 +134,7 @@ impl BlockBuilder {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.ends.is_empty()
+        self.end_offsets.is_empty()
     }
 
     /// The block of the Raft entry at `index`, whose first audit entry is the leaf `first_leaf`.
@@ -143,12 +143,12 @@ impl BlockBuilder {
             index,
             time_ms,
             first_leaf,
-            entries: (self.ends.len() / END_BYTES) as u32,
+            entries: (self.end_offsets.len() / END_BYTES) as u32,
             gap_entries: self.gap_entries,
             gap_attempts: self.gap_attempts,
         };
         let header_bytes = codec::encode(&header);
-        let bytes = [&header_bytes[..], &self.ends[..], &self.entries[..]].concat();
+        let bytes = [&header_bytes[..], &self.end_offsets[..], &self.entries[..]].concat();
         Block::new(bytes.into(), &header, header_bytes.len())
     }
 }

@@ -42,7 +42,7 @@ pub(crate) struct ChainHeads {
     file: Option<Arc<HeadsFile>>,
     recent: RecentHeads,
     hashes: Arc<MapHashes>,
-    outdated: OutdatedBuckets,
+    outdated_buckets: OutdatedBuckets,
     /// How many buckets [`Self::rehash_after_load`] has left to do.
     unhashed_since_load: u64,
 }
@@ -88,7 +88,7 @@ impl ChainHeads {
     /// Advances a name key's head to the audit entry with the leaf number `leaf`.
     pub(crate) fn set(&mut self, path: NameKeyPath, head: ChainHead, leaf: u64) {
         self.recent.insert(path, head, leaf);
-        self.outdated.mark(bucket_of(path));
+        self.outdated_buckets.mark(bucket_of(path));
     }
 
     /// Switches to a file that has all heads before `end_leaf`, and drops those from memory. A merge changes no
@@ -108,18 +108,22 @@ impl ChainHeads {
             return Ok(());
         };
         let (mut bucket_nodes, mut result) = (Vec::new(), Ok(()));
-        while bucket_nodes.len() < buckets_max && self.outdated.count() > 0 && result.is_ok() {
-            let buckets = self.outdated.take_neighbors(buckets_max - bucket_nodes.len());
+        while bucket_nodes.len() < buckets_max && self.outdated_buckets.count() > 0 && result.is_ok() {
+            let buckets = self
+                .outdated_buckets
+                .take_neighbors(buckets_max - bucket_nodes.len());
             result = hash_buckets(file, &self.recent, &buckets, &mut bucket_nodes);
             if result.is_err() {
-                buckets.iter().for_each(|&bucket| self.outdated.mark(bucket));
+                buckets
+                    .iter()
+                    .for_each(|&bucket| self.outdated_buckets.mark(bucket));
             }
         }
         if !bucket_nodes.is_empty() {
             Arc::make_mut(&mut self.hashes).set_buckets(&bucket_nodes);
         }
         let unhashed_count = self.unhashed_since_load.saturating_sub(bucket_nodes.len() as u64);
-        self.unhashed_since_load = unhashed_count.min(self.outdated.count());
+        self.unhashed_since_load = unhashed_count.min(self.outdated_buckets.count());
         result
     }
 
@@ -135,7 +139,7 @@ impl ChainHeads {
     /// never depend on it.
     pub(crate) fn outdated_buckets(&self) -> u64 {
         if self.file.is_some() {
-            self.outdated.count()
+            self.outdated_buckets.count()
         } else {
             0
         }
@@ -160,15 +164,15 @@ impl ChainHeads {
 
     /// Sets the file when nothing is hashed yet, and marks the buckets of its rows as outdated.
     fn set_first_file(&mut self, file: Arc<HeadsFile>) {
-        let outdated_buckets = &mut self.outdated;
+        let outdated_buckets = &mut self.outdated_buckets;
         let mark_row = |row: io::Result<[u8; HEAD_ROW_BYTES]>| {
             row.map(|row| outdated_buckets.mark(bucket_of(ChainHead::from_row(&row).0)))
         };
         // After a read error too: rehashing reads the same rows and reports it.
         if file.rows() > SCANNED_ROWS_MAX || file.iter().try_for_each(mark_row).is_err() {
-            (0..=u16::MAX).for_each(|bucket| self.outdated.mark(bucket));
+            (0..=u16::MAX).for_each(|bucket| self.outdated_buckets.mark(bucket));
         }
-        self.unhashed_since_load = self.outdated.count();
+        self.unhashed_since_load = self.outdated_buckets.count();
         self.file = Some(file);
     }
 }

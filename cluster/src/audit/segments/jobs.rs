@@ -51,7 +51,7 @@ pub(crate) trait NameKeyRows: Send + Sync {
 pub(crate) struct Jobs {
     scheduling: Scheduling,
     context: Arc<Context>,
-    started: Mutex<BTreeMap<FileId, Progress>>,
+    started_jobs: Mutex<BTreeMap<FileId, Progress>>,
 }
 
 /// What all jobs of a state share.
@@ -87,7 +87,7 @@ impl Jobs {
                 is_stopped: AtomicBool::new(false),
                 wait: Mutex::new(Wait::Never),
             }),
-            started: Mutex::default(),
+            started_jobs: Mutex::default(),
         }
     }
 
@@ -166,7 +166,7 @@ impl Jobs {
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<FileId, Progress>> {
-        self.started.lock().unwrap_or_else(PoisonError::into_inner)
+        self.started_jobs.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

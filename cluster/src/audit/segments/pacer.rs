@@ -17,8 +17,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(15);
 
 /// Paces the thread of one job.
 pub(super) struct Pacer {
-    started: Instant,
-    paced_for: Duration,
+    start: Instant,
+    pace_duration: Duration,
     slice_started: Cell<Instant>,
 }
 
@@ -27,8 +27,8 @@ impl Pacer {
     pub(super) fn new(pace_duration: Duration) -> Self {
         let start = Instant::now();
         Self {
-            started: start,
-            paced_for: pace_duration,
+            start,
+            pace_duration,
             slice_started: Cell::new(start),
         }
     }
@@ -36,7 +36,7 @@ impl Pacer {
     /// Pauses if the job has used its slice. Unparking the thread ends the pause.
     pub(super) fn pause_if_due(&self) {
         let now = Instant::now();
-        let pause = pause_after(now - self.started, self.paced_for);
+        let pause = pause_after(now - self.start, self.pace_duration);
         if !pause.is_zero() && now - self.slice_started.get() >= SLICE {
             thread::park_timeout(pause);
             self.slice_started.set(Instant::now());

@@ -17,11 +17,11 @@ use std::{collections::VecDeque, io, sync::Arc};
 #[derive(Clone, Default)]
 pub struct SegmentSet {
     meta: Option<SegmentsMeta>,
-    adopted: Arc<VecDeque<Segment>>,
-    closed: Option<Segment>,
+    adopted_segments: Arc<VecDeque<Segment>>,
+    closed_segment: Option<Segment>,
     open: Option<Segment>,
     heads: Option<Arc<HeadsFile>>,
-    pruned: Option<Arc<PrunedFile>>,
+    pruned_file: Option<Arc<PrunedFile>>,
 }
 
 impl SegmentSet {
@@ -41,11 +41,11 @@ impl SegmentSet {
         }
         Ok(Self {
             meta: Some(meta),
-            adopted: Arc::new(segments),
-            closed: closed_segment,
+            adopted_segments: Arc::new(segments),
+            closed_segment,
             open,
             heads: meta.heads.map(|table| open_table(directory, table)).transpose()?,
-            pruned: meta
+            pruned_file: meta
                 .pruned
                 .map(|table| open_table(directory, table))
                 .transpose()?,
@@ -59,7 +59,7 @@ impl SegmentSet {
 
     /// Number of segments.
     pub(crate) fn len(&self) -> usize {
-        self.adopted.len() + self.in_memory().count()
+        self.adopted_segments.len() + self.in_memory().count()
     }
 
     /// The segment at a position below [`Self::len`].
@@ -71,9 +71,9 @@ impl SegmentSet {
     /// The number of leading segments for which `is_before` holds, by binary search.
     pub(crate) fn partition_point(&self, is_before: impl Fn(&Extent) -> bool) -> usize {
         let adopted_count = self
-            .adopted
+            .adopted_segments
             .partition_point(|segment| is_before(segment.extent()));
-        if adopted_count < self.adopted.len() {
+        if adopted_count < self.adopted_segments.len() {
             return adopted_count;
         }
         let memory_segments = self.in_memory();
@@ -108,25 +108,25 @@ impl SegmentSet {
 
     /// The pruned file; `None` until the first one is adopted.
     pub(crate) fn pruned_file(&self) -> Option<&Arc<PrunedFile>> {
-        self.pruned.as_ref()
+        self.pruned_file.as_ref()
     }
 
     /// The files that the state names: the segments in order, then the heads file, then the pruned file.
     pub(crate) fn files(&self) -> Vec<Arc<AuditFile>> {
-        let segments = self.adopted.iter().filter_map(Segment::file);
+        let segments = self.adopted_segments.iter().filter_map(Segment::file);
         let heads = self.heads.iter().map(|table| table.file());
-        let pruned_file = self.pruned.iter().map(|table| table.file());
+        let pruned_file = self.pruned_file.iter().map(|table| table.file());
         segments.chain(heads).chain(pruned_file).cloned().collect()
     }
 
     /// The segment whose file is being written.
     pub(crate) fn closed(&self) -> Option<&Segment> {
-        self.closed.as_ref()
+        self.closed_segment.as_ref()
     }
 
     /// The adopted segments from `first_leaf` to `end_leaf`; `None` unless they cover exactly that range.
     pub(super) fn adopted_between(&self, first_leaf: u64, end_leaf: u64) -> Option<Vec<Segment>> {
-        let adopted_segments = self.adopted.iter();
+        let adopted_segments = self.adopted_segments.iter();
         let segments: Vec<Segment> = adopted_segments
             .skip_while(|segment| segment.extent().first_leaf < first_leaf)
             .take_while(|segment| segment.extent().end_leaf <= end_leaf)
@@ -142,14 +142,14 @@ impl SegmentSet {
     }
 
     fn at(&self, position: usize) -> Option<&Segment> {
-        match position.checked_sub(self.adopted.len()) {
-            None => self.adopted.get(position),
+        match position.checked_sub(self.adopted_segments.len()) {
+            None => self.adopted_segments.get(position),
             Some(rest) => self.in_memory().nth(rest),
         }
     }
 
     fn in_memory(&self) -> impl Iterator<Item = &Segment> {
-        self.closed.iter().chain(&self.open)
+        self.closed_segment.iter().chain(&self.open)
     }
 }
 
@@ -191,18 +191,21 @@ impl SegmentSet {
 
     /// Closes the open segment.
     pub(crate) fn close_open(&mut self, due_ms: u64) {
-        assert!(self.closed.is_none(), "the previous segment is adopted first");
+        assert!(
+            self.closed_segment.is_none(),
+            "the previous segment is adopted first"
+        );
         let open = self.open.take().expect("a segment is open");
         let meta = self.meta_mut();
         (meta.open, meta.closed) = (None, Some((*open.extent(), due_ms)));
-        self.closed = Some(open);
+        self.closed_segment = Some(open);
     }
 
     /// Replaces the closed segment with its file.
     pub(crate) fn adopt_closed(&mut self, directory: &Arc<AuditDirectory>, record: &SegmentRecord) {
-        self.closed = None;
+        self.closed_segment = None;
         self.meta_mut().closed = None;
-        Arc::make_mut(&mut self.adopted).push_back(Segment::adopted(directory, record));
+        Arc::make_mut(&mut self.adopted_segments).push_back(Segment::adopted(directory, record));
     }
 
     /// Ends the heads job with its result, and returns the file that this replaces.
@@ -223,7 +226,7 @@ impl SegmentSet {
         directory: &AuditDirectory,
         table: TableRecord,
     ) -> io::Result<Option<Arc<AuditFile>>> {
-        let old_table = self.pruned.replace(open_table(directory, table)?);
+        let old_table = self.pruned_file.replace(open_table(directory, table)?);
         let meta = self.meta_mut();
         (meta.pruned, meta.pruned_job) = (Some(table), None);
         Ok(old_table.map(|table| table.file().clone()))
@@ -231,7 +234,7 @@ impl SegmentSet {
 
     /// Removes the oldest adopted segment and returns it.
     pub(crate) fn drop_oldest(&mut self) -> Segment {
-        let oldest = Arc::make_mut(&mut self.adopted).pop_front();
+        let oldest = Arc::make_mut(&mut self.adopted_segments).pop_front();
         oldest.expect("a segment is adopted")
     }
 }

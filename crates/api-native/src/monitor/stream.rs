@@ -39,7 +39,10 @@ pub(crate) async fn stream(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<ApiResponse, NativeError> {
     let Call {
-        app, caller, arrival, ..
+        app,
+        caller,
+        request_context,
+        ..
     } = call;
     let slot = app.streams.open(&caller.principal)?;
     app.operations
@@ -62,7 +65,7 @@ pub(crate) async fn stream(
         samples,
     };
     let open = MonitorStream {
-        connection: arrival.connection.clone(),
+        connection: request_context.connection.clone(),
         app,
         caller,
         traffic,

@@ -26,7 +26,7 @@ pub(super) struct KvMount<'c> {
     /// How the mount's path was resolved. `None` for a store that was not named by a path.
     resolution: Option<PathGuard>,
     /// What error messages put before a secret's name.
-    shown: String,
+    display_prefix: String,
 }
 
 /// The rules by which a mount is written.
@@ -42,7 +42,7 @@ pub(super) enum MountKind {
 /// What keeps a request from reaching a mount that has left its path.
 struct PathGuard {
     path: Arc<KvMountPath>,
-    by: Vec<Precondition>,
+    preconditions: Vec<Precondition>,
 }
 
 /// A secret that a request names, and the caller as whom to execute the request.
@@ -67,13 +67,13 @@ impl<'c> KvMount<'c> {
             kind: MountKind::Default,
             caller: Cow::Borrowed(&call.caller),
             resolution: None,
-            shown: String::new(),
+            display_prefix: String::new(),
         };
         if location.is_default() {
             return Ok(mount);
         }
-        mount.shown = location.to_string();
-        if mount.shown.len() > LOCATION_BYTES_MAX {
+        mount.display_prefix = location.to_string();
+        if mount.display_prefix.len() > LOCATION_BYTES_MAX {
             return Err(invalid_field("location", "is too long"));
         }
         if location.namespace.is_none() && location.mount.as_deref() == Some(Location::YAML_STORE) {
@@ -98,7 +98,7 @@ impl<'c> KvMount<'c> {
         };
         mount.resolution = Some(PathGuard {
             path: Arc::new(KvMountPath::from_resolution(resolution)),
-            by: resolution.by.clone(),
+            preconditions: resolution.by.clone(),
         });
         if !call.credential.is_token() && is_administrator(call).await? {
             // An administrator can create a root token, so this adds no access, and keeps their name in the audit log.
@@ -112,7 +112,7 @@ impl<'c> KvMount<'c> {
         if caller.current_grants().allows_cluster(Right::Operate) {
             return NativeError::new(
                 ErrorCode::NotFound,
-                format!("there is no KV mount at {:?}", self.shown),
+                format!("there is no KV mount at {:?}", self.display_prefix),
             );
         }
         let subject = Subject::Other("a secret in an unknown mount");
@@ -159,7 +159,7 @@ impl<'c> KvMount<'c> {
         if self.kind == kind && secret.caller.current_grants().reach_into(&self.store) {
             return Err(NativeError::new(
                 ErrorCode::InvalidRequest,
-                format!("{} {reason}", self.shown),
+                format!("{} {reason}", self.display_prefix),
             ));
         }
         Ok(())
@@ -173,7 +173,7 @@ impl<'c> KvMount<'c> {
             return Ok(self.guard(token.for_listing(caller, &self.store).await?));
         }
         let has_grant = || caller.current_grants().reach_into(&self.store);
-        if !self.shown.is_empty() && !has_grant() {
+        if !self.display_prefix.is_empty() && !has_grant() {
             // Another node may just have changed the tags of a device or key.
             caller
                 .basis
@@ -195,7 +195,7 @@ impl<'c> KvMount<'c> {
             Some(guard) => MountUnchanged::require(
                 &self.call.app.mounts,
                 guard.path.clone(),
-                guard.by.clone(),
+                guard.preconditions.clone(),
                 caller,
             ),
             None => caller,
@@ -204,14 +204,14 @@ impl<'c> KvMount<'c> {
 
     /// The error for a disabled active version. Clients tell it from a deletion by the message's ending.
     pub(super) fn disabled_error(&self, secret: &str) -> NativeError {
-        let path = format!("{}{secret}", self.shown);
+        let path = format!("{}{secret}", self.display_prefix);
         let message = format!("{}: {path:?} is disabled", OperationError::NotAvailable);
         NativeError::new(ErrorCode::NotFound, message)
     }
 
     /// Converts an error, and names the secret in it.
     pub(super) fn error(&self, error: OperationError, secret: &str) -> NativeError {
-        let path = format!("{}{secret}", self.shown);
+        let path = format!("{}{secret}", self.display_prefix);
         match error {
             OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
                 NativeError::new(ErrorCode::NotFound, format!("{error}: {path:?}"))

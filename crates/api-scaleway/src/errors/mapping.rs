@@ -43,7 +43,7 @@ pub(super) fn error_response(error: &ScalewayError, subject: &ErrorSubject<'_>) 
             let message = "no such route; paths start with /secret-manager/v1beta1/regions/{region}/";
             not_found(("path", subject.path()), message)
         }
-        ScalewayError::NoSuchMethod { allowed } => method_not_allowed(allowed),
+        ScalewayError::NoSuchMethod { allowed_methods } => method_not_allowed(allowed_methods),
         ScalewayError::Operation(error) => operation_error_response(error, subject),
     }
 }

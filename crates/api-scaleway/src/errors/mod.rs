@@ -44,7 +44,7 @@ pub(super) enum ScalewayError {
     /// The path matches no route.
     NoSuchPath,
     /// The route supports only these HTTP methods.
-    NoSuchMethod { allowed: String },
+    NoSuchMethod { allowed_methods: String },
     /// The service layer rejected the operation.
     Operation(OperationError),
 }
@@ -68,9 +68,7 @@ impl RouteError for ScalewayError {
 
     fn no_such_method(allowed_methods: &str) -> Self {
         let allowed_methods = allowed_methods.to_owned();
-        Self::NoSuchMethod {
-            allowed: allowed_methods,
-        }
+        Self::NoSuchMethod { allowed_methods }
     }
 
     fn answer(&self, request_info: &RequestInfo) -> ApiResponse {

@@ -104,7 +104,7 @@ impl ScheduledBackups {
         if is_fork {
             history.disown_newest(verified_id);
         }
-        let unrecorded_file = self.local().unrecorded;
+        let unrecorded_file = self.local().unrecorded_file;
         for file in unrecorded_file.into_iter().chain([planned_file]) {
             history.add(file);
         }
@@ -151,11 +151,11 @@ impl ScheduledBackups {
         let mut local = self.local();
         for reason in skip_reasons
             .iter()
-            .filter(|reason| !local.skipped.contains(reason))
+            .filter(|reason| !local.logged_skips.contains(reason))
         {
             tracing::warn!(target: LOG_TARGET, reason, "skipped an object in the directory of backups");
         }
-        local.skipped = skip_reasons;
+        local.logged_skips = skip_reasons;
         let count = foreign.len();
         metrics::set_other_history(count);
         foreign.truncate(LOCATIONS_MAX);

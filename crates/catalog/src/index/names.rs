@@ -23,7 +23,7 @@ pub struct Names {
 #[derive(Default)]
 struct Store {
     /// The secrets that are not deleted. Their names are unique.
-    present: StoreIndex,
+    live: StoreIndex,
     /// The soft-deleted secrets.
     deleted: StoreIndex,
 }
@@ -47,13 +47,7 @@ impl Names {
         let mut stores = BTreeMap::new();
         for (path, [live, deleted]) in store_entries {
             let (live, deleted) = (StoreIndex::of(live), StoreIndex::of(deleted));
-            stores.insert(
-                path,
-                Store {
-                    present: live,
-                    deleted,
-                },
-            );
+            stores.insert(path, Store { live, deleted });
         }
         let by_secret = SortedSet::of(table.entries());
         Self {
@@ -94,7 +88,7 @@ impl Names {
         self.by_secret.remove(entry);
         if let Some(store) = self.stores.get_mut(entry.store()) {
             store.index_for(entry).remove(entry);
-            if store.present.is_empty() && store.deleted.is_empty() {
+            if store.live.is_empty() && store.deleted.is_empty() {
                 self.stores.remove(entry.store());
             }
         }
@@ -109,11 +103,7 @@ impl Names {
     /// Either the undeleted or the soft-deleted secrets of a store. `None` if it has no secrets at all.
     pub fn store(&self, path: &StorePath, is_deleted: bool) -> Option<StoreView<'_>> {
         let store = self.stores.get(path)?;
-        let index = if is_deleted {
-            &store.deleted
-        } else {
-            &store.present
-        };
+        let index = if is_deleted { &store.deleted } else { &store.live };
         Some(index.view(&self.table))
     }
 
@@ -145,7 +135,7 @@ impl Store {
         if entry.deletion().is_some() {
             &mut self.deleted
         } else {
-            &mut self.present
+            &mut self.live
         }
     }
 }

@@ -22,11 +22,11 @@ pub enum OrderBy {
 
 /// The secondary indexes of one [store index](super::store_index).
 pub struct PathIndexes {
-    by_last: SortedSet<ByBaseName>,
+    by_base_name: SortedSet<ByBaseName>,
     by_folder: SortedSet<ByFolder>,
-    by_made: SortedSet<ByCreation>,
+    by_creation: SortedSet<ByCreation>,
     by_updated: SortedSet<ByUpdated>,
-    marked: BTreeMap<Attribute, SortedSet<ByBaseName>>,
+    by_attribute: BTreeMap<Attribute, SortedSet<ByBaseName>>,
 }
 
 /// [`PathIndexes`] with their table, for queries.
@@ -80,11 +80,11 @@ impl PathIndexes {
             Attribute::of(entry).for_each(|mark| by_attribute.entry(mark).or_default().push(entry));
         }
         Self {
-            by_last: SortedSet::of(paths.iter().copied()),
+            by_base_name: SortedSet::of(paths.iter().copied()),
             by_folder: SortedSet::of(paths.iter().copied()),
-            by_made: SortedSet::of(paths.iter().copied()),
+            by_creation: SortedSet::of(paths.iter().copied()),
             by_updated: SortedSet::of(paths.iter().copied()),
-            marked: by_attribute
+            by_attribute: by_attribute
                 .into_iter()
                 .map(|(mark, entries)| (mark, SortedSet::of(entries)))
                 .collect(),
@@ -96,26 +96,26 @@ impl PathIndexes {
         if !is_path(entry) {
             return;
         }
-        self.by_last.insert(entry);
+        self.by_base_name.insert(entry);
         self.by_folder.insert(entry);
-        self.by_made.insert(entry);
+        self.by_creation.insert(entry);
         self.by_updated.insert(entry);
         for mark in Attribute::of(entry) {
-            self.marked.entry(mark).or_default().insert(entry);
+            self.by_attribute.entry(mark).or_default().insert(entry);
         }
     }
 
     /// Removes a secret.
     pub fn remove(&mut self, entry: EntryRef<'_>) {
-        self.by_last.remove(entry);
+        self.by_base_name.remove(entry);
         self.by_folder.remove(entry);
-        self.by_made.remove(entry);
+        self.by_creation.remove(entry);
         self.by_updated.remove(entry);
         for mark in Attribute::of(entry) {
-            if let Some(entries) = self.marked.get_mut(&mark) {
+            if let Some(entries) = self.by_attribute.get_mut(&mark) {
                 entries.remove(entry);
                 if entries.is_empty() {
-                    self.marked.remove(&mark);
+                    self.by_attribute.remove(&mark);
                 }
             }
         }
@@ -130,7 +130,7 @@ impl PathIndexes {
 impl<'t> PathView<'t> {
     /// All secrets, sorted by the last segment of the name.
     pub fn by_last(self) -> SortedView<'t, ByBaseName> {
-        self.indexes.by_last.view(self.table)
+        self.indexes.by_base_name.view(self.table)
     }
 
     /// All secrets, sorted by folder.
@@ -140,7 +140,7 @@ impl<'t> PathView<'t> {
 
     /// Returns the secrets that have an attribute.
     pub fn with_attribute(self, mark: &Attribute) -> Option<SortedView<'t, ByBaseName>> {
-        Some(self.indexes.marked.get(mark)?.view(self.table))
+        Some(self.indexes.by_attribute.get(mark)?.view(self.table))
     }
 
     /// All tags, in byte order, each with its secrets.
@@ -148,7 +148,7 @@ impl<'t> PathView<'t> {
         let Self { indexes, table } = self;
         let first = Attribute::Tag(Box::default());
         indexes
-            .marked
+            .by_attribute
             .range(first..)
             .filter_map(move |(mark, entries)| match mark {
                 Attribute::Tag(tag) => Some((&**tag, entries.view(table))),
@@ -160,7 +160,7 @@ impl<'t> PathView<'t> {
     pub fn ordered(self, order: OrderBy) -> Entries<'t> {
         match order {
             OrderBy::Name => Box::new(self.by_last().entries()),
-            OrderBy::Made => Box::new(self.indexes.by_made.view(self.table).entries()),
+            OrderBy::Made => Box::new(self.indexes.by_creation.view(self.table).entries()),
             OrderBy::Updated => Box::new(self.indexes.by_updated.view(self.table).entries()),
         }
     }

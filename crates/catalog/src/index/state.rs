@@ -41,7 +41,7 @@ pub struct State {
     /// The keyring that decrypted them. `None` if the index must be rebuilt.
     keyring: Option<Arc<Keyring>>,
     /// Secrets whose name or metadata could not be decrypted. They are retried when the keyring changes.
-    unopened: BTreeSet<SecretId>,
+    undecryptable: BTreeSet<SecretId>,
 }
 
 impl State {
@@ -54,13 +54,13 @@ impl State {
             changes: cluster.changes(),
             names: Names::default(),
             keyring: None,
-            unopened: BTreeSet::new(),
+            undecryptable: BTreeSet::new(),
         }
     }
 
     /// Whether all names in all stores could be decrypted.
     pub fn is_complete(&self) -> bool {
-        self.unopened.is_empty()
+        self.undecryptable.is_empty()
     }
 
     /// Whether the last update completed.
@@ -77,7 +77,7 @@ impl State {
     pub fn clear(&mut self) {
         self.keyring = None;
         self.names = Names::default();
-        self.unopened.clear();
+        self.undecryptable.clear();
     }
 
     /// Whether the index is up to date. The node reports a change before it reports the entry as applied, so
@@ -97,7 +97,7 @@ impl State {
         let index_keyring = self.keyring.as_ref();
         let mut rebuild = index_keyring.is_none_or(|index_keyring| index_keyring.id() != keyring.id());
         if index_keyring.is_some_and(|index_keyring| !index_keyring.is_same_as(&keyring)) {
-            changed_secrets.append(&mut self.unopened);
+            changed_secrets.append(&mut self.undecryptable);
         }
         loop {
             match self.changes.try_recv() {
@@ -123,7 +123,7 @@ impl State {
 
     fn rebuild(&mut self, view: &StateView, keyring: &Keyring) -> io::Result<()> {
         self.names = Names::default();
-        self.unopened.clear();
+        self.undecryptable.clear();
         let (mut table, mut stores) = (EntryTable::default(), BTreeSet::<Arc<StorePath>>::new());
         let mut after = None;
         loop {
@@ -140,7 +140,7 @@ impl State {
                 if let Some(entry) = read.entry {
                     table.insert(entry);
                 }
-                self.unopened.extend(read.is_unopened.then_some(secret));
+                self.undecryptable.extend(read.is_unopened.then_some(secret));
             }
         }
         self.names = Names::of(table);
@@ -148,7 +148,7 @@ impl State {
     }
 
     fn update(&mut self, view: &StateView, keyring: &Keyring, secret: SecretId) -> io::Result<()> {
-        self.unopened.remove(&secret);
+        self.undecryptable.remove(&secret);
         let Some(record) = view.secret(&secret)? else {
             self.names.remove(secret);
             return Ok(());
@@ -158,7 +158,7 @@ impl State {
             Some(entry) => self.names.insert(entry),
             None => self.names.remove(secret),
         }
-        self.unopened.extend(read.is_unopened.then_some(secret));
+        self.undecryptable.extend(read.is_unopened.then_some(secret));
         Ok(())
     }
 }

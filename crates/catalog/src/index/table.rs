@@ -61,7 +61,7 @@ struct Page {
 
 struct Row {
     secret: SecretId,
-    made_ms: u64,
+    created_ms: u64,
     store: Arc<StorePath>,
 }
 
@@ -90,7 +90,7 @@ impl EntryTable {
         page.metadata.set(row, entry.metadata);
         page.rows[row] = Some(Row {
             secret: entry.secret,
-            made_ms: entry.made_ms,
+            created_ms: entry.made_ms,
             store: entry.store,
         });
         slot
@@ -199,7 +199,7 @@ impl<'t> EntryRef<'t> {
 
     /// The creation time in state time, in milliseconds.
     pub fn made_ms(self) -> u64 {
-        self.row().made_ms
+        self.row().created_ms
     }
 
     /// The name within the store.

@@ -11,7 +11,7 @@ use std::{slice, sync::Arc};
 #[derive(Clone, Default)]
 pub struct VersionRanges {
     active: Option<Version>,
-    held: Ranges,
+    ranges: Ranges,
 }
 
 /// Inclusive ranges of version numbers.
@@ -32,7 +32,7 @@ impl VersionRanges {
 
     /// The versions that are neither deleted nor destroyed, in order.
     pub fn numbers(&self) -> impl Iterator<Item = Version> + '_ {
-        let ranges = match &self.held {
+        let ranges = match &self.ranges {
             Ranges::One(range) => slice::from_ref(range),
             Ranges::Several(ranges) => ranges,
         };
@@ -47,7 +47,7 @@ impl From<&VersionSummary> for VersionRanges {
     fn from(outline: &VersionSummary) -> Self {
         Self {
             active: outline.active,
-            held: (&outline.held).into(),
+            ranges: (&outline.held).into(),
         }
     }
 }

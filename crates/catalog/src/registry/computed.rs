@@ -20,7 +20,7 @@ const INLINE_INPUT_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Index {
     pub(super) kinds: &'static [&'static str],
     value: OnceLock<AnyValue>,
-    building: Mutex<()>,
+    build_lock: Mutex<()>,
 }
 
 impl Index {
@@ -28,7 +28,7 @@ impl Index {
         Self {
             kinds,
             value: OnceLock::new(),
-            building: Mutex::default(),
+            build_lock: Mutex::default(),
         }
     }
 
@@ -42,7 +42,7 @@ impl Index {
             return Ok(value);
         }
         off_runtime_if_large(input_bytes, || {
-            let _guard = self.building.lock().unwrap_or_else(PoisonError::into_inner);
+            let _guard = self.build_lock.lock().unwrap_or_else(PoisonError::into_inner);
             if let Some(value) = lookup() {
                 return Ok(value);
             }
@@ -57,7 +57,7 @@ impl Index {
 pub struct ComputedCache {
     values: BoundedCache<String, AnyValue>,
     /// Locks for building large values, shared by keys with the same hash.
-    building: [Mutex<()>; 16],
+    build_locks: [Mutex<()>; 16],
     hasher: RandomState,
 }
 
@@ -65,7 +65,7 @@ impl ComputedCache {
     pub(super) fn new(max_bytes: usize) -> Self {
         Self {
             values: BoundedCache::new(max_bytes),
-            building: Default::default(),
+            build_locks: Default::default(),
             hasher: RandomState::new(),
         }
     }
@@ -90,7 +90,7 @@ impl ComputedCache {
         off_runtime_if_large(input_bytes, || {
             // A small value is built without the lock, so that it never waits for a large one.
             let _guard = (input_bytes > INLINE_INPUT_BYTES_MAX).then(|| {
-                let lock = &self.building[self.hasher.hash_one(key) as usize % self.building.len()];
+                let lock = &self.build_locks[self.hasher.hash_one(key) as usize % self.build_locks.len()];
                 lock.lock().unwrap_or_else(PoisonError::into_inner)
             });
             if let Some(value) = lookup() {

@@ -55,11 +55,11 @@ pub struct Plan {
 
 /// A record that the draft has read or changed.
 struct Target {
-    place: NameKey,
+    name_key: NameKey,
     namespace: NamespacePath,
-    what: String,
+    audit_detail: String,
     are_many: bool,
-    stored: Option<StoredRecord>,
+    stored_record: Option<StoredRecord>,
     next: PendingChange,
 }
 
@@ -98,7 +98,11 @@ impl<'a> Draft<'a> {
     ) -> Result<Option<Arc<R>>, RegistryError> {
         let target = self.target::<R>(namespace, name)?;
         Ok(match &target.next {
-            PendingChange::Same => target.stored.as_ref().map(StoredRecord::record).transpose()?,
+            PendingChange::Same => target
+                .stored_record
+                .as_ref()
+                .map(StoredRecord::record)
+                .transpose()?,
             PendingChange::Record(record) => Some(record.as_record()?),
             PendingChange::Nothing => None,
         })
@@ -178,7 +182,10 @@ impl<'a> Draft<'a> {
 
     /// Whether a record was encrypted with a key that this node has not loaded.
     pub fn lacks_keys(&self) -> bool {
-        let mut stored_records = self.targets.values().filter_map(|target| target.stored.as_ref());
+        let mut stored_records = self
+            .targets
+            .values()
+            .filter_map(|target| target.stored_record.as_ref());
         stored_records.any(StoredRecord::lacks_keys) || self.read.values().any(|records| records.lacks_keys())
     }
 
@@ -188,22 +195,26 @@ impl<'a> Draft<'a> {
         let (mut read_preconditions, mut counters, mut noop_delete) = (Vec::new(), BTreeSet::new(), None);
         read_preconditions.extend(self.read.values().map(|records| records.unchanged()));
         for target in self.targets.into_values() {
-            let precondition = stored::unchanged(target.place, target.stored.as_ref());
+            let precondition = stored::unchanged(target.name_key, target.stored_record.as_ref());
             let (action, operation) = match &target.next {
                 PendingChange::Same => {
                     read_preconditions.push(precondition);
                     continue;
                 }
                 PendingChange::Record(record) => {
-                    if target.stored.is_none() && !target.are_many {
+                    if target.stored_record.is_none() && !target.are_many {
                         plan.grows.insert(target.namespace);
                     }
-                    let operation =
-                        stored::put_operation(self.keyring, target.place, target.stored.as_ref(), record);
+                    let operation = stored::put_operation(
+                        self.keyring,
+                        target.name_key,
+                        target.stored_record.as_ref(),
+                        record,
+                    );
                     (Action::Put, operation)
                 }
                 PendingChange::Nothing => {
-                    let secret_ref = SecretRef::At(target.place);
+                    let secret_ref = SecretRef::At(target.name_key);
                     let recoverable_ms = None;
                     (
                         Action::Delete,
@@ -214,10 +225,10 @@ impl<'a> Draft<'a> {
                     )
                 }
             };
-            let exists = target.stored.is_some();
+            let exists = target.stored_record.is_some();
             let step = DraftStep {
                 action,
-                what: target.what,
+                what: target.audit_detail,
                 operation,
                 preconditions: vec![precondition],
             };
@@ -226,7 +237,7 @@ impl<'a> Draft<'a> {
                 continue;
             }
             if !target.are_many {
-                counters.insert(target.place.store);
+                counters.insert(target.name_key.store);
             }
             plan.steps.push(step);
         }
@@ -263,11 +274,11 @@ impl<'a> Draft<'a> {
         if !self.targets.contains_key(&key) {
             let stored_record = StoredRecord::find(self.view, layout, name_key, |_| None)?;
             let target = Target {
-                place: name_key,
+                name_key,
                 namespace: namespace.clone(),
-                what: audit_description::<R>(namespace, name),
+                audit_detail: audit_description::<R>(namespace, name),
                 are_many: R::ARE_MANY,
-                stored: stored_record,
+                stored_record,
                 next: PendingChange::Same,
             };
             self.targets.insert(key, target);

@@ -95,7 +95,7 @@ impl Registry {
                 };
                 after = Some(*last);
                 for stored_record in read.into_iter().filter_map(|(_, record)| record) {
-                    let Ok(decrypted_record) = &stored_record.opened else {
+                    let Ok(decrypted_record) = &stored_record.content else {
                         continue;
                     };
                     let Ok(record) = stored_record.record::<R>() else {
@@ -169,7 +169,7 @@ impl Registry {
         };
         let stored_record = StoredRecord::find(view, layout, name_key, cache_lookup)?;
         if let Some(stored_record) = &stored_record
-            && stored_record.opened.is_ok()
+            && stored_record.content.is_ok()
             && cached_revision != Some(stored_record.sealed_revision)
         {
             self.opened_lately.insert(stored_record);

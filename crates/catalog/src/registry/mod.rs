@@ -65,13 +65,13 @@ pub struct Registry {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     /// The last snapshot of each namespace's in-memory records.
-    held: BoundedCache<NamespacePath, Arc<Records>>,
-    written: RecentWrites,
+    snapshots: BoundedCache<NamespacePath, Arc<Records>>,
+    recent_writes: RecentWrites,
     /// Striped locks, so that each namespace is loaded by one task at a time while others wait for the
     /// result.
-    reading: [Mutex<()>; 64],
+    load_locks: [Mutex<()>; 64],
     opened_lately: RecordCache,
-    computed: ComputedCache,
+    computed_cache: ComputedCache,
     indexes: secondary_index::SecondaryIndexes,
 }
 
@@ -107,11 +107,11 @@ impl Registry {
     pub fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Self {
         Self {
             sealer,
-            held: BoundedCache::new(Self::CACHED_BYTES_MAX),
-            written: RecentWrites::new(&cluster),
-            reading: std::array::from_fn(|_| Mutex::default()),
+            snapshots: BoundedCache::new(Self::CACHED_BYTES_MAX),
+            recent_writes: RecentWrites::new(&cluster),
+            load_locks: std::array::from_fn(|_| Mutex::default()),
             opened_lately: RecordCache::default(),
-            computed: ComputedCache::new(Self::COMPUTED_BYTES_MAX),
+            computed_cache: ComputedCache::new(Self::COMPUTED_BYTES_MAX),
             indexes: BoundedCache::new(secondary_index::BYTES_MAX),
             cluster,
         }
@@ -149,14 +149,14 @@ impl Registry {
 
     /// Clears all caches. Records are loaded again on the next use.
     pub fn forget(&self) {
-        self.held.clear();
+        self.snapshots.clear();
         self.opened_lately.clear();
-        self.computed.clear();
+        self.computed_cache.clear();
         self.indexes.clear();
     }
 
     pub fn computed(&self) -> &ComputedCache {
-        &self.computed
+        &self.computed_cache
     }
 
     /// Starts a transaction on the records in `view`.
@@ -171,7 +171,7 @@ impl Registry {
     ) -> Result<MutexGuard<'_, ()>, RegistryError> {
         let mut hasher = DefaultHasher::new();
         namespace.as_str().hash(&mut hasher);
-        let mutex = &self.reading[hasher.finish() as usize % self.reading.len()];
+        let mutex = &self.load_locks[hasher.finish() as usize % self.load_locks.len()];
         let guard = timeout_at(deadline, mutex.lock()).await;
         guard.map_err(|_| RegistryError::Late)
     }
@@ -212,7 +212,7 @@ impl Registry {
         snapshot: Option<Arc<Records>>,
     ) -> Option<(Arc<Records>, Option<BTreeSet<SecretId>>)> {
         let snapshot = snapshot?;
-        let written_secrets = self.written.since(&self.cluster, snapshot.index());
+        let written_secrets = self.recent_writes.since(&self.cluster, snapshot.index());
         Some((snapshot, written_secrets))
     }
 
@@ -231,7 +231,7 @@ impl Registry {
         }
         let read = Arc::new(read);
         let bytes = read.memory_bytes().min(Self::CACHED_BYTES_PER_NAMESPACE_MAX);
-        self.held.insert(namespace.clone(), read.clone(), bytes);
+        self.snapshots.insert(namespace.clone(), read.clone(), bytes);
         Ok(read)
     }
 
@@ -262,6 +262,6 @@ impl Registry {
     }
 
     fn cached(&self, namespace: &NamespacePath) -> Option<Arc<Records>> {
-        self.held.get(namespace)
+        self.snapshots.get(namespace)
     }
 }

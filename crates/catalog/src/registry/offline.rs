@@ -27,7 +27,7 @@ pub fn stored_records<R: Record>(
         };
         if let Some(secret) = row.secret
             && let Some(stored_record) = StoredRecord::decrypt(view, layout, (name_key, secret), None)?
-            && let Ok(decrypted_record) = &stored_record.opened
+            && let Ok(decrypted_record) = &stored_record.content
             && decrypted_record.kind == R::KIND
             && let Ok(record) = stored_record.record::<R>()
         {

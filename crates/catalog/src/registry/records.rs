@@ -31,7 +31,7 @@ pub struct Records {
     /// The keyring that decrypted the records.
     keyring: Arc<Keyring>,
     /// The name key of the change counter.
-    counter_place: NameKey,
+    counter_key: NameKey,
     /// The change counter. `None` if the namespace never had a record.
     counter: Option<Counter>,
     /// The Raft index of the snapshot.
@@ -40,11 +40,11 @@ pub struct Records {
     /// requests are more frequent than Raft entries.
     same_after: AtomicU64,
     /// The records, by the HMAC of their names.
-    stored: BTreeMap<NameHmac, StoredRecord>,
+    by_name: BTreeMap<NameHmac, StoredRecord>,
     /// Whether any record was encrypted with a key that this node has not loaded.
     lack_keys: bool,
     plaintext_bytes: usize,
-    derived: BoundedCache<String, Arc<dyn Any + Send + Sync>>,
+    derived_cache: BoundedCache<String, Arc<dyn Any + Send + Sync>>,
     /// By the type of the value. Shared with earlier and later `Records` that have the same inputs.
     indexes: Mutex<BTreeMap<TypeId, Arc<Index>>>,
 }
@@ -89,7 +89,7 @@ impl Records {
             Some((snapshot, Some(written_secrets)))
                 if snapshot.counter.is_some()
                     && snapshot.keyring.is_same_as(&keyring)
-                    && written_secrets.len() <= snapshot.stored.len() + FULL_RELOAD_MARGIN =>
+                    && written_secrets.len() <= snapshot.by_name.len() + FULL_RELOAD_MARGIN =>
             {
                 snapshot.updated(view, written_secrets)
             }
@@ -119,9 +119,9 @@ impl Records {
         &self,
         kinds: &'static [&'static str],
     ) -> impl Iterator<Item = (NameHmac, Option<*const DecryptedRecord>)> {
-        self.stored
+        self.by_name
             .iter()
-            .filter_map(move |(name, record)| match &record.opened {
+            .filter_map(move |(name, record)| match &record.content {
                 Ok(decrypted_record) => {
                     let is_input = kinds.iter().any(|kind| *kind == decrypted_record.kind);
                     is_input.then_some((*name, Some(Arc::as_ptr(decrypted_record))))
@@ -138,7 +138,7 @@ impl Records {
     pub(super) fn memory_bytes(&self) -> usize {
         EMPTY_BYTES
             + self
-                .stored
+                .by_name
                 .values()
                 .map(StoredRecord::memory_bytes)
                 .sum::<usize>()
@@ -151,26 +151,26 @@ impl Records {
             namespace: &self.namespace,
             are_many: false,
         };
-        let (mut records, mut removed_secrets) = (self.stored.clone(), BTreeSet::new());
+        let (mut records, mut removed_secrets) = (self.by_name.clone(), BTreeSet::new());
         for &secret in written_secrets {
             let name_key = view.secret(&secret)?.and_then(|record| record.place);
             let is_in_store = |name_key: &NameKey| {
-                let counter_key = &self.counter_place;
+                let counter_key = &self.counter_key;
                 (name_key.namespace, name_key.store) == (counter_key.namespace, counter_key.store)
             };
             let Some(name_key) = name_key.filter(is_in_store) else {
                 removed_secrets.insert(secret);
                 continue;
             };
-            if name_key != self.counter_place
+            if name_key != self.counter_key
                 && let Some(record) =
-                    StoredRecord::decrypt(view, layout, (name_key, secret), self.stored.get(&name_key.name))?
+                    StoredRecord::decrypt(view, layout, (name_key, secret), self.by_name.get(&name_key.name))?
             {
                 records.insert(name_key.name, record);
             }
         }
         records.retain(|_, record| !removed_secrets.contains(&record.secret));
-        let counter = match view.secret_at(&self.counter_place)? {
+        let counter = match view.secret_at(&self.counter_key)? {
             Some(counter) => Counter::read(view, counter)?,
             None => None,
         };
@@ -196,21 +196,21 @@ impl Records {
         }
         for (secret, error) in records
             .values()
-            .filter_map(|record| Some((record.secret, record.opened.as_ref().err()?)))
+            .filter_map(|record| Some((record.secret, record.content.as_ref().err()?)))
         {
             tracing::error!(target: LOG_TARGET, %secret, %error, "cannot decrypt an authorization record");
         }
         Self {
             namespace: namespace.clone(),
-            counter_place: stored::counter(keyring.record_store(namespace)),
+            counter_key: stored::counter(keyring.record_store(namespace)),
             keyring,
             counter,
             index: view.applied_index().unwrap_or(0),
             same_after: AtomicU64::new(NEVER),
             lack_keys: records.values().any(StoredRecord::lacks_keys),
             plaintext_bytes: records.values().map(StoredRecord::plaintext_bytes).sum(),
-            stored: records,
-            derived: BoundedCache::new(DERIVED_BYTES_MAX),
+            by_name: records,
+            derived_cache: BoundedCache::new(DERIVED_BYTES_MAX),
             indexes: Mutex::default(),
         }
     }
@@ -241,7 +241,7 @@ impl Records {
                 counter = Counter::read(view, secret)?;
                 continue;
             }
-            let cached_record = snapshot.and_then(|snapshot| snapshot.stored.get(&name));
+            let cached_record = snapshot.and_then(|snapshot| snapshot.by_name.get(&name));
             if let Some(record) = StoredRecord::decrypt(view, layout, (name_key, secret), cached_record)? {
                 records.insert(name, record);
             }
@@ -263,7 +263,7 @@ impl Records {
                 let counter = view.secret(&secret)?;
                 counter.is_some_and(|counter| counter.revision == revision)
             }
-            None => view.secret_at(&self.counter_place)?.is_none(),
+            None => view.secret_at(&self.counter_key)?.is_none(),
         };
         if is_same {
             self.same_after.store(index, Ordering::Relaxed);
@@ -280,16 +280,16 @@ impl Records {
     pub fn get<R: Record>(&self, name: &str) -> Result<Option<Arc<R>>, CorruptRecordError> {
         const { assert!(!R::ARE_MANY, "use `Registry::look` for on-demand kinds") };
         let token = self.keyring.record(&self.namespace, R::KIND, name);
-        self.stored.get(&token).map(StoredRecord::record).transpose()
+        self.by_name.get(&token).map(StoredRecord::record).transpose()
     }
 
     /// The names of all records of a kind, in byte order.
     pub fn names<R: Record>(&self) -> Vec<String> {
         const { assert!(!R::ARE_MANY, "use `Registry::page` for on-demand kinds") };
         let records = self
-            .stored
+            .by_name
             .values()
-            .filter_map(|record| record.opened.as_ref().ok());
+            .filter_map(|record| record.content.as_ref().ok());
         let records = records.filter(|record| record.kind == R::KIND);
         let mut names: Vec<String> = records.map(|record| record.name.clone()).collect();
         names.sort_unstable();
@@ -298,12 +298,12 @@ impl Records {
 
     /// Returns the number of records.
     pub fn len(&self) -> usize {
-        self.stored.len()
+        self.by_name.len()
     }
 
     /// Whether there are no records.
     pub fn is_empty(&self) -> bool {
-        self.stored.is_empty()
+        self.by_name.is_empty()
     }
 
     /// Returns the precondition that no record was changed, added or removed.
@@ -311,7 +311,7 @@ impl Records {
         match self.counter {
             Some(Counter { secret, revision }) => Precondition::Unchanged { secret, revision },
             None => Precondition::StillThere {
-                place: self.counter_place,
+                place: self.counter_key,
                 secret: None,
             },
         }
@@ -324,9 +324,9 @@ impl Records {
         let name = self.keyring.record(&self.namespace, R::KIND, name);
         let name_key = NameKey {
             name,
-            ..self.counter_place
+            ..self.counter_key
         };
-        stored::unchanged(name_key, self.stored.get(&name))
+        stored::unchanged(name_key, self.by_name.get(&name))
     }
 
     /// Returns the namespace's one value of type `T`, and rebuilds it only after a record of these kinds changed.
@@ -354,12 +354,15 @@ impl Records {
         is_reusable: impl FnOnce(&T) -> bool,
         make: impl FnOnce() -> Result<T, E>,
     ) -> Result<Arc<T>, E> {
-        let cached_value = self.derived.get(key).and_then(|value| value.downcast::<T>().ok());
+        let cached_value = self
+            .derived_cache
+            .get(key)
+            .and_then(|value| value.downcast::<T>().ok());
         if let Some(value) = cached_value.filter(|value| is_reusable(value)) {
             return Ok(value);
         }
         let value = Arc::new(make()?);
-        self.derived
+        self.derived_cache
             .insert(key.to_owned(), value.clone(), key.len() + size_of::<T>());
         Ok(value)
     }
@@ -379,7 +382,7 @@ mod tests {
             secret: SecretId([0; 16]),
             revision: 1,
             sealed_revision: 1,
-            opened: opened.map(Arc::new),
+            content: opened.map(Arc::new),
         }
     }
 
@@ -388,16 +391,16 @@ mod tests {
         Records {
             namespace: NamespacePath::root(),
             keyring: Arc::new(Keyring::generate()),
-            counter_place: NameKey::KEYRING,
+            counter_key: NameKey::KEYRING,
             counter: None,
             index: 0,
             same_after: AtomicU64::new(NEVER),
-            stored: numbered
+            by_name: numbered
                 .map(|(number, &stored)| (NameHmac([number; 16]), stored.clone()))
                 .collect(),
             lack_keys: false,
             plaintext_bytes: 0,
-            derived: BoundedCache::new(0),
+            derived_cache: BoundedCache::new(0),
             indexes: Mutex::default(),
         }
     }
@@ -406,7 +409,7 @@ mod tests {
     fn an_index_is_rebuilt_only_when_a_record_of_its_kinds_changes() {
         let (group, policy) = (record("group"), record("policy"));
         let damaged = StoredRecord {
-            opened: Err(DecryptError::Malformed),
+            content: Err(DecryptError::Malformed),
             ..policy.clone()
         };
         let index = |records: &Records| {

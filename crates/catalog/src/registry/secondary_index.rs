@@ -80,7 +80,7 @@ impl Registry {
         let key = hash(Layout::of::<R>(&keyring, namespace), key);
         let written_secrets = index
             .applied_index
-            .and_then(|since| self.written.since(&self.cluster, since));
+            .and_then(|since| self.recent_writes.since(&self.cluster, since));
         let (cluster, namespace) = (self.cluster.clone(), namespace.clone());
         // The task finishes even after a timeout, so that a retry finds the index built.
         let update_task = tokio::task::spawn_blocking(move || {
@@ -145,7 +145,7 @@ impl SecondaryIndex {
     /// A corrupt record is skipped, as in a listing.
     fn insert<R: IndexedRecord>(&mut self, layout: Layout<'_>, stored_record: &StoredRecord) {
         self.remove(stored_record.secret);
-        let (Ok(decrypted_record), Ok(record)) = (&stored_record.opened, stored_record.record::<R>()) else {
+        let (Ok(decrypted_record), Ok(record)) = (&stored_record.content, stored_record.record::<R>()) else {
             return;
         };
         let keys: Vec<NameHmac> = record.index_keys().iter().map(|key| hash(layout, key)).collect();

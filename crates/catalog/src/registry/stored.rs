@@ -23,7 +23,7 @@ pub(super) struct StoredRecord {
     pub(super) secret: SecretId,
     pub(super) revision: u64,
     pub(super) sealed_revision: u64,
-    pub(super) opened: Result<Arc<DecryptedRecord>, DecryptError>,
+    pub(super) content: Result<Arc<DecryptedRecord>, DecryptError>,
 }
 
 impl StoredRecord {
@@ -52,7 +52,7 @@ impl StoredRecord {
         };
         let (revision, sealed_revision) = (record.revision, record.sealed_revision);
         let is_same = |copy: &&Self| copy.secret == secret && copy.sealed_revision == sealed_revision;
-        let content = match cached_record.filter(is_same).map(|copy| &copy.opened) {
+        let content = match cached_record.filter(is_same).map(|copy| &copy.content) {
             Some(Ok(content)) => Ok(content.clone()),
             _ => Self::value(view, layout.keyring, secret, &record)?.and_then(|content| {
                 // The name key is not authenticated, so check it against the decrypted kind and name.
@@ -66,13 +66,16 @@ impl StoredRecord {
             secret,
             revision,
             sealed_revision,
-            opened: content,
+            content,
         }))
     }
 
     /// Returns the record, parsed as `R`.
     pub(super) fn record<R: Record>(&self) -> Result<Arc<R>, CorruptRecordError> {
-        let content = self.opened.as_ref().map_err(|error| CorruptRecordError(*error))?;
+        let content = self
+            .content
+            .as_ref()
+            .map_err(|error| CorruptRecordError(*error))?;
         content.as_record()
     }
 
@@ -82,12 +85,14 @@ impl StoredRecord {
     }
 
     pub(super) fn plaintext_bytes(&self) -> usize {
-        self.opened.as_ref().map_or(0, |content| content.as_bytes().len())
+        self.content
+            .as_ref()
+            .map_or(0, |content| content.as_bytes().len())
     }
 
     /// Whether the record was encrypted with a key that this node has not loaded.
     pub(super) fn lacks_keys(&self) -> bool {
-        matches!(self.opened, Err(DecryptError::UnknownTerm(_)))
+        matches!(self.content, Err(DecryptError::UnknownTerm(_)))
     }
 
     fn value(

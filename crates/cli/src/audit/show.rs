@@ -46,7 +46,7 @@ struct BundlePrinter {
     writer: RowWriter,
     format: RowFormat,
     shows_all: bool,
-    hidden: u64,
+    hidden_count: u64,
     /// The times of the earliest and the latest selected entry.
     period_ms: Option<(u64, u64)>,
     is_partial: bool,
@@ -75,7 +75,7 @@ impl Show {
             writer: RowWriter::new(row_format, headings(row_format)),
             format: row_format,
             shows_all: self.all,
-            hidden: 0,
+            hidden_count: 0,
             period_ms: None,
             is_partial: false,
             is_narrowed: false,
@@ -88,7 +88,7 @@ impl Show {
             }
         }
         printer.writer.finish()?;
-        let mut notices = Vec::from_iter(hidden_notice(printer.hidden));
+        let mut notices = Vec::from_iter(hidden_notice(printer.hidden_count));
         notices.extend(printer.period_ms.map(|(first_ms, last_ms)| {
             let (first, last) = (format_time_ms(first_ms), format_time_ms(last_ms));
             format!("The entries are from {first} to {last}.")
@@ -161,7 +161,7 @@ impl BundlePrinter {
         let (first_ms, last_ms) = self.period_ms.unwrap_or((time_ms, time_ms));
         self.period_ms = Some((first_ms.min(time_ms), last_ms.max(time_ms)));
         if is_hidden(format, self.shows_all, search_entry) {
-            self.hidden += 1;
+            self.hidden_count += 1;
             return Ok(true);
         }
         self.writer.write(search_entry, || cells(format, search_entry))

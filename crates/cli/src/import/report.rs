@@ -45,7 +45,7 @@ pub(super) struct Report {
     /// The number of objects of each kind that differ or were rejected.
     mismatches: BTreeMap<&'static str, usize>,
     /// Rows that need no attention.
-    plain: Rows,
+    plain_rows: Rows,
     /// Rows that need attention.
     attention: Rows,
 }
@@ -55,8 +55,8 @@ struct Rows {
     rows: Vec<[String; 3]>,
     /// The number of leading rows that are not secrets.
     others: usize,
-    most: usize,
-    left_out: usize,
+    rows_max: usize,
+    omitted_count: usize,
 }
 
 /// The text report shows this many names of each kind that is not copied; JSON has all.
@@ -118,8 +118,8 @@ impl Report {
         let rows = |rows_max| Rows {
             rows: Vec::new(),
             others: 0,
-            most: rows_max,
-            left_out: 0,
+            rows_max,
+            omitted_count: 0,
         };
         Self {
             format,
@@ -130,7 +130,7 @@ impl Report {
             },
             is_interrupted: false,
             mismatches: BTreeMap::new(),
-            plain: rows(PLAIN_ROWS_MAX),
+            plain_rows: rows(PLAIN_ROWS_MAX),
             attention: rows(ATTENTION_ROWS_MAX),
         }
     }
@@ -150,7 +150,7 @@ impl Report {
         let is_plain = matches!(import_result.outcome, Outcome::Copied | Outcome::Alike)
             && import_result.only_numbers.is_empty();
         let rows = if is_plain {
-            &mut self.plain
+            &mut self.plain_rows
         } else {
             &mut self.attention
         };
@@ -207,11 +207,11 @@ impl Report {
     pub(super) fn finish(mut self, run_result: Result<(), CliError>) -> Result<(), CliError> {
         self.format.print(&self.summary, || {
             let mut text = String::new();
-            let rows = [self.plain.sorted(), self.attention.sorted()].concat();
+            let rows = [self.plain_rows.sorted(), self.attention.sorted()].concat();
             if !rows.is_empty() {
                 text = table(["SECRET", "VERSIONS", "OUTCOME"], &rows) + "\n";
             }
-            let omitted_count = self.plain.left_out + self.attention.left_out;
+            let omitted_count = self.plain_rows.omitted_count + self.attention.omitted_count;
             if omitted_count > 0 {
                 text += &format!("and {omitted_count} more; --json lists them all\n");
             }
@@ -266,11 +266,11 @@ impl Report {
 
 impl Rows {
     fn add(&mut self, import_result: &ImportResult) {
-        if self.rows.len() < self.most {
+        if self.rows.len() < self.rows_max {
             self.rows.push(row(import_result));
             self.others += usize::from(import_result.kind.is_some());
         } else {
-            self.left_out += 1;
+            self.omitted_count += 1;
         }
     }
 
@@ -344,7 +344,7 @@ mod tests {
         let differs = ImportResult::secret("app/x", Outcome::Differs("why".to_owned()));
         report.record(&differs).expect("nothing is printed yet");
         assert_eq!(
-            (report.plain.rows.len(), report.plain.left_out),
+            (report.plain_rows.rows.len(), report.plain_rows.omitted_count),
             (PLAIN_ROWS_MAX, 5)
         );
         assert_eq!(

@@ -50,7 +50,7 @@ pub enum RequestKind {
 
 /// An exclusive lock on the directory, released on drop.
 pub struct DirectoryLock<'a> {
-    folder: &'a DeviceDirectory,
+    directory: &'a DeviceDirectory,
     _lock: File,
 }
 
@@ -140,7 +140,7 @@ impl DeviceDirectory {
         let lock = lock.map_err(|error| self.file_error("lock", &error))?;
         match lock.try_lock() {
             Ok(()) => Ok(Some(DirectoryLock {
-                folder: self,
+                directory: self,
                 _lock: lock,
             })),
             Err(TryLockError::WouldBlock) => Ok(None),
@@ -196,8 +196,8 @@ impl DirectoryLock<'_> {
     /// The key pair for a certificate request. Retries get the same one until a certificate is installed for
     /// it.
     pub fn key_pair(&self, request_kind: RequestKind) -> Result<NewKeyPair, CliError> {
-        let stored_pem = self.folder.read(request_kind.file())?;
-        let in_use = self.folder.read("device.pem")?.unwrap_or_default();
+        let stored_pem = self.directory.read(request_kind.file())?;
+        let in_use = self.directory.read("device.pem")?.unwrap_or_default();
         // A key that is already in use was left behind by a command that was interrupted before deleting it.
         let stored_pem = stored_pem.filter(|stored_pem| !in_use.contains(stored_pem.trim()));
         if let Some(pair) = stored_pem.and_then(|stored_pem| NewKeyPair::from_pem(&stored_pem).ok()) {
@@ -212,7 +212,7 @@ impl DirectoryLock<'_> {
     /// Whether an unsuccessful request was made within this time.
     pub fn requested_within(&self, request_kind: RequestKind, time: Duration) -> bool {
         let request_time =
-            fs::metadata(self.folder.0.join(request_kind.file())).and_then(|file| file.modified());
+            fs::metadata(self.directory.0.join(request_kind.file())).and_then(|file| file.modified());
         request_time.is_ok_and(|request_time| request_time.elapsed().is_ok_and(|since| since < time))
     }
 
@@ -220,7 +220,7 @@ impl DirectoryLock<'_> {
     pub fn record_request(&self, request_kind: RequestKind) {
         let file = File::options()
             .append(true)
-            .open(self.folder.0.join(request_kind.file()));
+            .open(self.directory.0.join(request_kind.file()));
         // A failure only makes the next command retry sooner.
         let _ = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
     }
@@ -252,7 +252,7 @@ impl DirectoryLock<'_> {
         self.write_enrollment(enrollment)?;
         // Written last: the device counts as joined only once this file exists.
         self.write("device.pem", &identity)?;
-        let _ = fs::remove_file(self.folder.0.join(request_kind.file()));
+        let _ = fs::remove_file(self.directory.0.join(request_kind.file()));
         Ok(certificate)
     }
 
@@ -260,7 +260,7 @@ impl DirectoryLock<'_> {
     /// needed.
     pub fn store_ca_bundle(&self, bundle: Option<&str>) -> Result<(), CliError> {
         let Some(bundle) = bundle else { return Ok(()) };
-        let stored_bundle = self.folder.read("ca.pem")?;
+        let stored_bundle = self.directory.read("ca.pem")?;
         if stored_bundle.is_none_or(|stored_bundle| stored_bundle.as_str() != bundle) {
             self.write("ca.pem", bundle)?;
         }
@@ -275,7 +275,7 @@ impl DirectoryLock<'_> {
 
     /// Writes a file atomically, with mode 0600.
     pub fn write(&self, name: &str, text: &str) -> Result<PathBuf, CliError> {
-        let path = self.folder.0.join(name);
+        let path = self.directory.0.join(name);
         let mut file = NewFile::begin(&path, 0o600)?;
         file.write_all(text.as_bytes())?;
         file.finish()?;
@@ -284,7 +284,7 @@ impl DirectoryLock<'_> {
 
     /// Deletes a file that is no longer needed.
     pub fn remove(&self, name: &str) {
-        let _ = fs::remove_file(self.folder.0.join(name));
+        let _ = fs::remove_file(self.directory.0.join(name));
     }
 }
 

@@ -34,7 +34,7 @@ pub struct Fetcher<'a> {
     /// What the last listing of the prefixes left out.
     omissions: BTreeSet<Omission>,
     /// The omissions that [`Self::new_omissions`] has returned, and that still hold.
-    reported: BTreeSet<Omission>,
+    reported_omissions: BTreeSet<Omission>,
 }
 
 impl<'a> Fetcher<'a> {
@@ -55,7 +55,7 @@ impl<'a> Fetcher<'a> {
             program,
             secrets: BTreeMap::new(),
             omissions: BTreeSet::new(),
-            reported: BTreeSet::new(),
+            reported_omissions: BTreeSet::new(),
         })
     }
 
@@ -113,8 +113,12 @@ impl<'a> Fetcher<'a> {
 
     /// What the last fetch left out, except what an earlier call has returned.
     pub fn new_omissions(&mut self) -> Vec<Omission> {
-        let new = self.omissions.difference(&self.reported).cloned().collect();
-        self.reported.clone_from(&self.omissions);
+        let new = self
+            .omissions
+            .difference(&self.reported_omissions)
+            .cloned()
+            .collect();
+        self.reported_omissions.clone_from(&self.omissions);
         new
     }
 

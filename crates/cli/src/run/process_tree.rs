@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, io};
 /// The descendants of this process.
 pub struct ProcessTree {
     /// Those that existed before the program, such as a shell's `> >(tee log)`.
-    unrelated: Vec<Pid>,
+    unrelated_pids: Vec<Pid>,
 }
 
 impl ProcessTree {
@@ -19,14 +19,12 @@ impl ProcessTree {
     pub fn new() -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let unrelated_pids = descendants(&[]);
-        Ok(Self {
-            unrelated: unrelated_pids,
-        })
+        Ok(Self { unrelated_pids })
     }
 
     /// The program and its descendants that are still running.
     pub fn running(&self) -> Vec<Pid> {
-        descendants(&self.unrelated)
+        descendants(&self.unrelated_pids)
     }
 }
 

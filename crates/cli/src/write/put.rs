@@ -88,7 +88,7 @@ struct NewValue {
     bytes: Zeroizing<Vec<u8>>,
     cas: Option<u32>,
     /// The active version, if it supplied the other fields.
-    based_on: Option<u32>,
+    base_version: Option<u32>,
     /// The field that got an empty value from the input, as a pipe delivers it if the previous command failed.
     empty_field: Option<String>,
 }
@@ -100,7 +100,7 @@ impl Put {
             NewValue {
                 bytes: self.read_or_generate()?,
                 cas: self.cas,
-                based_on: None,
+                base_version: None,
                 empty_field: None,
             }
         } else {
@@ -128,7 +128,7 @@ impl Put {
             format!("version {version}{state}")
         })?;
         if format == Format::Text {
-            print_notes(&target, response, value.based_on).await;
+            print_notes(&target, response, value.base_version).await;
         }
         Ok(())
     }
@@ -197,7 +197,7 @@ impl Put {
         Ok(NewValue {
             bytes: Zeroizing::new(object.into_value().as_bytes().to_vec()),
             cas: read_version.or(self.cas),
-            based_on: base_version,
+            base_version,
             empty_field,
         })
     }

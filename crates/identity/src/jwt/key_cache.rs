@@ -85,20 +85,20 @@ pub struct ProviderCache {
 
 /// The cache entry of one provider.
 struct ProviderEntry {
-    at: KeySource,
+    key_source: KeySource,
     calls: Arc<ProviderClients>,
-    held: RwLock<Option<Arc<CachedKeys>>>,
+    key_set: RwLock<Option<Arc<CachedKeys>>>,
     /// Allows one fetch at a time. Other logins wait for its result.
-    asking: Turn<LastFetch>,
-    waiting: Semaphore,
+    last_fetch: Turn<LastFetch>,
+    waiter_slots: Semaphore,
     /// Whether the issuer last accepted the client secret in the form. `None` until it has accepted it.
     secret_in_form: Mutex<Option<bool>>,
 }
 
 #[derive(Default)]
 struct LastFetch {
-    begun: Option<Instant>,
-    failed: Option<(Instant, ProviderError)>,
+    started_at: Option<Instant>,
+    failure: Option<(Instant, ProviderError)>,
 }
 
 /// The minimum time between two fetches from one provider.
@@ -264,11 +264,11 @@ impl ProviderCache {
             return source;
         }
         let source = Arc::new(ProviderEntry {
-            at: key_source.clone(),
+            key_source: key_source.clone(),
             calls: self.calls.clone(),
-            held: RwLock::default(),
-            asking: Turn::default(),
-            waiting: Semaphore::new(WAITERS_MAX),
+            key_set: RwLock::default(),
+            last_fetch: Turn::default(),
+            waiter_slots: Semaphore::new(WAITERS_MAX),
             secret_in_form: Mutex::default(),
         });
         self.sources.get_or_insert_with(
@@ -289,11 +289,11 @@ impl ProviderEntry {
 
     /// Whether a request is in flight or began within [`REPLACED_KEY_INTERVAL`].
     fn was_just_fetched(&self) -> bool {
-        let Ok(last_fetch) = self.asking.try_lock() else {
+        let Ok(last_fetch) = self.last_fetch.try_lock() else {
             return true;
         };
         last_fetch
-            .begun
+            .started_at
             .is_some_and(|started_at| started_at.elapsed() < REPLACED_KEY_INTERVAL)
     }
 
@@ -302,7 +302,7 @@ impl ProviderEntry {
         let key_set = self
             .cached_keys()
             .filter(|key_set| key_set.read.elapsed() < EXPIRE_AFTER)?;
-        if key_set.read.elapsed() >= REFRESH_AFTER && self.asking.try_lock().is_ok() {
+        if key_set.read.elapsed() >= REFRESH_AFTER && self.last_fetch.try_lock().is_ok() {
             let (source, read) = (self.clone(), key_set.read);
             let refresh = async move {
                 source
@@ -320,10 +320,10 @@ impl ProviderEntry {
         fetched_after: Option<Instant>,
         deadline: Instant,
     ) -> Result<Arc<CachedKeys>, ProviderError> {
-        let site = self.at.url();
-        let permit = self.waiting.try_acquire();
+        let site = self.key_source.url();
+        let permit = self.waiter_slots.try_acquire();
         let _permit = permit.map_err(|_| site.error(ProviderErrorKind::Busy))?;
-        let guard = timeout_at(deadline, self.asking.lock()).await;
+        let guard = timeout_at(deadline, self.last_fetch.lock()).await;
         let mut last_fetch = guard.map_err(|_| site.error(ProviderErrorKind::Late))?;
         let is_later = |key_set: &Arc<CachedKeys>| match fetched_after {
             Some(fetched_after) => key_set.read > fetched_after,
@@ -333,36 +333,39 @@ impl ProviderEntry {
             return Ok(key_set);
         }
         // Logins that waited for a failed fetch share its error instead of repeating it.
-        if let Some((failed_at, error)) = &last_fetch.failed
+        if let Some((failed_at, error)) = &last_fetch.failure
             && failed_at.elapsed() < FETCH_INTERVAL_MIN
         {
             return Err(error.clone());
         }
-        if let Some(started_at) = last_fetch.begun {
+        if let Some(started_at) = last_fetch.started_at {
             sleep_until(started_at + FETCH_INTERVAL_MIN).await;
         }
         let now = Instant::now();
         *last_fetch = LastFetch {
-            begun: Some(now),
-            failed: None,
+            started_at: Some(now),
+            failure: None,
         };
-        let read = timeout_at(deadline, self.at.fetch_keys(&self.calls, deadline)).await;
+        let read = timeout_at(deadline, self.key_source.fetch_keys(&self.calls, deadline)).await;
         match read.unwrap_or_else(|_| Err(site.error(ProviderErrorKind::Late))) {
             Ok(key_set) => {
                 let key_set = Arc::new(key_set);
-                *self.held.write().unwrap_or_else(PoisonError::into_inner) = Some(key_set.clone());
+                *self.key_set.write().unwrap_or_else(PoisonError::into_inner) = Some(key_set.clone());
                 Ok(key_set)
             }
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "cannot fetch the keys of an identity provider");
-                last_fetch.failed = Some((Instant::now(), error.clone()));
+                last_fetch.failure = Some((Instant::now(), error.clone()));
                 Err(error)
             }
         }
     }
 
     fn cached_keys(&self) -> Option<Arc<CachedKeys>> {
-        self.held.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.key_set
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
     }
 }
 

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 pub struct ProviderUrl {
     url: Url,
     /// The CA bundle in PEM. `None` for the system's trust store.
-    authority: Option<Arc<str>>,
+    ca_bundle: Option<Arc<str>>,
     /// Part of the key under which the provider's keys are cached.
     revision: u64,
 }
@@ -76,12 +76,12 @@ impl Default for ProviderClients {
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct ClientKey {
     origin: String,
-    authority: Option<Arc<str>>,
+    ca_bundle: Option<Arc<str>>,
 }
 
 struct PooledClient {
     http: Client,
-    waiting: Semaphore,
+    request_slots: Semaphore,
 }
 
 impl ProviderUrl {
@@ -97,7 +97,7 @@ impl ProviderUrl {
         }
         Ok(Self {
             url,
-            authority: (!ca_bundle.is_empty()).then(|| ca_bundle.into()),
+            ca_bundle: (!ca_bundle.is_empty()).then(|| ca_bundle.into()),
             revision: 0,
         })
     }
@@ -149,7 +149,7 @@ impl ProviderUrl {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.url.as_str().len() + self.authority.as_deref().map_or(0, str::len)
+        self.url.as_str().len() + self.ca_bundle.as_deref().map_or(0, str::len)
     }
 
     pub(super) fn invalid_response(&self, reason: &'static str) -> ProviderError {
@@ -253,7 +253,7 @@ impl ProviderClients {
         deadline: Instant,
     ) -> Result<ProviderResponse, ProviderError> {
         let provider = self.client_for(site)?;
-        let permit = provider.waiting.try_acquire();
+        let permit = provider.request_slots.try_acquire();
         let _permit = permit.map_err(|_| site.error(ProviderErrorKind::Busy))?;
         let timeout = deadline.saturating_duration_since(Instant::now());
         let request = provider.http.request(method, site.url.clone());
@@ -276,7 +276,7 @@ impl ProviderClients {
     fn client_for(&self, site: &ProviderUrl) -> Result<Arc<PooledClient>, ProviderError> {
         let line = ClientKey {
             origin: site.url.origin().ascii_serialization(),
-            authority: site.authority.clone(),
+            ca_bundle: site.ca_bundle.clone(),
         };
         if let Some(provider) = self.0.get(&line) {
             return Ok(provider);
@@ -285,7 +285,7 @@ impl ProviderClients {
             build_client(site).map_err(|reason| site.error(ProviderErrorKind::Unreachable(reason.into())))?;
         let provider = Arc::new(PooledClient {
             http,
-            waiting: Semaphore::new(CONCURRENT_REQUESTS_MAX),
+            request_slots: Semaphore::new(CONCURRENT_REQUESTS_MAX),
         });
         Ok(self
             .0
@@ -294,7 +294,7 @@ impl ProviderClients {
 }
 
 fn build_client(site: &ProviderUrl) -> Result<Client, String> {
-    let trust = match &site.authority {
+    let trust = match &site.ca_bundle {
         Some(ca_bundle) => trust_from_bundle(ca_bundle).map_err(|error| error.to_string())?,
         None => ServerTrust::system(),
     };

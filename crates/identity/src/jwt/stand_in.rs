@@ -27,8 +27,8 @@ pub struct MockProviderServer {
     pub url: String,
     /// The CA certificate in PEM. Empty without TLS.
     pub authority: String,
-    asked: Arc<AtomicUsize>,
-    listening: JoinHandle<()>,
+    request_count: Arc<AtomicUsize>,
+    accept_task: JoinHandle<()>,
 }
 
 /// A request that the server received.
@@ -112,7 +112,7 @@ impl MockProviderServer {
 
     /// The number of requests received.
     pub fn request_count(&self) -> usize {
-        self.asked.load(Ordering::SeqCst)
+        self.request_count.load(Ordering::SeqCst)
     }
 
     async fn listen<A, F>(tls: Option<(TlsAcceptor, String)>, handler: A) -> Self
@@ -146,15 +146,15 @@ impl MockProviderServer {
         Self {
             url: format!("{scheme}://{address}"),
             authority: ca_pem.unwrap_or_default(),
-            asked: request_count,
-            listening: accept_task,
+            request_count,
+            accept_task,
         }
     }
 }
 
 impl Drop for MockProviderServer {
     fn drop(&mut self) {
-        self.listening.abort();
+        self.accept_task.abort();
     }
 }
 

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 /// A parsed JWT whose signature has not been verified yet.
 pub struct Jwt<'a> {
-    signed: &'a str,
+    signing_input: &'a str,
     payload: &'a str,
     signature: Zeroizing<Vec<u8>>,
     algorithm: Algorithm,
@@ -68,7 +68,7 @@ impl<'a> Jwt<'a> {
             return Err(JwtError::Critical);
         }
         Ok(Self {
-            signed: signing_input,
+            signing_input,
             payload,
             signature: decode_base64url(signature).ok_or(JwtError::Malformed)?,
             algorithm: header.alg.parse().map_err(|_| JwtError::Algorithm)?,
@@ -87,7 +87,9 @@ impl<'a> Jwt<'a> {
             .filter(|key| key.is_candidate_for(algorithm, id))
             .peekable();
         let is_named = id.is_some() && candidates.peek().is_some();
-        if candidates.any(|key| key.verify_signature(algorithm, self.signed.as_bytes(), &self.signature)) {
+        if candidates
+            .any(|key| key.verify_signature(algorithm, self.signing_input.as_bytes(), &self.signature))
+        {
             self.unverified()
         } else if is_named {
             Err(JwtError::Signature)

@@ -25,7 +25,7 @@ pub(super) struct AccessComparer<'a> {
     role_id_selectors: Vec<String>,
     list_matching: ListMatching,
     /// Sets of policies that exist unchanged on both servers, and decide all lists alike.
-    verified: RefCell<BTreeSet<BTreeSet<String>>>,
+    verified_sets: RefCell<BTreeSet<BTreeSet<String>>>,
     now_ms: u64,
 }
 
@@ -45,7 +45,7 @@ impl<'a> AccessComparer<'a> {
         let (mut selectors, mut changed_segments) = (BTreeSet::new(), BTreeSet::new());
         for (name, policy) in servers.iter().flat_map(|server| &server.policies) {
             let has_changed = !servers[0].has_same_policy(&servers[1], name);
-            for rule in policy.parsed.iter().flat_map(|policy| policy.outline()) {
+            for rule in policy.parse_result.iter().flat_map(|policy| policy.outline()) {
                 selectors.extend(rule.selectors().map(str::to_owned));
                 if has_changed {
                     let segments = rule.path.trim_end_matches('*').split('/');
@@ -66,7 +66,7 @@ impl<'a> AccessComparer<'a> {
             changed_segments,
             role_id_selectors,
             list_matching: list_matching(&source.server_version),
-            verified: RefCell::default(),
+            verified_sets: RefCell::default(),
             now_ms: u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0),
         }
     }
@@ -121,7 +121,7 @@ impl<'a> AccessComparer<'a> {
             (false, false) => {}
         }
         let are_identical = self.are_identical(tokens);
-        if are_identical && (!self.lists_differ() || self.verified.borrow().contains(&old.policies)) {
+        if are_identical && (!self.lists_differ() || self.verified_sets.borrow().contains(&old.policies)) {
             return Finding::default();
         }
         for (server, token) in self.servers.iter().zip(tokens) {
@@ -162,7 +162,7 @@ impl<'a> AccessComparer<'a> {
             });
         let finding = Finding::from_differences(subject, paths.collect());
         if are_identical && finding.verdict == Verdict::Same {
-            self.verified.borrow_mut().insert(old.policies.clone());
+            self.verified_sets.borrow_mut().insert(old.policies.clone());
         }
         finding
     }
@@ -346,7 +346,7 @@ fn acl(server: &ServerIndex<'_>, policies: &BTreeSet<String>, identity: &Identit
     let granted_policies = policies.iter().filter_map(|name| {
         let indexed_policy = server.policies.get(name)?;
         Some(GrantedPolicy {
-            policy: indexed_policy.parsed.as_ref().ok()?,
+            policy: indexed_policy.parse_result.as_ref().ok()?,
             namespace: &namespace,
             filling: indexed_policy.options,
         })

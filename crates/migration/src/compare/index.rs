@@ -31,7 +31,7 @@ pub(super) struct ServerIndex<'a> {
 pub(super) struct IndexedPolicy {
     text: String,
     pub(super) options: TemplateOptions,
-    pub(super) parsed: Result<Policy, String>,
+    pub(super) parse_result: Result<Policy, String>,
 }
 
 /// What decides a token's requests.
@@ -78,7 +78,7 @@ impl<'a> ServerIndex<'a> {
             let policy = IndexedPolicy {
                 text,
                 options,
-                parsed: parse_result,
+                parse_result,
             };
             index.policies.insert(name.to_lowercase(), policy);
         }
@@ -136,7 +136,7 @@ impl<'a> ServerIndex<'a> {
         if self.hidden_policies.contains(name) {
             return Some(format!("the token may not read policy {name}"));
         }
-        let error = self.policies.get(name)?.parsed.as_ref().err()?;
+        let error = self.policies.get(name)?.parse_result.as_ref().err()?;
         Some(format!("policy {name} cannot be evaluated: {error}"))
     }
 
@@ -144,7 +144,7 @@ impl<'a> ServerIndex<'a> {
     pub(super) fn has_same_policy(&self, other: &Self, name: &str) -> bool {
         let is_same = match (self.policies.get(name), other.policies.get(name)) {
             (Some(policy), Some(other)) => {
-                policy.parsed.is_ok() && policy.text == other.text && policy.options == other.options
+                policy.parse_result.is_ok() && policy.text == other.text && policy.options == other.options
             }
             (policy, other) => policy.is_none() && other.is_none(),
         };

@@ -22,14 +22,14 @@ use std::collections::BTreeMap;
 pub(super) struct Change<'a> {
     pub(super) object: Object,
     /// Its fields at the source, with Conclave's accessors.
-    pub(super) wanted: Fields,
+    pub(super) source_fields: Fields,
     pub(super) decision: Decision,
     /// More fields for the request, which a read does not return.
     pub(super) extra: Fields,
     /// The name and value of a credential for the request.
     pub(super) credential: Option<(&'static str, &'a str)>,
     /// Phrases for the report.
-    pub(super) remarks: Vec<String>,
+    pub(super) notes: Vec<String>,
     /// The next [`Record::logins_digest`].
     pub(super) logins_digest: Option<String>,
 }
@@ -103,11 +103,11 @@ impl<'a> NamespaceCopy<'a> {
         }
         Change {
             object,
-            wanted: source_fields,
+            source_fields,
             decision,
             extra: Fields::new(),
             credential: None,
-            remarks: Vec::new(),
+            notes: Vec::new(),
             logins_digest: None,
         }
     }
@@ -204,16 +204,16 @@ impl<'a> NamespaceCopy<'a> {
         }
         if self.run.options.is_dry_run {
             return Ok(Written::Stored {
-                fields: Some(change.wanted.clone()),
+                fields: Some(change.source_fields.clone()),
                 warnings: Vec::from_iter(
-                    fields::asks_for_batch_tokens(&change.wanted).then(|| BATCH_WARNING.to_owned()),
+                    fields::asks_for_batch_tokens(&change.source_fields).then(|| BATCH_WARNING.to_owned()),
                 ),
             });
         }
         let destination_fields = object
             .get(&self.destination)
             .filter(|_| change.decision == Decision::Update);
-        let (path, mut fields) = fields::request(object, &change.wanted, destination_fields.as_ref());
+        let (path, mut fields) = fields::request(object, &change.source_fields, destination_fields.as_ref());
         fields.extend(change.extra.clone());
         let body = Body {
             fields,
@@ -239,7 +239,7 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     fn conclude(&mut self, change: &Change<'a>, write_result: Written) -> Applied {
-        let (object, mut notes) = (&change.object, change.remarks.clone());
+        let (object, mut notes) = (&change.object, change.notes.clone());
         let (status, reason) = match (write_result, &change.decision) {
             (Written::Rejected(reason), _) => (Status::Rejected, Some(reason)),
             (Written::Stored { fields, warnings }, decision) => {
@@ -249,8 +249,11 @@ impl<'a> NamespaceCopy<'a> {
                         .into_iter()
                         .filter(|warning| !warning.contains("unrecognized parameters")),
                 );
-                let lost_fields =
-                    differences(object, &change.wanted, fields.as_ref().unwrap_or(&Fields::new()));
+                let lost_fields = differences(
+                    object,
+                    &change.source_fields,
+                    fields.as_ref().unwrap_or(&Fields::new()),
+                );
                 object.set(&mut self.destination, fields);
                 self.record_match(change);
                 match decision {
@@ -265,8 +268,11 @@ impl<'a> NamespaceCopy<'a> {
             }
             (Written::Skipped, Decision::Held(status, reason)) => (*status, Some(reason.clone())),
             (Written::Skipped, Decision::Kept) => {
-                let kept_digest =
-                    digest_of_both(object, &change.wanted, object.get(&self.destination).as_ref());
+                let kept_digest = digest_of_both(
+                    object,
+                    &change.source_fields,
+                    object.get(&self.destination).as_ref(),
+                );
                 self.update_record(object, |record| record.kept = Some(kept_digest));
                 (Status::Kept, None)
             }

@@ -92,7 +92,7 @@ impl NamespaceCopy<'_> {
             let supplied_values = credentials.get(&self.key(&role), field);
             let finding = comparison.roles.get(&(mount.clone(), name.clone()));
             let is_ready = finding.is_some_and(|finding| finding.verdict.is_safe())
-                && !self.failed.contains_key(&role)
+                && !self.failed_objects.contains_key(&role)
                 && role.get(&self.destination).is_some();
             let missing = match engine.as_str() {
                 _ if !is_ready => None,
@@ -105,7 +105,7 @@ impl NamespaceCopy<'_> {
                     .await?
                     .then_some(MissingCredential::SecretId(&name)),
                 "token" => self
-                    .created
+                    .created_objects
                     .contains(&role)
                     .then_some(MissingCredential::Token(&name)),
                 _ => None,
@@ -129,7 +129,7 @@ impl NamespaceCopy<'_> {
 
     /// Returns whether the user still has no password.
     async fn copy_password(&mut self, user: &Object, password: Option<&str>) -> Result<bool, ClientError> {
-        let is_missing = match self.run.options.is_dry_run && self.created.contains(user) {
+        let is_missing = match self.run.options.is_dry_run && self.created_objects.contains(user) {
             true => true,
             false => user
                 .get(&self.destination)
@@ -161,7 +161,7 @@ impl NamespaceCopy<'_> {
         let is_bound = role
             .get(&self.destination)
             .is_some_and(|role| role.get("bind_secret_id") == Some(&Value::Bool(true)));
-        if !is_bound || has_secret_id || self.created.contains(role) {
+        if !is_bound || has_secret_id || self.created_objects.contains(role) {
             return Ok(is_bound && !has_secret_id);
         }
         let accessors = self
@@ -177,7 +177,7 @@ impl NamespaceCopy<'_> {
             format!("{path}/secret-id/lookup"),
             body("secret_id", secret_id, json!({})),
         );
-        let destination_entry = match self.created.contains(role) {
+        let destination_entry = match self.created_objects.contains(role) {
             true => None,
             false => {
                 self.destination_server
@@ -288,7 +288,10 @@ impl NamespaceCopy<'_> {
         for object in dependencies {
             let is_destination_only =
                 object.get(&self.source).is_none() && object.get(&self.destination).is_some();
-            if is_destination_only || self.kept.contains(&object) || self.failed.contains_key(&object) {
+            if is_destination_only
+                || self.kept_objects.contains(&object)
+                || self.failed_objects.contains_key(&object)
+            {
                 return Some((
                     Status::Blocked,
                     format!("{} is not the same in Conclave", self.label(&object)),

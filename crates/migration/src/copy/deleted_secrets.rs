@@ -42,12 +42,12 @@ impl NamespaceCopy<'_> {
         source_listing: Option<(&Source, &Listing)>,
     ) -> Result<(), ClientError> {
         let (options, progress) = (self.run.options, self.run.progress);
-        let is_complete = source_listing.is_none_or(|(_, listing)| listing.hidden.is_empty());
+        let is_complete = source_listing.is_none_or(|(_, listing)| listing.hidden_prefixes.is_empty());
         let may_exist_at_source = |name: &str| {
             source_listing.is_some_and(|(_, listing)| {
                 listing.names.contains(name)
                     || listing
-                        .hidden
+                        .hidden_prefixes
                         .iter()
                         .any(|hidden_prefix| name.starts_with(hidden_prefix))
             })

@@ -27,7 +27,7 @@ struct ReportedGroups(HashMap<(String, String), BTreeSet<String>>);
 struct Holders {
     by_claim: HashMap<Claim, Object>,
     /// The holders that lose a name or alias in this run, and whether each was as an import left it.
-    robbed: BTreeMap<Object, bool>,
+    previous_holders: BTreeMap<Object, bool>,
 }
 
 /// Something that only one entity or group can have. Names are in lower case.
@@ -55,7 +55,7 @@ impl<'a> NamespaceCopy<'a> {
         if has_written {
             self.refresh_external_groups().await?;
         }
-        for object in self.failed.keys() {
+        for object in self.failed_objects.keys() {
             let Some((status, reason)) = self.obstacle(object) else {
                 continue;
             };
@@ -128,7 +128,7 @@ impl<'a> NamespaceCopy<'a> {
                     .to_owned(),
             );
         }
-        change.remarks = notes;
+        change.notes = notes;
         match obstacle {
             Some((status, reason)) => change.decision = Decision::Held(status, reason),
             None => self.resolve_claims(&mut change, claims(&new_group.name, &new_group.alias), holders),
@@ -257,7 +257,7 @@ impl<'a> NamespaceCopy<'a> {
         {
             change.decision = Decision::Update;
         }
-        (change.remarks, change.logins_digest) = (notes, takes_logins.then_some(source_logins));
+        (change.notes, change.logins_digest) = (notes, takes_logins.then_some(source_logins));
         // A disabled entity has no permissions, so nothing keeps it from being written.
         match obstacle
             .or_else(|| self.policy_obstacle(&source.policies))
@@ -344,10 +344,10 @@ impl<'a> NamespaceCopy<'a> {
             let is_as_imported = self.is_as_imported(&holder);
             if !is_as_imported {
                 change
-                    .remarks
+                    .notes
                     .push(format!("it takes a name or an alias from {}", holder.path()));
             }
-            holders.robbed.entry(holder).or_insert(is_as_imported);
+            holders.previous_holders.entry(holder).or_insert(is_as_imported);
         }
     }
 
@@ -404,7 +404,7 @@ impl<'a> NamespaceCopy<'a> {
 
     /// Reads the objects that lost a name or alias. That loss is not a change made in Conclave.
     async fn refresh_robbed(&mut self, holders: Holders) -> Result<(), ClientError> {
-        for (object, was_as_imported) in holders.robbed {
+        for (object, was_as_imported) in holders.previous_holders {
             let fields = match self.run.options.is_dry_run {
                 true => object
                     .get(&self.destination)
@@ -474,7 +474,7 @@ impl Holders {
             .flat_map(|(object, claims)| claims.into_iter().map(move |claim| (claim, object.clone())));
         Self {
             by_claim: pairs.collect(),
-            robbed: BTreeMap::new(),
+            previous_holders: BTreeMap::new(),
         }
     }
 }

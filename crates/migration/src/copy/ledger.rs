@@ -19,7 +19,7 @@ pub(super) struct Ledger {
     is_dry_run: bool,
     /// By the object's API path from the root namespace. Keys for secrets and credentials start with `#`.
     records: BTreeMap<String, Record>,
-    unsaved: BTreeSet<String>,
+    dirty_keys: BTreeSet<String>,
 }
 
 /// What is known about one object. It holds no secret. The field names are stored.
@@ -87,7 +87,7 @@ impl Ledger {
             value_bytes_max,
             is_dry_run,
             records,
-            unsaved: BTreeSet::new(),
+            dirty_keys: BTreeSet::new(),
         })
     }
 
@@ -119,7 +119,7 @@ impl Ledger {
             Some(record) => self.records.insert(key.clone(), record),
             None => self.records.remove(&key),
         };
-        self.unsaved.insert(key);
+        self.dirty_keys.insert(key);
     }
 
     /// Removes the records of everything below a path that ends with a slash.
@@ -134,13 +134,13 @@ impl Ledger {
     /// Stores the changed records, except in a dry run.
     pub(super) async fn save(&mut self) -> Result<(), ClientError> {
         if self.is_dry_run {
-            self.unsaved.clear();
+            self.dirty_keys.clear();
         }
-        while !self.unsaved.is_empty() {
+        while !self.dirty_keys.is_empty() {
             let (mut batch, mut bytes) = (Map::new(), 0);
             while batch.len() < WRITE_RECORDS_MAX
                 && bytes < WRITE_BYTES_MAX
-                && let Some(key) = self.unsaved.pop_first()
+                && let Some(key) = self.dirty_keys.pop_first()
             {
                 let mut record = json!(self.records.get(&key));
                 if let Some(fields) = record.as_object_mut() {

@@ -79,16 +79,16 @@ impl<'a> NamespaceCopy<'a> {
         let version = |fields: &Fields| fields.get("options").map(|options| options["version"].clone());
         if let Some(destination_fields) = destination_fields {
             let is_downgrade = version(&destination_fields) == Some(json!("2"))
-                && version(&change.wanted) == Some(json!("1"));
-            if destination_fields["type"] == change.wanted["type"] && !is_downgrade {
+                && version(&change.source_fields) == Some(json!("1"));
+            if destination_fields["type"] == change.source_fields["type"] && !is_downgrade {
                 change
-                    .wanted
+                    .source_fields
                     .insert("accessor".to_owned(), destination_fields["accessor"].clone());
             } else if self.choice(&change.object) == Some(Choice::Overwrite) {
                 change.decision = Decision::Replace;
                 let note =
                     "the mount that was at this path is disabled; `conclave mount restore` brings it back";
-                change.remarks.push(note.to_owned());
+                change.notes.push(note.to_owned());
             } else {
                 let reason = "Conclave has a mount of another type or KV version at this path, so nothing in it was \
                               copied; --overwrite disables Conclave's";
@@ -96,12 +96,12 @@ impl<'a> NamespaceCopy<'a> {
             }
         }
         if change
-            .wanted
+            .source_fields
             .get("user_lockout_config")
             .is_some_and(|config| !normalize::is_unset(config))
         {
             let note = "its lockout settings are not copied: five failures lock a user out for 15 minutes";
-            change.remarks.push(note.to_owned());
+            change.notes.push(note.to_owned());
         }
         change
     }
@@ -145,7 +145,7 @@ impl<'a> NamespaceCopy<'a> {
             || self.record(&config).is_some_and(|record| record.digest.is_some());
         self.copy_auth_config(path, credential_field, credential).await?;
         // If Conclave's own mount trusts another issuer, its logins must not get the source's entities.
-        if is_imported || !self.failed.contains_key(&config) {
+        if is_imported || !self.failed_objects.contains_key(&config) {
             let (source, destination) = (
                 &self.source.auth_mounts[path],
                 &self.destination.auth_mounts[path],
@@ -162,7 +162,7 @@ impl<'a> NamespaceCopy<'a> {
             let mut change = self.plan(object, source_fields.clone(), false);
             if source_fields.get("is_fetched") == Some(&Value::Bool(true)) {
                 let note = "the source fetches it from a URL, and Conclave does not: upload each new CRL";
-                change.remarks.push(note.to_owned());
+                change.notes.push(note.to_owned());
             }
             changes.push(change);
         }
@@ -196,7 +196,8 @@ impl<'a> NamespaceCopy<'a> {
             }
             return Ok(());
         };
-        let is_needed = has_credential(&change.wanted, field) || is_set(&change.wanted, "oidc_client_id");
+        let is_needed =
+            has_credential(&change.source_fields, field) || is_set(&change.source_fields, "oidc_client_id");
         let credential = credential.filter(|_| is_needed || field == REVIEWER_JWT);
         let is_stored = object
             .get(&self.destination)
@@ -218,12 +219,12 @@ impl<'a> NamespaceCopy<'a> {
         change.credential = credential.or(placeholder).map(|value| (field, value));
         if field == REVIEWER_JWT
             && !is_needed
-            && !is_set(&change.wanted, "disable_local_ca_jwt")
+            && !is_set(&change.source_fields, "disable_local_ca_jwt")
             && credential.is_none()
         {
             let note = "tokens are reviewed with Conclave's own service account if it runs in that cluster, and \
                           otherwise with the client's";
-            change.remarks.push(note.to_owned());
+            change.notes.push(note.to_owned());
         }
         let is_missing = is_needed
             && if change.decision.writes() {
@@ -231,9 +232,9 @@ impl<'a> NamespaceCopy<'a> {
             } else {
                 !is_stored
             };
-        let (_, body) = fields::request(&object, &change.wanted, None);
+        let (_, body) = fields::request(&object, &change.source_fields, None);
         self.apply_and_report(vec![change]).await?;
-        if is_missing && !self.failed.contains_key(&object) && !self.kept.contains(&object) {
+        if is_missing && !self.failed_objects.contains_key(&object) && !self.kept_objects.contains(&object) {
             let missing = match field {
                 REVIEWER_JWT => MissingCredential::ReviewerJwt(&body),
                 _ => MissingCredential::OidcClientSecret(&body),

@@ -42,11 +42,11 @@ pub(super) struct NamespaceCopy<'a> {
     pub(super) is_deleted: bool,
     pub(super) accessors: AccessorMap,
     /// The objects that failed to move. Nothing that depends on one is activated.
-    pub(super) failed: BTreeMap<Object, Status>,
+    pub(super) failed_objects: BTreeMap<Object, Status>,
     /// The objects that differ by the operator's choice.
-    pub(super) kept: BTreeSet<Object>,
+    pub(super) kept_objects: BTreeSet<Object>,
     /// The mounts, namespaces and roles that this run created.
-    pub(super) created: BTreeSet<Object>,
+    pub(super) created_objects: BTreeSet<Object>,
     /// Conclave's accessors of the tokens and secret IDs in the credentials file, which are looked up by value.
     pub(super) checked_accessors: BTreeSet<String>,
     pub(super) login_blocks: LoginBlocks,
@@ -117,9 +117,9 @@ impl<'a> NamespaceCopy<'a> {
             destination,
             is_deleted: false,
             accessors: AccessorMap::default(),
-            failed: BTreeMap::new(),
-            kept: BTreeSet::new(),
-            created: BTreeSet::new(),
+            failed_objects: BTreeMap::new(),
+            kept_objects: BTreeSet::new(),
+            created_objects: BTreeSet::new(),
             checked_accessors: BTreeSet::new(),
             login_blocks: LoginBlocks::default(),
             restrictions: Vec::new(),
@@ -175,7 +175,7 @@ impl<'a> NamespaceCopy<'a> {
             if is_deleted || self.source.children.contains_key(name) {
                 pending.push(PendingNamespace {
                     path: full_path(&self.source.path, name),
-                    exists: !(self.run.options.is_dry_run && self.created.contains(&object)),
+                    exists: !(self.run.options.is_dry_run && self.created_objects.contains(&object)),
                     is_deleted,
                     restrictions: self.restrictions.clone(),
                 });
@@ -253,16 +253,16 @@ impl<'a> NamespaceCopy<'a> {
         let (kind, label) = (self.kind(&object), self.label(&object));
         self.report.record(kind, label, status, detail);
         match status {
-            Status::Created if kind != Kind::Entity => drop(self.created.insert(object)),
+            Status::Created if kind != Kind::Entity => drop(self.created_objects.insert(object)),
             Status::Created | Status::Updated | Status::Unchanged => {}
-            Status::Kept => drop(self.kept.insert(object)),
-            _ => drop(self.failed.insert(object, status)),
+            Status::Kept => drop(self.kept_objects.insert(object)),
+            _ => drop(self.failed_objects.insert(object, status)),
         }
     }
 
     /// The status and reason for an object that depends on `dependency`, if that failed to move.
     pub(super) fn obstacle(&self, dependency: &Object) -> Option<(Status, String)> {
-        let status = match self.failed.get(dependency)? {
+        let status = match self.failed_objects.get(dependency)? {
             Status::Unreadable => Status::Unreadable,
             _ => Status::Blocked,
         };

@@ -40,7 +40,7 @@ impl<'a> NamespaceCopy<'a> {
             let finding = planned_comparison.roles.get(&(mount.clone(), name.clone()));
             let is_wider = finding.is_some_and(|finding| finding.verdict == Verdict::Wider);
             if is_wider && change.object.get(&self.destination).is_some() && !self.is_staged(&change.object) {
-                change.remarks.push("it stays active in Conclave".to_owned());
+                change.notes.push("it stays active in Conclave".to_owned());
             }
             if !change.decision.writes() {
                 continue;
@@ -97,7 +97,7 @@ impl<'a> NamespaceCopy<'a> {
         let obstacle = self.policy_obstacle(&policies);
         if let Some((status, reason)) = obstacle.or_else(|| self.login_blocks.of_role(mount, name, role)) {
             if change.object.get(&self.destination).is_some() {
-                change.remarks.push("Conclave's was left as it is".to_owned());
+                change.notes.push("Conclave's was left as it is".to_owned());
             }
             change.decision = Decision::Held(status, reason);
         }
@@ -112,7 +112,7 @@ impl<'a> NamespaceCopy<'a> {
             previous_fields.push((&change.object, change.object.get(&self.destination)));
             change
                 .object
-                .set(&mut self.destination, Some(change.wanted.clone()));
+                .set(&mut self.destination, Some(change.source_fields.clone()));
         }
         let comparison = compare::permissions(&self.source, &self.destination);
         for (object, fields) in previous_fields {
@@ -130,7 +130,7 @@ impl<'a> NamespaceCopy<'a> {
         self.start_step("comparing", "permissions", 0);
         let mut comparison = compare::permissions(&self.source, &self.destination);
         for ((mount, name), finding) in planned_comparison.roles {
-            if self.failed.contains_key(&self.role_object(&mount, &name)) {
+            if self.failed_objects.contains_key(&self.role_object(&mount, &name)) {
                 comparison.roles.entry((mount, name)).or_insert(finding);
             }
         }
@@ -209,7 +209,7 @@ impl<'a> NamespaceCopy<'a> {
 
 /// The same change, for a role through which no one can log in.
 fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
-    let (mut staged_fields, mut extra) = (change.wanted.clone(), Fields::new());
+    let (mut staged_fields, mut extra) = (change.source_fields.clone(), Fields::new());
     staged_fields.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
     // AppRole checks only this list at a login.
     if staged_fields.contains_key("role_id") {
@@ -224,11 +224,11 @@ fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
     }
     Change {
         object: change.object.clone(),
-        wanted: staged_fields,
+        source_fields: staged_fields,
         decision: change.decision.clone(),
         extra,
         credential: None,
-        remarks: Vec::new(),
+        notes: Vec::new(),
         logins_digest: None,
     }
 }

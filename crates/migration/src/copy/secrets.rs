@@ -30,10 +30,10 @@ pub(super) struct NameSet(HashSet<[u8; 16]>);
 pub(super) struct Listing {
     pub(super) names: NameSet,
     /// The folders that the token may not list.
-    pub(super) hidden: Vec<String>,
+    pub(super) hidden_prefixes: Vec<String>,
     /// The secrets that did not move as they are, so that their values are not compared.
-    reported: NameSet,
-    destroyed: Vec<DestroyedVersions>,
+    reported_names: NameSet,
+    destroyed_versions: Vec<DestroyedVersions>,
 }
 
 const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source have no value in Conclave, and a later \
@@ -98,14 +98,16 @@ impl NamespaceCopy<'_> {
                 self.report.note(format!("{full_mount}/{note}"));
             }
         }
-        let is_new = self.created.contains(&Object::SecretMount(mount.to_owned()));
+        let is_new = self
+            .created_objects
+            .contains(&Object::SecretMount(mount.to_owned()));
         let mut destination = Destination::new(self.run.client.clone(), full_mount, options.is_dry_run);
         destination.is_missing = is_new && options.is_dry_run;
         destination.value_bytes_max = options.is_dry_run.then_some(self.ledger.value_bytes_max);
         self.start_step("copying", mount, count);
         let mut listing = self.copy_listed(&source, &destination, mount).await?;
         if !is_new {
-            self.sweep_destroyed_versions(mount, std::mem::take(&mut listing.destroyed))
+            self.sweep_destroyed_versions(mount, std::mem::take(&mut listing.destroyed_versions))
                 .await?;
             self.sweep_mount(mount, &source.id, Some((&source, &listing)))
                 .await?;
@@ -119,7 +121,7 @@ impl NamespaceCopy<'_> {
             destination: &self.destination_server,
             namespace: &self.source.path,
             mount,
-            skip: &|name| listing.reported.contains(name) || !listing.names.contains(name),
+            skip: &|name| listing.reported_names.contains(name) || !listing.names.contains(name),
             concurrency: options.concurrency,
             is_stopped: progress.is_stopped,
             tick: &|| progress.tick(),
@@ -175,7 +177,9 @@ impl NamespaceCopy<'_> {
         import_result: ImportResult,
         listing: &mut Listing,
     ) -> Option<(String, String)> {
-        listing.destroyed.extend(DestroyedVersions::of(&import_result));
+        listing
+            .destroyed_versions
+            .extend(DestroyedVersions::of(&import_result));
         let ImportResult {
             name,
             outcome,
@@ -185,7 +189,7 @@ impl NamespaceCopy<'_> {
         } = import_result;
         listing.names.insert(&name);
         if !matches!(outcome, Outcome::Copied | Outcome::Alike) {
-            listing.reported.insert(&name);
+            listing.reported_names.insert(&name);
         }
         if !only_numbers.is_empty() && self.run.options.open_undelete_log.is_none() {
             self.report.note(DELETED_VALUES_NOTE);
@@ -197,7 +201,7 @@ impl NamespaceCopy<'_> {
             Outcome::Unfinished => (Status::Unfinished, String::new()),
             Outcome::Refused(reason) => (Status::Rejected, reason),
             Outcome::Unreadable if name.ends_with('/') => {
-                listing.hidden.push(name.clone());
+                listing.hidden_prefixes.push(name.clone());
                 (Status::Unreadable, "the source token may not list it".to_owned())
             }
             Outcome::Unreadable => (Status::Unreadable, "the source token may not read it".to_owned()),

@@ -31,7 +31,7 @@ pub(super) fn render(report: &Report) -> String {
         values: &report.values,
         permissions: &report.permissions,
         manual_steps: &report.steps,
-        unsupported: &report.unsupported,
+        unsupported: &report.unsupported_mounts,
         notes: &report.notes,
     };
     serde_json::to_string(&json).expect("all map keys are strings")

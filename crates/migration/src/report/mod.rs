@@ -47,7 +47,7 @@ pub struct Report {
     permissions: Vec<PermissionRow>,
     values: ValueCounts,
     steps: Vec<ManualStep>,
-    unsupported: Vec<UnsupportedMount>,
+    unsupported_mounts: Vec<UnsupportedMount>,
     notes: Vec<String>,
 }
 
@@ -137,7 +137,7 @@ impl Report {
         for mount in unsupported::find(source) {
             let statuses = self.counts.entry(mount.kind).or_default();
             *statuses.entry(Status::Unsupported).or_default() += 1;
-            self.unsupported.push(mount);
+            self.unsupported_mounts.push(mount);
         }
     }
 

@@ -131,7 +131,7 @@ fn objects(report: &Report, rows: Vec<&ObjectRow>, rows_max: usize) -> Vec<Block
 }
 
 fn unsupported_mounts(report: &Report) -> Vec<Block> {
-    let rows = report.unsupported.iter().map(|mount| {
+    let rows = report.unsupported_mounts.iter().map(|mount| {
         let policies = if mount.policies.is_empty() {
             "-".to_owned()
         } else {

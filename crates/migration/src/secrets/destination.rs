@@ -29,7 +29,7 @@ pub struct Destination {
     pub is_stopped: AtomicBool,
     /// How many of the most recent secrets in a row were new to the cluster.
     new_in_a_row: AtomicUsize,
-    room: MemoryBudget,
+    memory_budget: MemoryBudget,
 }
 
 /// After this many new secrets in a row, the next is assumed to be new too, and its values are sent before
@@ -58,7 +58,7 @@ const REQUEST_VERSIONS_MAX: usize = 200;
 struct SecretCopy<'d> {
     to: &'d Destination,
     secret: ImportSecret<Base64Value>,
-    made: Vec<u32>,
+    created_versions: Vec<u32>,
     only_numbers: Vec<u32>,
     /// The versions that the cluster lacked in its last response.
     missing: Vec<u32>,
@@ -67,7 +67,7 @@ struct SecretCopy<'d> {
     is_answered: bool,
     is_new: bool,
     /// A value that was read but did not fit into the last request.
-    held: Option<(u32, Plaintext)>,
+    deferred_value: Option<(u32, Plaintext)>,
 }
 
 impl Destination {
@@ -81,7 +81,7 @@ impl Destination {
             value_bytes_max: None,
             is_stopped: AtomicBool::new(false),
             new_in_a_row: AtomicUsize::new(0),
-            room: MemoryBudget::default(),
+            memory_budget: MemoryBudget::default(),
         }
     }
 
@@ -116,13 +116,13 @@ impl Destination {
                 dry_run: self.is_dry_run,
                 ..secret
             },
-            made: Vec::new(),
+            created_versions: Vec::new(),
             only_numbers: Vec::new(),
             missing: Vec::new(),
             is_changed: false,
             is_answered: false,
             is_new: self.is_missing,
-            held: None,
+            deferred_value: None,
         };
         let copy_result = match secret_copy.run(&read).await {
             Ok(Outcome::Copied) if self.is_dry_run => secret_copy.check_sizes(&read).await,
@@ -132,17 +132,17 @@ impl Destination {
             Ok(outcome) | Err(CopyError::Secret(outcome)) => outcome,
             Err(CopyError::All(error)) => return Err(error),
         };
-        secret_copy.made.sort_unstable();
+        secret_copy.created_versions.sort_unstable();
         let versions = secret_copy.secret.versions.iter();
         let destroyed_versions = versions.filter(|version| version.state == SourceVersionState::Destroyed);
         let destroyed_versions = destroyed_versions.filter_map(|version| version.version);
         Ok(ImportResult {
             destroyed_at_source: destroyed_versions
-                .filter(|number| secret_copy.made.binary_search(number).is_err())
+                .filter(|number| secret_copy.created_versions.binary_search(number).is_err())
                 .collect(),
             name: secret_copy.secret.secret,
             kind: None,
-            versions: secret_copy.made,
+            versions: secret_copy.created_versions,
             only_numbers: secret_copy.only_numbers,
             is_new: secret_copy.is_new,
             outcome,
@@ -161,12 +161,12 @@ impl SecretCopy<'_> {
         let mut permit = None;
         // An unversioned secret can only be compared by its value.
         if let [only @ ImportVersion { version: None, .. }] = self.secret.versions.as_mut_slice() {
-            permit = Some(self.to.room.acquire().await);
+            permit = Some(self.to.memory_budget.acquire().await);
             if self.to.is_stopped.load(Ordering::Relaxed) {
                 return Ok(Outcome::Unfinished);
             }
             let value = read(0).await?;
-            self.to.room.record_size(value.len());
+            self.to.memory_budget.record_size(value.len());
             self.to.check_size(&value, "")?;
             only.value = Some(Base64Value(value));
         }
@@ -179,7 +179,7 @@ impl SecretCopy<'_> {
         for _ in 0..self.secret.versions.len() + 2 {
             if !needed_versions.is_empty() {
                 if permit.is_none() {
-                    permit = Some(self.to.room.acquire().await);
+                    permit = Some(self.to.memory_budget.acquire().await);
                 }
                 self.read_values(&needed_versions, read).await?;
             }
@@ -194,7 +194,7 @@ impl SecretCopy<'_> {
             if !differences.is_empty() {
                 return Ok(Outcome::Differs(differences.join("; ")));
             }
-            self.made.extend(made);
+            self.created_versions.extend(made);
             self.is_changed |= changed;
             self.only_numbers = only_numbers;
             needed_versions = unsure;
@@ -209,7 +209,7 @@ impl SecretCopy<'_> {
                 self.missing = missing;
             }
             if needed_versions.is_empty() {
-                let is_copied = !self.made.is_empty() || self.is_changed;
+                let is_copied = !self.created_versions.is_empty() || self.is_changed;
                 return Ok(if is_copied {
                     Outcome::Copied
                 } else {
@@ -232,15 +232,15 @@ impl SecretCopy<'_> {
         let versions = self.secret.versions.iter();
         let readable = versions.filter(|version| version.state == SourceVersionState::Enabled);
         for number in readable.filter_map(|version| version.version) {
-            if self.to.value_bytes_max.is_none() || !self.made.contains(&number) {
+            if self.to.value_bytes_max.is_none() || !self.created_versions.contains(&number) {
                 continue;
             }
-            let _permit = self.to.room.acquire().await;
+            let _permit = self.to.memory_budget.acquire().await;
             if self.to.is_stopped.load(Ordering::Relaxed) {
                 return Ok(Outcome::Unfinished);
             }
             let value = read(number).await?;
-            self.to.room.record_size(value.len());
+            self.to.memory_budget.record_size(value.len());
             self.to.check_size(&value, &format!("version {number}: "))?;
         }
         Ok(Outcome::Copied)
@@ -262,7 +262,7 @@ impl SecretCopy<'_> {
         let without_value: Vec<u32> = versions.iter().copied().filter(without_value).collect();
         self.only_numbers.extend(without_value);
         self.only_numbers.sort_unstable();
-        self.made = versions;
+        self.created_versions = versions;
     }
 
     /// The versions whose values the cluster will probably need, in the order in which it would ask for them.
@@ -358,14 +358,14 @@ impl SecretCopy<'_> {
                 continue;
             }
             let value = match self
-                .held
+                .deferred_value
                 .take_if(|(deferred_number, _)| *deferred_number == number)
             {
                 Some((_, value)) => value,
                 None => read(number).await?,
             };
             if bytes > 0 && bytes + value.len() > REQUEST_VALUE_BYTES_MAX {
-                self.held = Some((number, value));
+                self.deferred_value = Some((number, value));
                 break;
             }
             bytes += value.len();
@@ -375,7 +375,7 @@ impl SecretCopy<'_> {
                 break;
             }
         }
-        self.to.room.record_size(bytes);
+        self.to.memory_budget.record_size(bytes);
         Ok(())
     }
 }

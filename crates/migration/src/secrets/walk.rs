@@ -31,9 +31,9 @@ pub fn all<'a>(
 ) -> impl Stream<Item = Result<WalkItem, ClientError>> + 'a {
     let begin = Walk {
         source,
-        unlisted: vec![PendingPage::default()],
+        pending_pages: vec![PendingPage::default()],
         listing: FuturesUnordered::new(),
-        found: VecDeque::new(),
+        items: VecDeque::new(),
     };
     stream::unfold(Some(begin), move |walk| async move {
         let mut walk = walk?;
@@ -50,23 +50,23 @@ pub fn all<'a>(
 struct Walk<'a> {
     source: &'a Source,
     /// A stack of the pages that remain to be listed.
-    unlisted: Vec<PendingPage>,
+    pending_pages: Vec<PendingPage>,
     listing: FuturesUnordered<LocalBoxFuture<'a, Result<Listing, ClientError>>>,
-    found: VecDeque<WalkItem>,
+    items: VecDeque<WalkItem>,
 }
 
-/// A page to list: the names in `folder` that sort after `after`.
+/// A page to list: the names in `prefix` that sort after `after`.
 #[derive(Default)]
 struct PendingPage {
     /// Empty, or with a trailing slash.
-    folder: String,
+    prefix: String,
     after: String,
 }
 
 struct Listing {
-    found: VecDeque<WalkItem>,
+    items: VecDeque<WalkItem>,
     /// The subfolders, and the folder's next page.
-    unlisted: Vec<PendingPage>,
+    pending_pages: Vec<PendingPage>,
 }
 
 /// The maximum number of concurrent list requests.
@@ -77,22 +77,24 @@ const QUEUED_NAMES_MAX: usize = 1_000;
 impl Walk<'_> {
     async fn next(&mut self) -> Result<Option<WalkItem>, ClientError> {
         loop {
-            while self.found.len() < QUEUED_NAMES_MAX && self.listing.len() < CONCURRENT_LISTS_MAX {
-                let Some(part) = self.unlisted.pop() else { break };
+            while self.items.len() < QUEUED_NAMES_MAX && self.listing.len() < CONCURRENT_LISTS_MAX {
+                let Some(part) = self.pending_pages.pop() else {
+                    break;
+                };
                 self.listing.push(list(self.source, part).boxed_local());
             }
-            let listing = match self.found.is_empty() {
+            let listing = match self.items.is_empty() {
                 true => self.listing.next().await,
                 // Poll the listings without waiting, so that they progress while queued secrets are copied.
                 false => self.listing.next().now_or_never().flatten(),
             };
             if let Some(listing) = listing {
-                let Listing { found, unlisted } = listing?;
-                self.found.extend(found);
-                self.unlisted.extend(unlisted);
-            } else if let Some(item) = self.found.pop_front() {
+                let Listing { items, pending_pages } = listing?;
+                self.items.extend(items);
+                self.pending_pages.extend(pending_pages);
+            } else if let Some(item) = self.items.pop_front() {
                 return Ok(Some(item));
-            } else if self.unlisted.is_empty() {
+            } else if self.pending_pages.is_empty() {
                 return Ok(None);
             }
         }
@@ -100,36 +102,36 @@ impl Walk<'_> {
 }
 
 async fn list(source: &Source, part: PendingPage) -> Result<Listing, ClientError> {
-    let PendingPage { folder, after } = part;
-    let Some(page) = source.list(&folder, &after).await? else {
-        if folder.is_empty() {
+    let PendingPage { prefix, after } = part;
+    let Some(page) = source.list(&prefix, &after).await? else {
+        if prefix.is_empty() {
             let reason = "the source token may not list the mount";
             return Err(ClientError::Denied(reason.to_owned()));
         }
         return Ok(Listing {
-            found: [WalkItem::Hidden(folder)].into(),
-            unlisted: Vec::new(),
+            items: [WalkItem::Hidden(prefix)].into(),
+            pending_pages: Vec::new(),
         });
     };
     let mut listing = Listing {
-        found: VecDeque::new(),
-        unlisted: Vec::new(),
+        items: VecDeque::new(),
+        pending_pages: Vec::new(),
     };
     for name in page.names {
-        let name = format!("{folder}{name}");
+        let name = format!("{prefix}{name}");
         // A folder that no URL can address is reported like a secret.
         if name.ends_with('/') && encode_path(&name).is_some() {
-            listing.unlisted.push(PendingPage {
-                folder: name,
+            listing.pending_pages.push(PendingPage {
+                prefix: name,
                 after: String::new(),
             });
         } else {
-            listing.found.push_back(WalkItem::Secret(name));
+            listing.items.push_back(WalkItem::Secret(name));
         }
     }
-    listing.unlisted.reverse();
+    listing.pending_pages.reverse();
     if let Some(after) = page.last {
-        listing.unlisted.insert(0, PendingPage { folder, after });
+        listing.pending_pages.insert(0, PendingPage { prefix, after });
     }
     Ok(listing)
 }

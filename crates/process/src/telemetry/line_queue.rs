@@ -18,21 +18,21 @@ use std::{
 pub(super) struct LineQueue {
     limit_bytes: usize,
     lines: Mutex<Lines>,
-    changed: Condvar,
+    condvar: Condvar,
 }
 
 struct Lines {
     /// Complete lines.
-    waiting: Vec<u8>,
+    buffer: Vec<u8>,
     waiting_count: u64,
     /// Whether the writer has taken lines that it has not written yet.
     is_writing: bool,
     /// Whether the last write succeeded.
     flow: bool,
     /// The number of lines dropped since startup.
-    dropped: u64,
+    dropped_count: u64,
     /// How many of the dropped lines have been reported.
-    told: u64,
+    reported_count: u64,
 }
 
 impl LineQueue {
@@ -40,32 +40,32 @@ impl LineQueue {
         Self {
             limit_bytes,
             lines: Mutex::new(Lines {
-                waiting: Vec::new(),
+                buffer: Vec::new(),
                 waiting_count: 0,
                 is_writing: false,
                 flow: true,
-                dropped: 0,
-                told: 0,
+                dropped_count: 0,
+                reported_count: 0,
             }),
-            changed: Condvar::new(),
+            condvar: Condvar::new(),
         }
     }
 
     /// Queues a line, or drops it if the queue is full.
     pub(super) fn push(&self, line: &[u8]) {
         let mut lines = self.lines();
-        if lines.waiting.len() + line.len() > self.limit_bytes {
-            lines.dropped += 1;
+        if lines.buffer.len() + line.len() > self.limit_bytes {
+            lines.dropped_count += 1;
             return;
         }
-        lines.waiting.extend_from_slice(line);
+        lines.buffer.extend_from_slice(line);
         lines.waiting_count += 1;
-        self.changed.notify_all();
+        self.condvar.notify_all();
     }
 
     /// The number of lines dropped since startup.
     pub(super) fn dropped(&self) -> u64 {
-        self.lines().dropped
+        self.lines().dropped_count
     }
 
     /// Writes lines until the process exits. `report_drops` logs the number of lines dropped since startup.
@@ -81,9 +81,9 @@ impl LineQueue {
             lines.is_writing = false;
             lines.flow = write_result.is_ok();
             if write_result.is_err() {
-                lines.dropped += count;
+                lines.dropped_count += count;
             }
-            self.changed.notify_all();
+            self.condvar.notify_all();
         }
     }
 
@@ -91,19 +91,19 @@ impl LineQueue {
     pub(super) fn wait_until_written(&self, timeout: Duration) {
         let is_unwritten = |lines: &mut Lines| lines.is_writing || lines.has_next();
         let wait_result = self
-            .changed
+            .condvar
             .wait_timeout_while(self.lines(), timeout, is_unwritten);
         drop(wait_result);
     }
 
     fn next(&self) -> (Vec<u8>, u64, Option<u64>) {
-        let wait_result = self.changed.wait_while(self.lines(), |lines| !lines.has_next());
+        let wait_result = self.condvar.wait_while(self.lines(), |lines| !lines.has_next());
         let mut lines = wait_result.unwrap_or_else(PoisonError::into_inner);
-        let drop_report = lines.has_unreported_drops().then_some(lines.dropped);
-        lines.told = drop_report.unwrap_or(lines.told);
+        let drop_report = lines.has_unreported_drops().then_some(lines.dropped_count);
+        lines.reported_count = drop_report.unwrap_or(lines.reported_count);
         lines.is_writing = true;
         (
-            take(&mut lines.waiting),
+            take(&mut lines.buffer),
             take(&mut lines.waiting_count),
             drop_report,
         )
@@ -116,12 +116,12 @@ impl LineQueue {
 
 impl Lines {
     fn has_next(&self) -> bool {
-        !self.waiting.is_empty() || self.has_unreported_drops()
+        !self.buffer.is_empty() || self.has_unreported_drops()
     }
 
     /// Whether drops need to be reported. While writes fail, a report would only be dropped too.
     fn has_unreported_drops(&self) -> bool {
-        self.flow && self.dropped > self.told
+        self.flow && self.dropped_count > self.reported_count
     }
 }
 

@@ -80,10 +80,10 @@ where
         let mut visitor = IdVisitor {
             prefix: self.prefix,
             suffix: self.suffix,
-            formatted: None,
+            formatted_id: None,
         };
         attributes.record(&mut visitor);
-        if let (Some(formatted_id), Some(span)) = (visitor.formatted, context.span(id)) {
+        if let (Some(formatted_id), Some(span)) = (visitor.formatted_id, context.span(id)) {
             span.extensions_mut()
                 .insert(FormattedFields::<N>::new(formatted_id));
         }
@@ -93,14 +93,14 @@ where
 struct IdVisitor {
     prefix: &'static str,
     suffix: &'static str,
-    formatted: Option<String>,
+    formatted_id: Option<String>,
 }
 
 impl Visit for IdVisitor {
     fn record_str(&mut self, _: &Field, id: &str) {
         // Anything that might need escaping is left to the general formatter.
         if id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
-            self.formatted = Some([self.prefix, id, self.suffix].concat());
+            self.formatted_id = Some([self.prefix, id, self.suffix].concat());
         }
     }
 

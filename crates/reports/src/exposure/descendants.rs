@@ -29,7 +29,7 @@ pub(super) struct Descendants {
     principals: BTreeSet<String>,
     /// The accessors of the secret IDs.
     secret_ids: BTreeSet<String>,
-    pub wrapping: WrappingTokens,
+    pub wrapping_tokens: WrappingTokens,
     /// Whether the identity is the accessor of a wrapping token or a secret ID, which are no callers.
     pub is_root_indirect: bool,
     /// The credentials whose requests are still to be scanned.
@@ -45,9 +45,9 @@ struct Generation {
     principals: Vec<Principal>,
     secret_ids: BTreeSet<String>,
     /// The wrapping tokens that were unwrapped or rewrapped.
-    spent: BTreeSet<String>,
+    spent_tokens: BTreeSet<String>,
     /// The wrapping tokens that rewrapping gave. They can be unwrapped without a token.
-    rewrapped: BTreeSet<String>,
+    rewrapped_tokens: BTreeSet<String>,
 }
 
 /// The progress of the scans after the first, whose number is not known in advance.
@@ -103,15 +103,15 @@ impl Descendants {
                 },
             )?;
         }
-        let mut wrapping_tokens = mem::take(&mut self.wrapping);
+        let mut wrapping_tokens = mem::take(&mut self.wrapping_tokens);
         let mut follow = |hit: &FoundEntry, details: &PlainRecord| self.add_created(hit, details);
-        if !generation.rewrapped.is_empty() {
+        if !generation.rewrapped_tokens.is_empty() {
             let spent_tokens =
-                wrapping_tokens.find_uses(exposure, generation.rewrapped, output, &mut follow)?;
-            generation.spent.extend(spent_tokens);
+                wrapping_tokens.find_uses(exposure, generation.rewrapped_tokens, output, &mut follow)?;
+            generation.spent_tokens.extend(spent_tokens);
         }
-        wrapping_tokens.find_contents(exposure, generation.spent, output, &mut follow)?;
-        self.wrapping = wrapping_tokens;
+        wrapping_tokens.find_contents(exposure, generation.spent_tokens, output, &mut follow)?;
+        self.wrapping_tokens = wrapping_tokens;
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl Descendants {
         output: &mut ReportOutput,
     ) -> Result<(), ReportError> {
         let accessors = BTreeSet::from([accessor.to_owned()]);
-        let mut wrapping_tokens = mem::take(&mut self.wrapping);
+        let mut wrapping_tokens = mem::take(&mut self.wrapping_tokens);
         let (mut has_creation, mut has_login) = (false, false);
         for selector in exchange_selectors(&exposure.history, &accessors, iter::empty()) {
             let selector = selector.with_actions(&[Action::Grant, Action::Login]);
@@ -187,11 +187,11 @@ impl Descendants {
             // This also finds a secret ID that is older than the index.
             let mut follow = |hit: &FoundEntry, details: &PlainRecord| self.add_created(hit, details);
             let spent_tokens = wrapping_tokens.find_uses(exposure, accessors, output, &mut follow)?;
-            self.next.spent.extend(spent_tokens);
+            self.next.spent_tokens.extend(spent_tokens);
         }
         self.is_root_indirect =
             self.secret_ids.contains(accessor) || !wrapping_tokens.command_times_ms().is_empty();
-        self.wrapping = wrapping_tokens;
+        self.wrapping_tokens = wrapping_tokens;
         Ok(())
     }
 
@@ -207,8 +207,8 @@ impl Descendants {
             spent_wrapping_token(hit, details),
             created_wrapping_token(hit, details),
         ) {
-            (Some(accessor), _) => (&mut self.next.spent, accessor),
-            (_, Some(accessor)) if is_rewrap() => (&mut self.next.rewrapped, accessor),
+            (Some(accessor), _) => (&mut self.next.spent_tokens, accessor),
+            (_, Some(accessor)) if is_rewrap() => (&mut self.next.rewrapped_tokens, accessor),
             _ if Unfollowed::ACTIONS.contains(&hit.entry.action) => {
                 return self.unfollowed.add_auth_request(hit, details);
             }
@@ -282,18 +282,18 @@ impl Descendants {
     /// Adds a gap for everything that was not followed. `coverage` is that of the report's own period.
     pub fn add_gaps(&self, coverage: &mut AuditCoverage) {
         let mut warnings = self.unfollowed.warnings();
-        if self.is_truncated || self.wrapping.is_truncated {
+        if self.is_truncated || self.wrapping_tokens.is_truncated {
             warnings.push(
                 "it created or unwrapped more credentials than one report follows; run the report for those in the \
                  credential rows"
                     .to_owned(),
             );
         }
-        if self.wrapping.untraced > 0 {
+        if self.wrapping_tokens.untraced_count > 0 {
             warnings.push(format!(
                 "the creation of {} wrapping tokens that it used is not in the audit log, so credentials in them are \
                  not followed",
-                self.wrapping.untraced
+                self.wrapping_tokens.untraced_count
             ));
         }
         if let Some(until_ms) = self.pruned_until_ms.filter(|_| coverage.pruned.is_empty()) {

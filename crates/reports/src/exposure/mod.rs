@@ -119,7 +119,7 @@ impl Exposure {
             snapshot,
             FieldReader::new(snapshot, mounts, self.access.as_deref()),
         );
-        let mut tally = Tally::new(snapshot, mounts, &descendants.wrapping, assessor);
+        let mut tally = Tally::new(snapshot, mounts, &descendants.wrapping_tokens, assessor);
         let mut coverage = self.add_activity(&descendants, &mut tally, output)?;
         descendants.add_gaps(&mut coverage);
 
@@ -181,7 +181,7 @@ impl Exposure {
             scan(Source::Exchange, &selector, 1000..1000)?;
         }
         let all_activity = self.activity.with_index_keys(None);
-        for time_ms in descendants.wrapping.command_times_ms() {
+        for time_ms in descendants.wrapping_tokens.command_times_ms() {
             if self.period_ms.contains(&time_ms) {
                 let selector = all_activity.with_period(Some(time_ms), Some(time_ms + 1));
                 scan(Source::WrappingToken, &selector, 1000..1000)?;
@@ -200,7 +200,7 @@ impl Exposure {
             let is_login = hit.entry.action == Action::Login;
             descendants.secret_ids().contains(accessor) && (is_login || self.accessor() == Some(accessor))
         });
-        if descendants.wrapping.includes(hit) {
+        if descendants.wrapping_tokens.includes(hit) {
             Some(Source::WrappingToken)
         } else if is_of_secret_id || enrolling_key(details).is_some_and(|key| descendants.contains(key)) {
             Some(Source::Exchange)

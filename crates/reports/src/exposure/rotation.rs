@@ -23,7 +23,7 @@ pub(super) struct Assessor<'a> {
 pub(super) struct Assessment {
     status: ValueStatus,
     reason: Option<StatusReason>,
-    unchanged: UnchangedFields,
+    unchanged_fields: UnchangedFields,
 }
 
 /// The maximum number of versions that a read is compared with, and that an unwrapped response may have come from.
@@ -87,7 +87,7 @@ impl<'a> Assessor<'a> {
         if let Some(reason) = self.compare(
             exposed_version,
             (successor, &in_use[..]),
-            &mut assessment.unchanged,
+            &mut assessment.unchanged_fields,
             output,
         )? {
             (assessment.status, assessment.reason) = (ValueStatus::Unknown, Some(reason));
@@ -129,9 +129,9 @@ impl<'a> Assessor<'a> {
                 }
             }
             overall
-                .unchanged
+                .unchanged_fields
                 .non_secret
-                .extend(assessment.unchanged.non_secret);
+                .extend(assessment.unchanged_fields.non_secret);
         }
         Ok(overall)
     }
@@ -201,7 +201,7 @@ impl Assessment {
         Self {
             status,
             reason: None,
-            unchanged: UnchangedFields::default(),
+            unchanged_fields: UnchangedFields::default(),
         }
     }
 
@@ -217,13 +217,13 @@ impl Assessment {
         (row.status, row.reason) = (Some(self.status), self.reason);
         row.must_rotate = self.status.must_rotate();
         row.exposed_fields = self
-            .unchanged
+            .unchanged_fields
             .secret
             .into_iter()
             .take(LISTED_FIELDS_MAX)
             .collect();
         row.non_secret_fields = self
-            .unchanged
+            .unchanged_fields
             .non_secret
             .into_iter()
             .take(LISTED_FIELDS_MAX)
@@ -231,7 +231,7 @@ impl Assessment {
     }
 
     fn explanation(&self) -> String {
-        let UnchangedFields { secret, non_secret } = &self.unchanged;
+        let UnchangedFields { secret, non_secret } = &self.unchanged_fields;
         let reason = self.reason.map(|reason| match reason {
             StatusReason::UnchangedFields => format!("unchanged: {}", list(secret)),
             StatusReason::Staged if secret.is_empty() => "a staged version has this value".to_owned(),

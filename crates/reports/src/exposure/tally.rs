@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, mem};
 pub(super) struct Tally<'a> {
     snapshot: &'a LogSnapshot,
     mounts: &'a MountDirectory,
-    wrapping: &'a WrappingTokens,
+    wrapping_tokens: &'a WrappingTokens,
     assessor: Assessor<'a>,
     rows: BTreeMap<RowKey, Requests>,
     /// The number of times that rows were written early, to bound memory.
@@ -83,7 +83,7 @@ impl<'a> Tally<'a> {
         Self {
             snapshot,
             mounts,
-            wrapping: wrapping_tokens,
+            wrapping_tokens,
             assessor,
             rows: BTreeMap::new(),
             early_batches: 0,
@@ -103,7 +103,7 @@ impl<'a> Tally<'a> {
         let receipt = details.detail.as_deref().and_then(ExportReceipt::from_detail);
         let receipt = receipt.filter(|_| entry.action == Action::AuditRead);
         let name = details.full_name().filter(|_| receipt.is_none());
-        let wrapping_tokens = self.wrapping;
+        let wrapping_tokens = self.wrapping_tokens;
         let spent_token = spent_wrapping_token(hit, details);
         let wrapped_credential = spent_token.and_then(|accessor| wrapping_tokens.credential_in(accessor));
         let (credential, lease) = match wrapped_credential {

@@ -29,7 +29,7 @@ pub(super) struct WrappingTokens {
     /// their times. Their callers can be anyone.
     commands: BTreeMap<(u64, u32), u64>,
     /// The number of tokens whose content is unknown.
-    pub untraced: usize,
+    pub untraced_count: usize,
     pub is_truncated: bool,
 }
 
@@ -143,7 +143,7 @@ impl WrappingTokens {
             SEARCH_PROGRESS,
             &mut visit,
         )?;
-        self.untraced += accessors.len();
+        self.untraced_count += accessors.len();
         Ok(())
     }
 

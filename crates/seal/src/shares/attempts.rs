@@ -23,13 +23,13 @@ const APPROVAL_RETENTION: Duration = Duration::from_secs(3600);
 /// The attempts in progress, at most one of each kind.
 #[derive(Default)]
 pub struct ShareAttempts {
-    opening: Mutex<Option<ShareCollector>>,
+    unseal: Mutex<Option<ShareCollector>>,
     proof: Mutex<Option<RootTokenAttempt>>,
     rekey: Mutex<Option<Rekey>>,
     /// A description of a change of the seal slots, and the keys that approve it.
     approval: Mutex<Option<(String, ShareCollector)>>,
     /// The ID of the last key of which a threshold of shares was entered on this node.
-    entered: Mutex<Option<String>>,
+    entered_key_id: Mutex<Option<String>>,
 }
 
 /// Whether a threshold of unseal keys has approved a change of the seal slots.
@@ -50,14 +50,14 @@ pub enum RootTokenRequest {
 
 /// A root token generation in progress.
 struct RootTokenAttempt {
-    entering: ShareCollector,
+    collector: ShareCollector,
     to: RootTokenRequest,
 }
 
 impl ShareAttempts {
     /// Discards all attempts, except a rekey whose new key may have taken effect without confirmation.
     pub fn discard_all(&self) {
-        *lock(&self.opening) = None;
+        *lock(&self.unseal) = None;
         *lock(&self.proof) = None;
         *lock(&self.approval) = None;
         lock(&self.rekey).take_if(|rekey| rekey.uncertain().is_none());
@@ -65,7 +65,7 @@ impl ShareAttempts {
 
     /// Returns the unseal progress for this key.
     pub fn unseal_progress(&self, key: &ShamirKeyInfo) -> ShareProgress {
-        let attempt = lock(&self.opening);
+        let attempt = lock(&self.unseal);
         let collector = attempt.as_ref().filter(|collector| collector.key() == key);
         let progress = collector.map(ShareCollector::progress);
         progress
@@ -84,7 +84,7 @@ impl ShareAttempts {
         share: Share,
         from: IpAddr,
     ) -> Result<Option<Key>, ShareError> {
-        let mut attempt = lock(&self.opening);
+        let mut attempt = lock(&self.unseal);
         attempt.take_if(|collector| collector.key() != key);
         let collector = attempt.get_or_insert_with(|| ShareCollector::of(key.clone()));
         let seal_key = collector.submit(share, from)?;
@@ -93,17 +93,17 @@ impl ShareAttempts {
 
     /// Records that a threshold of this key's shares was entered.
     pub fn record_entered(&self, key: &ShamirKeyInfo) {
-        *lock(&self.entered) = Some(key.id().to_owned());
+        *lock(&self.entered_key_id) = Some(key.id().to_owned());
     }
 
     /// The ID of the last key of which a threshold of shares was entered.
     pub fn entered(&self) -> Option<String> {
-        lock(&self.entered).clone()
+        lock(&self.entered_key_id).clone()
     }
 
     /// Discards the unseal keys that were submitted from an address.
     pub fn discard_from(&self, from: IpAddr) {
-        if let Some(collector) = &mut *lock(&self.opening) {
+        if let Some(collector) = &mut *lock(&self.unseal) {
             collector.discard_from(from);
         }
     }
@@ -120,10 +120,7 @@ impl ShareAttempts {
         }
         let collector = ShareCollector::of(key);
         let progress = collector.progress();
-        *proof = Some(RootTokenAttempt {
-            entering: collector,
-            to,
-        });
+        *proof = Some(RootTokenAttempt { collector, to });
         Ok(progress)
     }
 
@@ -131,7 +128,7 @@ impl ShareAttempts {
     pub fn root_generation(&self) -> Option<(ShareProgress, RootTokenRequest)> {
         let proof = lock(&self.proof);
         let proof = proof.as_ref()?;
-        Some((proof.entering.progress(), proof.to.clone()))
+        Some((proof.collector.progress(), proof.to.clone()))
     }
 
     /// Adds a share to the root token generation. At the threshold, returns the seal key's ID and the
@@ -143,13 +140,13 @@ impl ShareAttempts {
         from: IpAddr,
     ) -> Result<Option<(String, RootTokenRequest)>, ShareError> {
         let mut proof = lock(&self.proof);
-        let RootTokenAttempt { entering, to } = proof.as_mut().ok_or(ShareError::NotBegun)?;
-        entering.check_nonce(nonce)?;
-        let is_proven = entering.submit(share, from)?.is_some();
+        let RootTokenAttempt { collector, to } = proof.as_mut().ok_or(ShareError::NotBegun)?;
+        collector.check_nonce(nonce)?;
+        let is_proven = collector.submit(share, from)?.is_some();
         if is_proven {
-            self.record_entered(entering.key());
+            self.record_entered(collector.key());
         }
-        Ok(is_proven.then(|| (entering.key().id().to_owned(), to.clone())))
+        Ok(is_proven.then(|| (collector.key().id().to_owned(), to.clone())))
     }
 
     /// Ends the root token generation.

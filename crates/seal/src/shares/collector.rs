@@ -20,7 +20,7 @@ pub struct ShareProgress {
 pub struct ShareCollector {
     nonce: String,
     key: ShamirKeyInfo,
-    entered: Vec<(Share, IpAddr)>,
+    shares: Vec<(Share, IpAddr)>,
 }
 
 impl ShareCollector {
@@ -29,7 +29,7 @@ impl ShareCollector {
         Self {
             nonce: nonce(),
             key,
-            entered: Vec::new(),
+            shares: Vec::new(),
         }
     }
 
@@ -48,7 +48,7 @@ impl ShareCollector {
         ShareProgress {
             nonce: self.nonce.clone(),
             sharing: self.key.sharing(),
-            progress: self.entered.len() as u8,
+            progress: self.shares.len() as u8,
         }
     }
 
@@ -68,14 +68,14 @@ impl ShareCollector {
             return Err(ShareError::WrongShare);
         }
         let is_same = |(existing_share, _): &(Share, IpAddr)| existing_share.number() == share.number();
-        if self.entered.iter().any(is_same) {
+        if self.shares.iter().any(is_same) {
             return Err(ShareError::SameShare);
         }
-        self.entered.push((share, from));
-        if self.entered.len() < usize::from(self.key.sharing().threshold()) {
+        self.shares.push((share, from));
+        if self.shares.len() < usize::from(self.key.sharing().threshold()) {
             return Ok(None);
         }
-        let shares: Vec<Share> = mem::take(&mut self.entered)
+        let shares: Vec<Share> = mem::take(&mut self.shares)
             .into_iter()
             .map(|(share, _)| share)
             .collect();
@@ -85,12 +85,12 @@ impl ShareCollector {
 
     /// Discards the shares that were submitted from an address.
     pub fn discard_from(&mut self, from: IpAddr) {
-        self.entered.retain(|(_, entered_from)| *entered_from != from);
+        self.shares.retain(|(_, entered_from)| *entered_from != from);
     }
 
     /// Discards all shares and generates a new nonce.
     pub fn restart(&mut self) {
-        self.entered.clear();
+        self.shares.clear();
         self.nonce = nonce();
     }
 }

@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 pub struct ShamirKeyInfo {
     /// For example `shared-3-of-5-`, followed by a truncated hash of the key.
     id: String,
-    sharing: ShamirParameters,
+    parameters: ShamirParameters,
     shares: Vec<Digest>,
 }
 
@@ -21,7 +21,7 @@ impl ShamirKeyInfo {
         let shares = scheme::split(&key, parameters);
         let key_info = Self {
             id: id(&key, parameters),
-            sharing: parameters,
+            parameters,
             shares: shares.iter().map(Share::digest).collect(),
         };
         (key_info, key, shares)
@@ -33,7 +33,7 @@ impl ShamirKeyInfo {
         let id = id.to_owned();
         (shares.len() == usize::from(parameters.shares())).then_some(Self {
             id,
-            sharing: parameters,
+            parameters,
             shares,
         })
     }
@@ -45,7 +45,7 @@ impl ShamirKeyInfo {
 
     /// The number of shares and the threshold.
     pub fn sharing(&self) -> ShamirParameters {
-        self.sharing
+        self.parameters
     }
 
     /// The digests of the shares, in order.
@@ -62,7 +62,7 @@ impl ShamirKeyInfo {
     /// never used.
     pub fn combine(&self, shares: &[Share]) -> Option<Key> {
         let key = scheme::combine(shares);
-        (id(&key, self.sharing) == self.id).then_some(key)
+        (id(&key, self.parameters) == self.id).then_some(key)
     }
 }
 

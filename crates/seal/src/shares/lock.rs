@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 /// The data stored next to a keyring with a Shamir seal. It contains no plaintext key.
 #[derive(Clone)]
 pub struct ShareLock {
-    dealt: ShamirKeyInfo,
+    key_info: ShamirKeyInfo,
     /// The holders' key, wrapped with the seal key.
     holders_key: Vec<u8>,
 }
@@ -42,7 +42,7 @@ impl ShareLock {
     pub fn new(key_info: ShamirKeyInfo, key: &Key, keyring: &Keyring) -> Self {
         let holders_key = wrap(key, &keyring.holders_key(), &context(&key_info));
         Self {
-            dealt: key_info,
+            key_info,
             holders_key,
         }
     }
@@ -52,7 +52,7 @@ impl ShareLock {
         parameters_from_id(seal_key_id)?;
         let stored_lock: StoredShareLock = codec::decode(wrapped_key).ok()?;
         Some(Self {
-            dealt: ShamirKeyInfo::read(seal_key_id, stored_lock.shares)?,
+            key_info: ShamirKeyInfo::read(seal_key_id, stored_lock.shares)?,
             holders_key: stored_lock.holders_key,
         })
     }
@@ -60,7 +60,7 @@ impl ShareLock {
     /// Rebuilds the lock from a seal slot.
     pub fn from_parts(key_info: ShamirKeyInfo, holders_key: Vec<u8>) -> Self {
         Self {
-            dealt: key_info,
+            key_info,
             holders_key,
         }
     }
@@ -72,12 +72,12 @@ impl ShareLock {
 
     /// The description of the seal key.
     pub fn key_info(&self) -> &ShamirKeyInfo {
-        &self.dealt
+        &self.key_info
     }
 
     /// Unlocks with the seal key.
     pub fn unlock(self, key: &Key) -> Result<UnlockedShareLock, AeadError> {
-        let holders_key = unwrap(key, &self.holders_key, &context(&self.dealt))?;
+        let holders_key = unwrap(key, &self.holders_key, &context(&self.key_info))?;
         Ok(UnlockedShareLock {
             lock: self,
             holders_key,
@@ -113,12 +113,12 @@ fn context(key_info: &ShamirKeyInfo) -> Vec<u8> {
 
 impl SealProvider for UnlockedShareLock {
     fn id(&self) -> &str {
-        self.lock.dealt.id()
+        self.lock.key_info.id()
     }
 
     fn wrap<'a>(&'a self, key: &'a Key, context: &'a [u8]) -> BoxFuture<'a, Result<Vec<u8>, ProviderError>> {
         let stored_lock = StoredShareLock {
-            shares: self.lock.dealt.share_digests().to_vec(),
+            shares: self.lock.key_info.share_digests().to_vec(),
             holders_key: self.lock.holders_key.clone(),
             wrapped: wrap(&self.holders_key, key, context),
         };

@@ -76,8 +76,8 @@ pub enum VerificationResult {
 
 /// A rekey attempt in progress.
 pub struct Rekey {
-    wanted: RekeyRequest,
-    present: ShareCollector,
+    request: RekeyRequest,
+    collector: ShareCollector,
     stage: Stage,
     /// How many writes of the verified key have begun and are not known to have failed.
     unresolved_writes: u32,
@@ -113,8 +113,8 @@ impl Rekey {
     /// Starts an attempt with no shares.
     pub fn new(request: RekeyRequest, current_key: ShamirKeyInfo) -> Self {
         Self {
-            wanted: request,
-            present: ShareCollector::of(current_key),
+            request,
+            collector: ShareCollector::of(current_key),
             stage: Stage::Begun,
             unresolved_writes: 0,
         }
@@ -126,34 +126,34 @@ impl Rekey {
             nonce,
             sharing,
             progress,
-        } = self.present.progress();
+        } = self.collector.progress();
         RekeyStatus {
             nonce,
-            wanted: self.wanted.dealing.sharing(),
+            wanted: self.request.dealing.sharing(),
             required: sharing.threshold(),
             progress,
-            is_verified: self.wanted.replacing != RekeyMode::AtOnce,
+            is_verified: self.request.replacing != RekeyMode::AtOnce,
             verifying: match &self.stage {
                 Stage::Verifying(collector) => Some(collector.progress()),
                 _ => None,
             },
-            fingerprints: self.wanted.dealing.fingerprints(),
+            fingerprints: self.request.dealing.fingerprints(),
         }
     }
 
     /// Identifies the attempt.
     pub fn nonce(&self) -> &str {
-        self.present.nonce()
+        self.collector.nonce()
     }
 
     /// The id of the key that is to be replaced.
     pub fn replaces(&self) -> &str {
-        self.present.key().id()
+        self.collector.key().id()
     }
 
     /// Whether the keyring's keys are replaced too.
     pub fn is_after_leak(&self) -> bool {
-        self.wanted.replacing == RekeyMode::AfterLeak
+        self.request.replacing == RekeyMode::AfterLeak
     }
 
     /// The ID of a new key that may have been stored without confirmation. While there is one, the attempt
@@ -180,7 +180,7 @@ impl Rekey {
     /// have, and the new one.
     pub fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
         match &self.stage {
-            Stage::Storing(new) if new.dealt == *key => Some((self.present.key().clone(), new.clone())),
+            Stage::Storing(new) if new.dealt == *key => Some((self.collector.key().clone(), new.clone())),
             _ => None,
         }
     }
@@ -205,15 +205,15 @@ impl Rekey {
                 nonce: collector.nonce().to_owned(),
             });
         }
-        self.present.check_nonce(nonce)?;
-        if self.present.submit(share, from)?.is_none() {
+        self.collector.check_nonce(nonce)?;
+        if self.collector.submit(share, from)?.is_none() {
             return Ok(RekeyStep::Tell(RekeyResult::Progress(self.standing())));
         }
         if let Stage::Storing(new) | Stage::Answered(new) = &self.stage {
             return Ok(RekeyStep::Store(new.clone()));
         }
-        let new = NewKey::generate(&self.wanted.dealing)?;
-        if self.wanted.replacing == RekeyMode::AtOnce {
+        let new = NewKey::generate(&self.request.dealing)?;
+        if self.request.replacing == RekeyMode::AtOnce {
             let new = Arc::new(new);
             self.stage = Stage::Storing(new.clone());
             return Ok(RekeyStep::Store(new));

@@ -6,17 +6,17 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 /// The parameters for generating and splitting a seal key.
 pub struct SplitRequest {
-    sharing: ShamirParameters,
+    parameters: ShamirParameters,
     /// One PGP key per share, or none.
-    holders: Vec<PgpKey>,
+    pgp_keys: Vec<PgpKey>,
 }
 
 impl SplitRequest {
     /// Returns all shares in plaintext to the requester, who distributes them.
     pub fn in_clear(parameters: ShamirParameters) -> Self {
         Self {
-            sharing: parameters,
-            holders: Vec::new(),
+            parameters,
+            pgp_keys: Vec::new(),
         }
     }
 
@@ -26,10 +26,7 @@ impl SplitRequest {
         if usize::from(shares) != keys {
             return Err(ShareError::Holders { shares, keys });
         }
-        Ok(Self {
-            sharing: parameters,
-            holders: pgp_keys,
-        })
+        Ok(Self { parameters, pgp_keys })
     }
 
     /// Like [`Self::encrypted`] with keys in base64, or like [`Self::in_clear`] if there are none. Parsing takes CPU time.
@@ -51,31 +48,28 @@ impl SplitRequest {
                 .map_err(|_| format!("key {number}: it is not valid base64"))?;
             pgp_keys.push(PgpKey::read(&bytes).map_err(|error| format!("key {number}: {error}"))?);
         }
-        Ok(Self {
-            sharing: parameters,
-            holders: pgp_keys,
-        })
+        Ok(Self { parameters, pgp_keys })
     }
 
     /// The number of shares and the threshold.
     pub fn sharing(&self) -> ShamirParameters {
-        self.sharing
+        self.parameters
     }
 
     /// The fingerprints of the recipients' PGP keys; empty if the shares are returned in plaintext.
     pub fn fingerprints(&self) -> Vec<String> {
-        let fingerprints = self.holders.iter().map(PgpKey::fingerprint);
+        let fingerprints = self.pgp_keys.iter().map(PgpKey::fingerprint);
         fingerprints.map(str::to_owned).collect()
     }
 
     /// Generates and splits a key. The shares are encrypted here, so that this cannot fail after the key has
     /// taken effect.
     pub fn deal(&self) -> Result<(ShamirKeyInfo, Key, Vec<Delivery<Share>>), ShareError> {
-        let (key_info, key, shares) = ShamirKeyInfo::generate(self.sharing);
-        let deliveries = if self.holders.is_empty() {
+        let (key_info, key, shares) = ShamirKeyInfo::generate(self.parameters);
+        let deliveries = if self.pgp_keys.is_empty() {
             shares.into_iter().map(Delivery::InClear).collect()
         } else {
-            let pairs = self.holders.iter().zip(&shares);
+            let pairs = self.pgp_keys.iter().zip(&shares);
             let messages = pairs.map(|(pgp_key, share)| pgp_key.encrypt(&share.to_digits()));
             let deliveries: Result<_, _> = messages.map(|message| message.map(Delivery::Encrypted)).collect();
             deliveries?

@@ -169,7 +169,7 @@ impl Sealer {
         }
         require_room(&slots)?;
         let (info, _, shares) = split_request.deal()?;
-        Ok((shares, self.in_hand.begin_approval(ADD_SHARES, info)))
+        Ok((shares, self.share_attempts.begin_approval(ADD_SHARES, info)))
     }
 
     /// Adds the slot for the keys from [`Self::deal_slot_shares`]. Returns the progress instead if more of them are needed.
@@ -186,14 +186,14 @@ impl Sealer {
                 false => Err(ShareError::WrongShare),
             };
         }
-        let Some(info) = self.in_hand.key_awaiting_approval(ADD_SHARES) else {
+        let Some(info) = self.share_attempts.key_awaiting_approval(ADD_SHARES) else {
             return Err(rejection(
                 "no new unseal keys await verification at this node; discard them, and run `conclave seal add shares` again"
                     .to_owned(),
             ));
         };
         require_room(&slots)?;
-        match self.in_hand.approve(ADD_SHARES, &info, shares, from)? {
+        match self.share_attempts.approve(ADD_SHARES, &info, shares, from)? {
             Approval::Pending(progress) => Ok(Some(progress)),
             Approval::Given(key) => {
                 self.edit_slots(&slots, SlotEdit::AddShares(info, key)).await?;
@@ -252,7 +252,10 @@ impl Sealer {
             None if shares.is_empty() => Ok(None),
             None => Err(rejection("the cluster has no unseal keys; omit them".to_owned())),
             Some(lock) => Ok(
-                match self.in_hand.approve(change, lock.key_info(), shares, from)? {
+                match self
+                    .share_attempts
+                    .approve(change, lock.key_info(), shares, from)?
+                {
                     Approval::Pending(progress) => Some(progress),
                     Approval::Given(_) => None,
                 },

@@ -25,7 +25,7 @@ impl Sealer {
     ) -> Result<Option<ShareProgress>, ShareError> {
         self.keyring()?;
         let current = self.current_shamir_key(deadline).await?;
-        let key = match self.in_hand.approve(TEST, &current, shares, from)? {
+        let key = match self.share_attempts.approve(TEST, &current, shares, from)? {
             Approval::Pending(progress) => return Ok(Some(progress)),
             Approval::Given(key) => key,
         };
@@ -44,7 +44,7 @@ impl Sealer {
     /// this node cannot tell.
     pub(super) fn were_unseal_keys_entered(&self) -> Option<bool> {
         let current = self.current_unseal_keys()?;
-        if self.in_hand.entered().as_ref() == Some(&current.key_id) {
+        if self.share_attempts.entered().as_ref() == Some(&current.key_id) {
             return Some(true);
         }
         self.is_entry_stored(&current)
@@ -52,7 +52,7 @@ impl Sealer {
 
     /// Tells the other members if the current unseal keys were entered on this node.
     pub(super) async fn store_entered_keys(&self) -> Result<(), SealError> {
-        let Some(entered_key_id) = self.in_hand.entered() else {
+        let Some(entered_key_id) = self.share_attempts.entered() else {
             return Ok(());
         };
         match self.current_unseal_keys() {

@@ -114,7 +114,7 @@ impl Devices {
     ) -> Result<DeviceCertificate, OperationError> {
         let bearers = CertificateLease::bearers(id, public_key);
         let bearer = self.unused_bearer(&bearers, &[])?.clone();
-        let certificate = self.authority.sign(draft, public_key, id, now_ms)?;
+        let certificate = self.ca.sign(draft, public_key, id, now_ms)?;
         let event = match device.expires_ms {
             None => "got its first certificate",
             Some(_) => "got its next certificate",

@@ -127,7 +127,7 @@ impl Devices {
             .operations
             .change_records(caller, &subject, change, deadline)
             .await?;
-        self.counted.increment();
+        self.device_count.increment();
         Ok(outcome)
     }
 

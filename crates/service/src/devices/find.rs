@@ -34,7 +34,7 @@ pub struct DevicePage {
 #[derive(Default)]
 pub(super) struct DeviceCount {
     devices: Mutex<Option<(Instant, usize)>>,
-    counting: tokio::sync::Mutex<()>,
+    count_lock: tokio::sync::Mutex<()>,
 }
 
 /// The number of name leases that are read together.
@@ -165,16 +165,19 @@ impl Devices {
     /// Whether another device may join. Concurrent joins can exceed the limit slightly.
     pub(super) async fn has_capacity(&self, deadline: Instant) -> Result<bool, OperationError> {
         let limit = self.settings.most;
-        if self.counted.cached(limit).is_none() {
+        if self.device_count.cached(limit).is_none() {
             // One task counts, and the others wait for its result.
-            let guard = timeout_at(deadline, self.counted.counting.lock()).await;
+            let guard = timeout_at(deadline, self.device_count.count_lock.lock()).await;
             let _guard = guard.map_err(|_| OperationError::Overloaded)?;
-            if self.counted.cached(limit).is_none() {
-                self.counted
+            if self.device_count.cached(limit).is_none() {
+                self.device_count
                     .set(self.leases.count::<NameLease>(limit, deadline).await?);
             }
         }
-        Ok(self.counted.cached(limit).is_none_or(|devices| devices < limit))
+        Ok(self
+            .device_count
+            .cached(limit)
+            .is_none_or(|devices| devices < limit))
     }
 
     #[doc(hidden)]

@@ -52,10 +52,10 @@ pub struct Devices {
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
     leases: Arc<Leases>,
-    authority: DeviceCa,
+    ca: DeviceCa,
     settings: DeviceSettings,
     contacts: ActiveDevices,
-    counted: DeviceCount,
+    device_count: DeviceCount,
     listings: FairSemaphore,
 }
 
@@ -101,16 +101,16 @@ impl Devices {
             sealer,
             operations,
             leases,
-            authority: ca,
+            ca,
             settings,
             contacts: ActiveDevices::default(),
-            counted: DeviceCount::default(),
+            device_count: DeviceCount::default(),
             listings: FairSemaphore::new(Self::LISTINGS_MAX),
         }
     }
 
     /// The device CA.
     pub fn authority(&self) -> &DeviceCa {
-        &self.authority
+        &self.ca
     }
 }

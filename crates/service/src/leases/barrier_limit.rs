@@ -14,13 +14,13 @@ pub(crate) struct BarrierLimiter(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
-    all: usize,
-    by_source: HashMap<IpAddr, usize>,
+    total: usize,
+    per_source: HashMap<IpAddr, usize>,
 }
 
 /// One waiting caller's slot, released on drop.
 pub(crate) struct WaitSlot<'a> {
-    waiting: &'a BarrierLimiter,
+    limiter: &'a BarrierLimiter,
     source: IpAddr,
 }
 
@@ -34,17 +34,14 @@ impl BarrierLimiter {
     pub(crate) fn acquire(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
         let source = source_of(address);
         let mut counts = self.counts();
-        let source_count = counts.by_source.get(&source).copied().unwrap_or(0);
-        if counts.all >= Self::TOTAL_MAX || source_count >= Self::PER_SOURCE_MAX {
+        let source_count = counts.per_source.get(&source).copied().unwrap_or(0);
+        if counts.total >= Self::TOTAL_MAX || source_count >= Self::PER_SOURCE_MAX {
             return None;
         }
-        counts.all += 1;
-        counts.by_source.insert(source, source_count + 1);
+        counts.total += 1;
+        counts.per_source.insert(source, source_count + 1);
         let limiter = self;
-        Some(WaitSlot {
-            waiting: limiter,
-            source,
-        })
+        Some(WaitSlot { limiter, source })
     }
 
     fn counts(&self) -> MutexGuard<'_, Counts> {
@@ -54,9 +51,9 @@ impl BarrierLimiter {
 
 impl Drop for WaitSlot<'_> {
     fn drop(&mut self) {
-        let mut counts = self.waiting.counts();
-        counts.all -= 1;
-        if let Entry::Occupied(mut source_count) = counts.by_source.entry(self.source) {
+        let mut counts = self.limiter.counts();
+        counts.total -= 1;
+        if let Entry::Occupied(mut source_count) = counts.per_source.entry(self.source) {
             *source_count.get_mut() -= 1;
             if *source_count.get() == 0 {
                 source_count.remove();
@@ -81,7 +78,7 @@ mod tests {
         places.pop();
         assert!(enter("192.0.2.1").is_some());
         drop(places);
-        assert!(waiting.counts().by_source.is_empty() && waiting.counts().all == 0);
+        assert!(waiting.counts().per_source.is_empty() && waiting.counts().total == 0);
     }
 
     #[test]

@@ -22,11 +22,11 @@ struct CacheEntry {
     lease: LeaseId,
     store: NameHmac,
     handle_token: NameHmac,
-    sealed: Ciphertext,
+    ciphertext: Ciphertext,
     clear: UnencryptedFields,
     handle: Arc<str>,
     content: Arc<dyn Any + Send + Sync>,
-    derived: Option<Arc<dyn Any + Send + Sync>>,
+    derived_value: Option<Arc<dyn Any + Send + Sync>>,
 }
 
 /// A lease's handle and content.
@@ -61,11 +61,11 @@ impl LeaseCache {
             lease: view.lease,
             store: view.store,
             handle_token: view.handle,
-            sealed: view.content.clone(),
+            ciphertext: view.content.clone(),
             clear,
             handle: handle.clone(),
             content: content.clone(),
-            derived: None,
+            derived_value: None,
         };
         let mut slot = self
             .slot(view.lease)
@@ -85,14 +85,14 @@ impl LeaseCache {
             return Arc::new(derive());
         };
         if let Some(derived_value) = entry
-            .derived
+            .derived_value
             .clone()
             .and_then(|erased_value| erased_value.downcast::<D>().ok())
         {
             return derived_value;
         }
         let derived_value = Arc::new(derive());
-        entry.derived = Some(derived_value.clone());
+        entry.derived_value = Some(derived_value.clone());
         derived_value
     }
 
@@ -127,7 +127,7 @@ impl CacheEntry {
             && self.store == view.store
             && self.handle_token == view.handle
             && self.clear.matches(view)
-            && self.sealed == view.content
+            && self.ciphertext == view.content
     }
 }
 

@@ -16,9 +16,9 @@ use tokio::time::{Instant, timeout_at};
 /// This node's allowance for one kind of lease.
 #[derive(Default)]
 pub(super) struct CapacityLimiter {
-    left: Mutex<Option<Allowance>>,
+    allowance: Mutex<Option<Allowance>>,
     /// One task counts, and the others wait for its result.
-    counting: tokio::sync::Mutex<()>,
+    count_lock: tokio::sync::Mutex<()>,
 }
 
 struct Allowance {
@@ -92,7 +92,7 @@ impl CapacityLimiter {
 
     /// Takes one lease from the allowance. False: a new count is needed.
     fn take(&self, now: Instant) -> bool {
-        let mut allowance = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = self.allowance.lock().unwrap_or_else(PoisonError::into_inner);
         match allowance
             .as_mut()
             .filter(|allowance| now < allowance.until && allowance.may_make > 0)
@@ -107,7 +107,7 @@ impl CapacityLimiter {
 
     /// Sets the allowance from the remaining capacity, less the lease that is being created.
     fn reset_allowance(&self, missing: usize, now: Instant) {
-        let mut allowance = self.left.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut allowance = self.allowance.lock().unwrap_or_else(PoisonError::into_inner);
         *allowance = Some(Allowance {
             may_make: (missing / Self::NODES).saturating_sub(1),
             until: now + Self::COUNT_TTL,
@@ -143,7 +143,7 @@ impl Leases {
         if limiter.take(Instant::now()) {
             return Ok(());
         }
-        let guard = timeout_at(deadline, limiter.counting.lock()).await;
+        let guard = timeout_at(deadline, limiter.count_lock.lock()).await;
         let _guard = guard.map_err(|_| OperationError::Overloaded)?;
         let now = Instant::now();
         if limiter.take(now) {

@@ -58,7 +58,10 @@ impl Leases {
         if let Some(indexed_lease) = self.find_in(namespaces, bearer, 0, deadline).await? {
             return Ok(Some(indexed_lease));
         }
-        let _slot = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
+        let _slot = self
+            .barrier_limiter
+            .acquire(from)
+            .ok_or(OperationError::Overloaded)?;
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
         self.find_in(namespaces, bearer, now_ms, deadline).await
     }
@@ -162,7 +165,10 @@ impl Leases {
         if is_valid_at(0)? {
             return Ok(true);
         }
-        let _slot = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
+        let _slot = self
+            .barrier_limiter
+            .acquire(from)
+            .ok_or(OperationError::Overloaded)?;
         is_valid_at(self.cluster.read_barrier(deadline).await?.now_ms())
     }
 
@@ -231,7 +237,7 @@ impl Leases {
         seen_ms: u64,
         deadline: Instant,
     ) -> Result<Lease<T>, OperationError> {
-        let (handle, content) = match self.opened.find(view) {
+        let (handle, content) = match self.cache.find(view) {
             Some(read) => read,
             None => self.decrypt_uncached(keyring, view, deadline).await?,
         };
@@ -269,7 +275,7 @@ impl Leases {
         let (handle, clear, content) =
             read.map_err(|error: ContentError| OperationError::Damaged(error.to_string()))?;
         let read = (handle.into(), Arc::new(content));
-        self.opened.insert(view, clear, &read);
+        self.cache.insert(view, clear, &read);
         Ok(read)
     }
 

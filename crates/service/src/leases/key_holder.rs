@@ -32,7 +32,7 @@ pub struct KeyHolder {
     /// Who is behind the key, for the audit log.
     pub identity: Arc<AuditIdentity>,
     /// The lease of the presented key or token.
-    presented: LeaseId,
+    lease: LeaseId,
     cluster: Cluster,
 }
 
@@ -91,7 +91,10 @@ impl Leases {
         if let Some(key_holder) = self.holder_here(bearer, deadline).await? {
             return Ok(Some(key_holder));
         }
-        let _slot = self.waiting.acquire(from).ok_or(OperationError::Overloaded)?;
+        let _slot = self
+            .barrier_limiter
+            .acquire(from)
+            .ok_or(OperationError::Overloaded)?;
         self.holder_now(bearer, deadline).await
     }
 
@@ -170,7 +173,7 @@ impl Leases {
                     owner: key.content.owner.clone(),
                     rights: permissions.clone(),
                     identity: key.content.audit_identity(),
-                    presented: key.id,
+                    lease: key.id,
                     cluster: self.cluster.clone(),
                 }),
                 KeyPermissions::Project(_) | KeyPermissions::Machines(_) | KeyPermissions::Client(_) => None,
@@ -188,7 +191,7 @@ impl Leases {
                 token.content.client_owner.as_deref(),
                 &token.content.rights.tags,
             ),
-            presented: token.id,
+            lease: token.id,
             cluster: self.cluster.clone(),
         }))
     }
@@ -203,7 +206,7 @@ impl KeyHolder {
 
     /// Preconditions that the key is valid. For an access token, that includes its client.
     pub fn basis(&self) -> AuthzPreconditions {
-        lease_preconditions(self.cluster.clone(), self.presented)
+        lease_preconditions(self.cluster.clone(), self.lease)
     }
 
     /// Whether the caller may create a key with these permissions.

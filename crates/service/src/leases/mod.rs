@@ -92,7 +92,7 @@ pub struct Leases {
     cluster: Cluster,
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
-    waiting: BarrierLimiter,
+    barrier_limiter: BarrierLimiter,
     /// The maximum number of valid API keys, and separately of access tokens.
     keys_max: usize,
     room_for_keys: CapacityLimiter,
@@ -100,7 +100,7 @@ pub struct Leases {
     room_for_tokens: CapacityLimiter,
     shares_of_tokens: ClientShares,
     allowances: Allowances,
-    opened: LeaseCache,
+    cache: LeaseCache,
 }
 
 /// A valid, decrypted lease.
@@ -135,14 +135,14 @@ impl Leases {
             cluster,
             sealer,
             operations,
-            waiting: BarrierLimiter::default(),
+            barrier_limiter: BarrierLimiter::default(),
             keys_max,
             room_for_keys: CapacityLimiter::default(),
             room_for_traces: CapacityLimiter::default(),
             room_for_tokens: CapacityLimiter::default(),
             shares_of_tokens: ClientShares::default(),
             allowances: Allowances::default(),
-            opened: LeaseCache::default(),
+            cache: LeaseCache::default(),
         }
     }
 
@@ -150,12 +150,12 @@ impl Leases {
     /// small, and may depend only on the lease's ID, handle and content. It does not show that the lease is
     /// valid. `derive` runs under a lock, so it must be quick and must not look up a lease.
     pub fn derived<T, D: Any + Send + Sync>(&self, lease: &Lease<T>, derive: impl FnOnce() -> D) -> Arc<D> {
-        self.opened.derived(lease, derive)
+        self.cache.derived(lease, derive)
     }
 }
 
 impl PlaintextCache for Leases {
     fn forget_opened(&self) {
-        self.opened.clear();
+        self.cache.clear();
     }
 }

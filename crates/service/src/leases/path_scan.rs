@@ -35,7 +35,7 @@ pub struct PathScan<'a, T> {
     /// Doubles with each page and restarts at 1 after a skip, so that little is read ahead in vain.
     page_size: usize,
     /// The subgroup of the last lease that was decrypted.
-    examined: Option<KeySpan>,
+    last_subgroup: Option<KeySpan>,
     kind: PhantomData<fn() -> T>,
 }
 
@@ -58,7 +58,7 @@ impl Leases {
             after: None,
             page: VecDeque::new(),
             page_size: 1,
-            examined: None,
+            last_subgroup: None,
             kind: PhantomData,
         })
     }
@@ -85,7 +85,7 @@ impl<T: PathIndexed> PathScan<'_, T> {
         while let Some(view) = self.next_view().await? {
             let subgroup = KeySpan::subgroup_of(key_to_number(view.handle));
             // An expired or revoked lease is decrypted only to learn whether its neighbors can be skipped.
-            if self.examined.replace(subgroup) == Some(subgroup) && !view.is_living {
+            if self.last_subgroup.replace(subgroup) == Some(subgroup) && !view.is_living {
                 continue;
             }
             let keyring = self.leases.sealer.keyring()?;

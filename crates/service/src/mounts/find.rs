@@ -87,7 +87,7 @@ impl Mounts {
         loop {
             let table = self.table(&namespace, deadline).await?;
             if granularity == PreconditionGranularity::Namespaces {
-                preconditions.push(table.unchanged);
+                preconditions.push(table.precondition);
             }
             let remainder = if namespace_path.is_empty() {
                 path

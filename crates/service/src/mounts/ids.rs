@@ -91,7 +91,7 @@ impl Mounts {
             return Ok(Some(record.path.clone()));
         }
         let (mut paths, is_final) = {
-            let last = self.unindexed.lock();
+            let last = self.unindexed_namespaces.lock();
             (last.paths.clone(), last.is_final)
         };
         if !is_final && !paths.contains_key(id) {
@@ -119,7 +119,7 @@ impl Mounts {
             tokio::task::coop::consume_budget().await;
         }
         let paths = Arc::new(paths);
-        *self.unindexed.lock() = SearchResult {
+        *self.unindexed_namespaces.lock() = SearchResult {
             paths: paths.clone(),
             is_final,
         };
@@ -129,6 +129,6 @@ impl Mounts {
 
 impl PlaintextCache for Mounts {
     fn forget_opened(&self) {
-        *self.unindexed.lock() = SearchResult::default();
+        *self.unindexed_namespaces.lock() = SearchResult::default();
     }
 }

@@ -78,8 +78,8 @@ pub struct Mounts {
     /// Limits the requests that wait for a read barrier because this node does not know their path.
     unknown: Semaphore,
     /// The same limit for TLS handshakes with an unknown certificate.
-    strangers: Semaphore,
-    unindexed: ids::UnindexedNamespaces,
+    unknown_certificates: Semaphore,
+    unindexed_namespaces: ids::UnindexedNamespaces,
     /// The hook set by [`Self::forget_also`].
     others: OnceLock<Box<AuthCleanUpHook>>,
 }
@@ -103,8 +103,8 @@ impl Mounts {
             operations,
             leases,
             unknown: Semaphore::new(Self::BARRIER_WAITERS_MAX),
-            strangers: Semaphore::new(Self::HANDSHAKE_WAITERS_MAX),
-            unindexed: ids::UnindexedNamespaces::default(),
+            unknown_certificates: Semaphore::new(Self::HANDSHAKE_WAITERS_MAX),
+            unindexed_namespaces: ids::UnindexedNamespaces::default(),
             others: OnceLock::new(),
         }
     }

@@ -264,7 +264,7 @@ impl CertRoleLookup for Mounts {
         if self.has_role_for(chain).ok()? {
             return Some(true);
         }
-        let _permit = self.strangers.try_acquire().ok()?;
+        let _permit = self.unknown_certificates.try_acquire().ok()?;
         let barrier = self.cluster.read_barrier(Instant::now() + TIMEOUT);
         // The TLS verifier is synchronous. The runtime moves this thread's other tasks to another thread.
         block_in_place(|| Handle::current().block_on(barrier)).ok()?;

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 /// The mounts and child namespaces of a namespace.
 pub(super) struct MountTable {
     /// The precondition that no authorization record of the namespace has changed, including these.
-    pub(super) unchanged: Precondition,
+    pub(super) precondition: Precondition,
     namespaces: Arc<BTreeMap<String, Namespace>>,
     mounts: Arc<BTreeMap<String, Arc<LocatedMount>>>,
 }
@@ -51,7 +51,7 @@ impl MountTable {
             let kinds = &[Mount::KIND, NamespaceRecord::KIND, DefaultMountMarker::KIND];
             let maps = records.index_of(kinds, || Self::build(records, namespace))?;
             Ok(Self {
-                unchanged: records.unchanged(),
+                precondition: records.unchanged(),
                 namespaces: maps.namespaces.clone(),
                 mounts: maps.mounts.clone(),
             })
@@ -89,7 +89,7 @@ impl MountTable {
             }
         }
         Ok(Self {
-            unchanged: records.unchanged(),
+            precondition: records.unchanged(),
             namespaces: namespaces.into(),
             mounts: mounts.into(),
         })
@@ -143,7 +143,7 @@ mod tests {
             ((*path).to_owned(), Arc::new(mounted))
         };
         MountTable {
-            unchanged: Precondition::Unchanged {
+            precondition: Precondition::Unchanged {
                 secret: conclave_cluster::model::SecretId([0; 16]),
                 revision: 0,
             },

@@ -30,7 +30,7 @@ pub trait ResolvedPath: Send + Sync {
 /// Allows a request for as long as its path resolves to the same mount.
 pub struct MountUnchanged {
     mounts: Arc<Mounts>,
-    resolved: Arc<dyn ResolvedPath>,
+    resolved_path: Arc<dyn ResolvedPath>,
 }
 
 impl MountUnchanged {
@@ -45,7 +45,7 @@ impl MountUnchanged {
         caller.basis = caller.basis.and(
             Arc::new(Self {
                 mounts,
-                resolved: resolved_path,
+                resolved_path,
             }),
             preconditions,
         );
@@ -63,7 +63,7 @@ impl Authorizer for MountUnchanged {
             self.mounts.cluster.read_barrier(deadline).await?;
             let preconditions = self
                 .mounts
-                .recheck(&*self.resolved, granularity, deadline)
+                .recheck(&*self.resolved_path, granularity, deadline)
                 .await?;
             Ok(AuthzDecision {
                 is_allowed: preconditions.is_some(),

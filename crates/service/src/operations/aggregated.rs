@@ -35,9 +35,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// The pending aggregated entries, by kind. Clones share the counts.
 #[derive(Clone)]
 pub(super) struct AggregatedEntries {
-    refusals: Arc<Mutex<EntryAggregator>>,
+    denials: Arc<Mutex<EntryAggregator>>,
     over_rate: Arc<Mutex<EntryAggregator>>,
-    looks: Arc<Mutex<EntryAggregator>>,
+    reads: Arc<Mutex<EntryAggregator>>,
     equal_looks: Arc<Mutex<ReadAggregator>>,
     /// The actions of the denials that were taken from the counts and are being written. Locked after those.
     writing_denials: Arc<Mutex<BTreeSet<Action>>>,
@@ -59,9 +59,9 @@ impl AggregatedEntries {
     /// `individual_denials_max` is the burst of denials per caller and action that get their own entries.
     pub(super) fn new(individual_denials_max: u32) -> Self {
         Self {
-            refusals: Arc::new(Mutex::new(EntryAggregator::new(individual_denials_max))),
+            denials: Arc::new(Mutex::new(EntryAggregator::new(individual_denials_max))),
             over_rate: Arc::new(Mutex::new(EntryAggregator::new(0))),
-            looks: Arc::new(Mutex::new(EntryAggregator::new(0))),
+            reads: Arc::new(Mutex::new(EntryAggregator::new(0))),
             equal_looks: Arc::default(),
             writing_denials: Arc::default(),
             anonymous_budget: Arc::new(Mutex::new(AnonymousBudget::new(
@@ -174,9 +174,9 @@ impl AggregatedEntries {
 
     fn entries_of_kind(&self, kind: AggregateKind) -> MutexGuard<'_, EntryAggregator> {
         let counts = match kind {
-            AggregateKind::Refusals => &self.refusals,
+            AggregateKind::Refusals => &self.denials,
             AggregateKind::OverRate => &self.over_rate,
-            AggregateKind::Looks => &self.looks,
+            AggregateKind::Looks => &self.reads,
         };
         counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -206,20 +206,22 @@ pub(super) async fn write_periodically(operations: Weak<Operations>) {
 impl Operations {
     /// Takes audit entries for an unauthenticated caller, if the budget can spare them.
     pub fn take_anonymous_entries(&self, entries: u32) -> bool {
-        self.shared.anonymous_budget().take_spare(entries, Instant::now())
+        self.aggregates
+            .anonymous_budget()
+            .take_spare(entries, Instant::now())
     }
 
     /// Counts a successful request of an unauthenticated caller in an aggregated audit entry.
     pub fn count_anonymous(&self, caller: &Caller, action: Action, detail: &str) {
-        self.shared
+        self.aggregates
             .aggregate(AggregateKind::Looks, caller, action, Subject::Other(detail));
     }
 
     /// The actions of the denied requests that this node has counted but not yet logged.
     pub fn pending_denials(&self) -> BTreeSet<Action> {
-        let counts =
-            [AggregateKind::Refusals, AggregateKind::OverRate].map(|kind| self.shared.entries_of_kind(kind));
-        let mut actions = self.shared.writing_denials().clone();
+        let counts = [AggregateKind::Refusals, AggregateKind::OverRate]
+            .map(|kind| self.aggregates.entries_of_kind(kind));
+        let mut actions = self.aggregates.writing_denials().clone();
         actions.extend(counts.iter().flat_map(|counts| counts.pending_actions()));
         actions
     }
@@ -235,14 +237,16 @@ impl Operations {
             AggregateKind::OverRate,
             AggregateKind::Looks,
         ] {
-            let entries = self.shared.take_for_writing(kind, &take);
+            let entries = self.aggregates.take_for_writing(kind, &take);
             for entry in entries {
                 if let Err(error) = self.write_aggregated_entry(kind, &entry, deadline).await {
                     tracing::warn!(target: LOG_TARGET, %error, ?kind, attempts = entry.attempts, "failed to write an aggregated audit entry; will retry");
-                    self.shared.entries_of_kind(kind).put_back(entry, Instant::now());
+                    self.aggregates
+                        .entries_of_kind(kind)
+                        .put_back(entry, Instant::now());
                 }
             }
-            self.shared.writing_denials().clear();
+            self.aggregates.writing_denials().clear();
         }
     }
 
@@ -252,11 +256,11 @@ impl Operations {
         deadline: Instant,
         take: impl Fn(&mut ReadAggregator) -> Vec<AggregatedRead>,
     ) {
-        let reads = take(&mut self.shared.identical_reads());
+        let reads = take(&mut self.aggregates.identical_reads());
         for read in reads {
             if let Err(error) = self.write_aggregated_read(&read, deadline).await {
                 tracing::warn!(target: LOG_TARGET, %error, attempts = read.record.attempts, "failed to audit aggregated metadata reads; will retry");
-                self.shared.identical_reads().put_back(read, Instant::now());
+                self.aggregates.identical_reads().put_back(read, Instant::now());
             }
         }
     }

@@ -183,7 +183,7 @@ impl Operations {
             // No command follows that would check the caller's lease.
             call.read_barrier().await?;
         }
-        self.shared.aggregate_read(caller, call.action, subject)?;
+        self.aggregates.aggregate_read(caller, call.action, subject)?;
         let read = move |view: &StateView, _: &Keyring| -> io::Result<Option<Vec<u8>>> {
             let hashes = view.audit_tree()?.tile(tile.level(), tile.level_index())?;
             let byte_range = ..tile.width() as usize * HASH_BYTES;

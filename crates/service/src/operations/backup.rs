@@ -11,7 +11,7 @@ use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 /// A backup in progress, as an iterator over its parts. Each part reads the disk.
 pub struct Backup {
     parts: backup::Backup,
-    _turn: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Operations {
@@ -63,7 +63,7 @@ impl Operations {
         let statement = move |sha256| key.note_with(&checkpoint.of_backup(sha256), &lines);
         let backup = Backup {
             parts: self.cluster.backup(view, statement)?,
-            _turn: permit,
+            _permit: permit,
         };
         Ok((backup, verifier_key))
     }

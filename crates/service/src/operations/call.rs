@@ -36,12 +36,12 @@ pub struct Call<'a> {
     /// need the lease set this, because spending the last use ends it.
     pub spends_last: bool,
     /// The target secret, if the request named it by ID.
-    pub(super) found: Option<SecretById>,
+    pub(super) secret_by_id: Option<SecretById>,
     /// A precondition on the state from which the steps were built. If it fails, nothing is applied or
     /// audited, and the call fails with [`OperationError::Changing`] so that the operation can start over.
-    pub(super) based_on: Option<Precondition>,
+    pub(super) precondition: Option<Precondition>,
     /// The permissions checked so far. They are checked again if the caller is reauthorized.
-    pub(super) required: Mutex<Vec<grants::Action>>,
+    pub(super) required_permissions: Mutex<Vec<grants::Action>>,
 }
 
 /// How a metadata read was audited.
@@ -111,9 +111,9 @@ impl<'a> Call<'a> {
             keyring,
             deadline,
             spends_last: false,
-            found: None,
-            based_on: None,
-            required: Mutex::default(),
+            secret_by_id: None,
+            precondition: None,
+            required_permissions: Mutex::default(),
         })
     }
 
@@ -134,7 +134,7 @@ impl<'a> Call<'a> {
         )
         .await?;
         Ok(Self {
-            found: target.found,
+            secret_by_id: target.secret_by_id,
             ..call
         })
     }
@@ -142,12 +142,14 @@ impl<'a> Call<'a> {
     /// How commands refer to the call's secret, whose name is `name`.
     pub(super) fn secret_ref(&self, name: &FullName) -> SecretRef {
         let by_name = || by_name_key(self.keyring.name_key(name));
-        self.found.as_ref().map_or_else(by_name, SecretById::secret_ref)
+        self.secret_by_id
+            .as_ref()
+            .map_or_else(by_name, SecretById::secret_ref)
     }
 
     /// Whether the secret was named by ID and is soft-deleted.
     pub(super) fn targets_deleted_secret(&self) -> bool {
-        self.found.as_ref().is_some_and(SecretById::is_deleted)
+        self.secret_by_id.as_ref().is_some_and(SecretById::is_deleted)
     }
 
     /// The name of the call's secret, if it is about one.
@@ -198,7 +200,7 @@ impl<'a> Call<'a> {
     pub(super) async fn deny(&self, version: Option<Version>) -> Result<(), OperationError> {
         let decision = self
             .operations
-            .shared
+            .aggregates
             .count_denial(self.caller, self.action, self.subject);
         if decision == AggregationDecision::Record {
             let name_key = self.name().map(|name| self.keyring.name_key(name));
@@ -212,7 +214,7 @@ impl<'a> Call<'a> {
             if let Err(rejection) = single_step_result(response.outcome)? {
                 tracing::warn!(target: LOG_TARGET, refusal = %rejection, "failed to audit a denial; will retry in an aggregated entry");
                 self.operations
-                    .shared
+                    .aggregates
                     .aggregate_denial(self.caller, self.action, self.subject);
             }
         }
@@ -249,8 +251,8 @@ impl<'a> Call<'a> {
         if is_counted {
             self.operations.charge_audit_entry(self.caller, self.action)?;
         }
-        let target_unchanged = self.found.as_ref().map(SecretById::unchanged_precondition);
-        let conditions: Vec<Precondition> = target_unchanged.into_iter().chain(self.based_on).collect();
+        let target_unchanged = self.secret_by_id.as_ref().map(SecretById::unchanged_precondition);
+        let conditions: Vec<Precondition> = target_unchanged.into_iter().chain(self.precondition).collect();
         let added_count = if has_only_denials { 0 } else { conditions.len() };
         if added_count > 0
             && let Some(first) = steps.first_mut()
@@ -352,7 +354,7 @@ impl<'a> Call<'a> {
         name_key: NameKey,
         read: MetadataRead,
     ) -> Result<AuditedRead, OperationError> {
-        let aggregates = &self.operations.shared;
+        let aggregates = &self.operations.aggregates;
         let subject = (self.subject, name_key);
         let decision = aggregates
             .identical_reads()
@@ -375,7 +377,7 @@ impl<'a> Call<'a> {
     /// `reason`, or the error that prevented auditing.
     pub async fn audit_failure(&self, name_key: NameKey, reason: OperationError) -> OperationError {
         let expected = self
-            .found
+            .secret_by_id
             .as_ref()
             .map_or(by_name_key(name_key), SecretById::secret_ref);
         let read_step = self.step_as(Action::Info, Operation::Look(MetadataRead::Secret(expected)));

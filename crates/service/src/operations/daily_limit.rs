@@ -16,14 +16,14 @@ pub(super) struct DailyEntryLimiter {
     /// The refill rate. A caller that stays evenly below it is never rejected.
     per_day: f64,
     /// The burst size. Any 24 hours have at most this many entries plus one day's refill.
-    at_once: f64,
+    burst: f64,
     callers: Mutex<LimiterMap<Principal, Usage>>,
 }
 
 /// The part of a caller's bucket that has not been refilled yet.
 struct Usage {
     records: f64,
-    as_of: Instant,
+    last_update: Instant,
 }
 
 impl DailyEntryLimiter {
@@ -37,7 +37,7 @@ impl DailyEntryLimiter {
         let per_day = f64::from(per_day.get());
         Self {
             per_day,
-            at_once: (per_day / 10.0).max(1.0),
+            burst: (per_day / 10.0).max(1.0),
             callers: Mutex::new(LimiterMap::new(Self::TRACKED_MAX)),
         }
     }
@@ -50,20 +50,20 @@ impl DailyEntryLimiter {
         let mut callers = self.callers.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(usage) = callers.get_mut(caller) {
             let records = self.unrefilled(usage, now);
-            let excess = records + 1.0 - self.at_once;
+            let excess = records + 1.0 - self.burst;
             if excess > 0.0 {
                 return Err(Self::DAY.mul_f64(excess / self.per_day));
             }
             *usage = Usage {
                 records: records + 1.0,
-                as_of: now,
+                last_update: now,
             };
             return Ok(());
         }
         if callers.make_room(caller, |usage| self.unrefilled(usage, now) <= 0.0) {
             callers.get_or_grow(caller, || Usage {
                 records: 1.0,
-                as_of: now,
+                last_update: now,
             });
         }
         Ok(())
@@ -75,13 +75,13 @@ impl DailyEntryLimiter {
         if let Some(usage) = callers.get_mut(caller) {
             *usage = Usage {
                 records: (self.unrefilled(usage, now) - 1.0).max(0.0),
-                as_of: now,
+                last_update: now,
             };
         }
     }
 
     fn unrefilled(&self, usage: &Usage, now: Instant) -> f64 {
-        let days = now.saturating_duration_since(usage.as_of).as_secs_f64() / Self::DAY.as_secs_f64();
+        let days = now.saturating_duration_since(usage.last_update).as_secs_f64() / Self::DAY.as_secs_f64();
         (usage.records - days * self.per_day).max(0.0)
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
 
 /// A semaphore with a limit per caller.
 pub struct FairSemaphore {
-    all: Arc<Semaphore>,
+    global: Arc<Semaphore>,
     /// The maximum number of permits per caller.
     share: usize,
     /// The semaphores of the callers that hold or await a permit.
@@ -23,15 +23,15 @@ pub struct FairSemaphore {
 
 /// A permit, released on drop.
 pub struct FairPermit {
-    _of_all: OwnedSemaphorePermit,
-    _of_caller: OwnedSemaphorePermit,
+    _global_permit: OwnedSemaphorePermit,
+    _caller_permit: OwnedSemaphorePermit,
 }
 
 impl FairSemaphore {
     /// Creates a semaphore with this many permits.
     pub fn new(permits: usize) -> Self {
         Self {
-            all: Arc::new(Semaphore::new(permits)),
+            global: Arc::new(Semaphore::new(permits)),
             share: (permits / 2).max(1),
             callers: Mutex::default(),
         }
@@ -43,10 +43,10 @@ impl FairSemaphore {
         // one.
         let caller_semaphore = self.semaphore_for(caller);
         let caller_permit = wait(caller_semaphore, deadline).await?;
-        let global_permit = wait(self.all.clone(), deadline).await?;
+        let global_permit = wait(self.global.clone(), deadline).await?;
         Ok(FairPermit {
-            _of_all: global_permit,
-            _of_caller: caller_permit,
+            _global_permit: global_permit,
+            _caller_permit: caller_permit,
         })
     }
 

@@ -54,7 +54,7 @@ pub struct Permit {
 struct Allowance {
     in_flight: usize,
     tokens: f64,
-    filled: Instant,
+    last_refill: Instant,
 }
 
 impl Admission {
@@ -75,17 +75,17 @@ impl Admission {
         let mut principals = self.principals.lock().unwrap_or_else(|error| error.into_inner());
         // The bucket is full again after one second.
         principals.make_room(principal, |allowance| {
-            allowance.in_flight == 0 && now.duration_since(allowance.filled) >= Duration::from_secs(1)
+            allowance.in_flight == 0 && now.duration_since(allowance.last_refill) >= Duration::from_secs(1)
         });
         // A permit needs its entry until it is dropped, so nothing is evicted.
         let allowance = principals.get_or_grow(principal, || Allowance {
             in_flight: 0,
             tokens: self.per_second,
-            filled: now,
+            last_refill: now,
         });
-        let elapsed = now.saturating_duration_since(allowance.filled).as_secs_f64();
+        let elapsed = now.saturating_duration_since(allowance.last_refill).as_secs_f64();
         allowance.tokens = (allowance.tokens + elapsed * self.per_second).min(self.per_second);
-        allowance.filled = now;
+        allowance.last_refill = now;
         if allowance.tokens < 1.0 || allowance.in_flight >= self.in_flight {
             return Err(OperationError::RateLimited {
                 retry_after: Duration::from_secs(1),

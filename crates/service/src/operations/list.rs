@@ -23,7 +23,7 @@ use tokio::time::{Instant, timeout_at};
 /// The secrets of a store. Concurrent listings are limited, so drop it as soon as the response is written.
 pub struct Listing {
     secrets: Vec<ListedSecret>,
-    _turn: FairPermit,
+    _permit: FairPermit,
 }
 
 impl Deref for Listing {
@@ -40,7 +40,7 @@ pub struct NamePage {
     pub entries: Vec<String>,
     /// Whether more names follow.
     pub has_more: bool,
-    _turn: FairPermit,
+    _permit: FairPermit,
 }
 
 /// Which names a [`NamePage`] holds.
@@ -71,10 +71,7 @@ impl Operations {
             index.list(&owned_store, |name| grants.lists_with_metadata(name), now_ms)
         };
         let (secrets, _permit) = self.read_names(caller, store, deadline, read).await?;
-        Ok(Listing {
-            secrets,
-            _turn: _permit,
-        })
+        Ok(Listing { secrets, _permit })
     }
 
     /// Lists one page of a store's names. It needs the same permissions as [`Self::list`].
@@ -102,7 +99,7 @@ impl Operations {
         Ok(NamePage {
             entries,
             has_more,
-            _turn: _permit,
+            _permit,
         })
     }
 
@@ -149,13 +146,7 @@ impl Operations {
         };
         let (VersionedPage { secrets, next }, _permit) =
             self.read_names(caller, store, deadline, read).await?;
-        Ok((
-            Listing {
-                secrets,
-                _turn: _permit,
-            },
-            next,
-        ))
+        Ok((Listing { secrets, _permit }, next))
     }
 
     /// Like [`Self::search_with_versions`], but by the caller's list rules, which can show a name without `info`. The API

@@ -103,7 +103,7 @@ pub struct Operations {
     admission: Arc<Admission>,
     /// `None`: no daily limit.
     daily_records: Option<DailyEntryLimiter>,
-    shared: AggregatedEntries,
+    aggregates: AggregatedEntries,
     listings: FairSemaphore,
     batch_reads: FairSemaphore,
     /// Serializes read-modify-write changes of the same secret or record.
@@ -143,7 +143,7 @@ impl Operations {
             registry: Registry::new(cluster.clone(), sealer.clone()),
             admission: Admission::new(&limits),
             daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyEntryLimiter::new),
-            shared: AggregatedEntries::new(limits.refusal_records_per_ten_seconds),
+            aggregates: AggregatedEntries::new(limits.refusal_records_per_ten_seconds),
             listings: FairSemaphore::new(Self::LISTINGS_MAX),
             batch_reads: FairSemaphore::new(Self::BATCH_READS_MAX),
             changes: StripedLocks::default(),
@@ -172,7 +172,7 @@ impl Operations {
     pub fn admit(&self, caller: &Caller, action: Action) -> Result<Permit, OperationError> {
         let permit = self.admission.admit(caller.account(), Instant::now());
         permit.inspect_err(|_| {
-            self.shared
+            self.aggregates
                 .aggregate_rate_limited(caller, action, "over the rate")
         })
     }
@@ -195,7 +195,7 @@ impl Operations {
         };
         let charge = daily_records.take(caller.account(), Instant::now());
         charge.map_err(|retry_after| {
-            self.shared
+            self.aggregates
                 .aggregate_rate_limited(caller, action, "over the records of a day");
             OperationError::TooManyRecords { retry_after }
         })
@@ -214,7 +214,7 @@ impl Operations {
         self.write_aggregated(deadline, EntryAggregator::take_all).await;
         self.write_identical_reads(deadline, ReadAggregator::take_all)
             .await;
-        let dropped_requests = self.shared.pending_requests();
+        let dropped_requests = self.aggregates.pending_requests();
         if dropped_requests > 0 {
             tracing::error!(
                 target: LOG_TARGET,

@@ -222,7 +222,7 @@ impl Operations {
 
     /// Adds a denial to an aggregated audit entry, which is written when this node is unsealed.
     pub fn note_refused(&self, caller: &Caller, description: &str) {
-        self.shared
+        self.aggregates
             .aggregate_denial(caller, Action::Operate, Subject::Other(description));
     }
 
@@ -245,7 +245,7 @@ impl Operations {
             match Call::begin_now(self, caller, action, subject, Instant::now() + OWN_ENTRY_TIMEOUT) {
                 Ok(call) => self.audit_in_background(&call),
                 // The node is sealed.
-                Err(_) => self.shared.aggregate_read(caller, action, subject),
+                Err(_) => self.aggregates.aggregate_read(caller, action, subject),
             };
         if let Err(error) = audit_result {
             tracing::error!(target: LOG_TARGET, %error, what = description, "failed to audit an action of this node");
@@ -262,7 +262,7 @@ impl Operations {
         if caller.grants.allows_cluster(Right::Operate) {
             return sealed_error;
         }
-        self.shared
+        self.aggregates
             .aggregate_denial(caller, Action::Operate, Subject::Other(description));
         OperationError::Denied
     }
@@ -278,7 +278,7 @@ impl Operations {
         match mode {
             AuditMode::WhenPossible if caller.grants.allows_cluster(Right::Operate) => {
                 tracing::info!(target: LOG_TARGET, what = description, api = %caller.api, "served an operator request while sealed; it will be audited after unsealing");
-                self.shared
+                self.aggregates
                     .aggregate_read(caller, Action::Operate, Subject::Other(description))
             }
             _ => Err(self.reject_while_sealed(caller, description, sealed_error)),
@@ -292,10 +292,12 @@ impl Operations {
         let has_space = !self.cluster.status().borrow().raft.out_of_space;
         let permit = self.background_records.clone().try_acquire_owned();
         let Some(permit) = permit.ok().filter(|_| has_space) else {
-            return self.shared.aggregate_read(call.caller, call.action, call.subject);
+            return self
+                .aggregates
+                .aggregate_read(call.caller, call.action, call.subject);
         };
         let step = call.step(Operation::Look(MetadataRead::Other));
-        let (cluster, deadline, aggregates) = (self.cluster.clone(), call.deadline, self.shared.clone());
+        let (cluster, deadline, aggregates) = (self.cluster.clone(), call.deadline, self.aggregates.clone());
         let (caller, action, subject) = (call.caller.clone(), call.action, OwnedSubject::from(call.subject));
         let task = async move {
             let _permit = permit;

@@ -266,7 +266,7 @@ impl Operations {
     ) -> Result<(SecretView, LogPosition), OperationError> {
         let view = self.cluster.view();
         let now_ms = view.time_ms().max(freshness.time_ms);
-        let secret = match &call.found {
+        let secret = match &call.secret_by_id {
             Some(secret_by_id) if secret_by_id.is_unchanged(&view)? => Some(secret_by_id.secret()),
             Some(_) => return Err(OperationError::Changing),
             None => view.secret_at(&name_key)?,

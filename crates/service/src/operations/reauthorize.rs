@@ -297,7 +297,9 @@ impl Call<'_> {
     }
 
     fn lock_required(&self) -> MutexGuard<'_, Vec<Right>> {
-        self.required.lock().unwrap_or_else(PoisonError::into_inner)
+        self.required_permissions
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn reauthorize(&self, attempt: usize) -> Result<(), OperationError> {

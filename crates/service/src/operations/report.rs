@@ -20,7 +20,7 @@ use tokio::time::Instant;
 pub struct ReportPermit {
     operations: Arc<Operations>,
     caller: Caller,
-    _turn: FairPermit,
+    _permit: FairPermit,
 }
 
 /// Proof that a quorum has logged who compares the values of the secret with this name.
@@ -51,7 +51,7 @@ impl Operations {
             Ok(ReportPermit {
                 operations: self.clone(),
                 caller: caller.clone(),
-                _turn: permit,
+                _permit: permit,
             })
         })
     }

@@ -12,7 +12,7 @@ use std::{borrow::Cow, io};
 pub(super) struct ResolvedTarget<'a> {
     pub(super) name: Cow<'a, FullName>,
     /// Set if the request named the secret by ID.
-    pub(super) found: Option<SecretById>,
+    pub(super) secret_by_id: Option<SecretById>,
 }
 
 /// A secret that was looked up by ID.
@@ -20,7 +20,7 @@ pub(super) struct ResolvedTarget<'a> {
 pub(super) struct SecretById {
     secret: SecretId,
     /// Its name key, or the one that it had when it was deleted.
-    pub(super) place: NameKey,
+    pub(super) name_key: NameKey,
     revision: u64,
     is_deleted: bool,
 }
@@ -30,20 +30,20 @@ impl SecretById {
     pub(super) fn secret_ref(&self) -> SecretRef {
         match self.is_deleted {
             true => SecretRef::Id(self.secret),
-            false => SecretRef::At(self.place),
+            false => SecretRef::At(self.name_key),
         }
     }
 
     /// The precondition that it has not been renamed, deleted or restored since the lookup.
     pub(super) fn unchanged_precondition(&self) -> Precondition {
-        let Self { secret, place, .. } = *self;
+        let Self { secret, name_key, .. } = *self;
         match self.is_deleted {
             true => Precondition::Unchanged {
                 secret,
                 revision: self.revision,
             },
             false => Precondition::StillThere {
-                place,
+                place: name_key,
                 secret: Some(secret),
             },
         }
@@ -54,7 +54,7 @@ impl SecretById {
         let now = view
             .secret(&self.secret)?
             .and_then(|record| Self::new(self.secret, &record));
-        Ok(now.is_some_and(|now| now.place == self.place && now.is_deleted == self.is_deleted))
+        Ok(now.is_some_and(|now| now.name_key == self.name_key && now.is_deleted == self.is_deleted))
     }
 
     pub(super) fn is_deleted(&self) -> bool {
@@ -69,7 +69,7 @@ impl SecretById {
         let deleted_from = record.deleted.map(|deletion| deletion.place);
         Some(Self {
             secret,
-            place: record.place.or(deleted_from)?,
+            name_key: record.place.or(deleted_from)?,
             revision: record.revision,
             is_deleted: record.place.is_none(),
         })

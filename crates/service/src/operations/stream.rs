@@ -93,7 +93,7 @@ impl Operations {
             StreamKind::Audit => "audit stream closed",
             StreamKind::Changes => "event stream closed",
         });
-        if let Err(error) = self.shared.aggregate_read(caller, kind.action(), subject) {
+        if let Err(error) = self.aggregates.aggregate_read(caller, kind.action(), subject) {
             tracing::warn!(target: LOG_TARGET, %error, "failed to audit the closing of a stream");
         }
     }

@@ -72,7 +72,7 @@ pub async fn sweep(operations: Weak<Operations>) {
 struct OverdueSecret {
     secret: SecretId,
     revision: u64,
-    at: SecretRef,
+    secret_ref: SecretRef,
     /// `None`: the whole secret.
     versions: Option<Vec<Version>>,
 }
@@ -121,7 +121,10 @@ impl Operations {
 
     async fn destroy_one(&self, caller: &Caller, overdue: &OverdueSecret) -> Result<(), OperationError> {
         let OverdueSecret {
-            secret, revision, at, ..
+            secret,
+            revision,
+            secret_ref,
+            ..
         } = *overdue;
         let deadline = Instant::now() + COMMAND_TIMEOUT;
         let Some(name) = self.name_of(secret, deadline).await? else {
@@ -133,14 +136,14 @@ impl Operations {
         };
         let mut call = Call::begin(self, caller, action, Subject::Secret(&name), deadline).await?;
         call.detail = Some(AUDIT_DETAIL.to_owned());
-        call.based_on = Some(Precondition::Unchanged { secret, revision });
+        call.precondition = Some(Precondition::Unchanged { secret, revision });
         let operation = match &overdue.versions {
             None => Operation::Delete {
-                at,
+                at: secret_ref,
                 recoverable_ms: None,
             },
             Some(versions) => Operation::ChangeKnownVersions {
-                at,
+                at: secret_ref,
                 versions: versions.clone(),
                 change: VersionChange::Destroy,
             },
@@ -190,7 +193,7 @@ fn scan_overdue(
         overdue_secrets.push(OverdueSecret {
             secret,
             revision: record.revision,
-            at: secret_ref,
+            secret_ref,
             versions,
         });
     }

@@ -82,10 +82,7 @@ impl<'a> TargetResolver<'a> {
                 (Cow::Owned(name), Some(secret_by_id))
             }
         };
-        Ok(ResolvedTarget {
-            name,
-            found: secret_by_id,
-        })
+        Ok(ResolvedTarget { name, secret_by_id })
     }
 
     /// Whether the attempt failed because the target changed concurrently, and must be retried.
@@ -144,7 +141,7 @@ impl Operations {
         let decryption = call.with_keys(index, |keyring| keyring.decrypt_name(secret, &record.name));
         // Internal records have no valid name in the store, and the name must match the name key.
         let name = decryption.await.ok().filter(|name| store.contains(name));
-        let name = name.filter(|name| call.keyring.name_key(name) == secret_by_id.place);
+        let name = name.filter(|name| call.keyring.name_key(name) == secret_by_id.name_key);
         Ok(name.map(|name| (name, secret_by_id)).ok_or(MissReason::Here))
     }
 }

@@ -40,7 +40,7 @@ pub struct Archiver {
     sealer: Arc<Sealer>,
     archive: Archive,
     node_name: String,
-    itself: Caller,
+    node_caller: Caller,
     /// The takeover delay counts from the last progress of any node.
     schedule: JobSchedule,
     /// The last attempt's failure, and how many entries were archived then.
@@ -87,7 +87,7 @@ impl Archiver {
             archive: Archive::in_storage(storage, false),
             failure: Mutex::default(),
             node_name: config.node_name.clone(),
-            itself: Caller::node_itself(&config.cluster_name, &config.node_name),
+            node_caller: Caller::node_itself(&config.cluster_name, &config.node_name),
             schedule: JobSchedule {
                 interval: two_checkpoints,
                 takeover_delay: two_checkpoints,
@@ -295,13 +295,13 @@ impl ArchiveSource for LocalAuditLog {
         let Archiver {
             cluster,
             node_name,
-            itself,
+            node_caller,
             ..
         } = &*self.archiver;
         let description = format!("{ARCHIVED_DETAIL_PREFIX}, {records} records");
-        let record = PlainRecord::new(itself, node_name, Subject::Other(&description));
+        let record = PlainRecord::new(node_caller, node_name, Subject::Other(&description));
         let note = Operation::NoteArchived { records };
-        let step = record.step_for(cluster, &self.keyring, itself, Action::AuditRead, note);
+        let step = record.step_for(cluster, &self.keyring, node_caller, Action::AuditRead, note);
         let command = Command {
             guards: Vec::new(),
             steps: vec![step],

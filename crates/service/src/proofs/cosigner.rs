@@ -31,7 +31,7 @@ pub struct Cosigner {
     data_dir: PathBuf,
     node_name: String,
     /// This node as a caller, for the audit entry about its key.
-    itself: Caller,
+    node_caller: Caller,
 }
 
 /// The timeout for signing, and the delay before a retry.
@@ -47,7 +47,7 @@ impl Cosigner {
             sealer,
             data_dir: config.data_dir.clone(),
             node_name: config.node_name.clone(),
-            itself: Caller::node_itself(&config.cluster_name, &config.node_name),
+            node_caller: Caller::node_itself(&config.cluster_name, &config.node_name),
         })
     }
 
@@ -164,9 +164,15 @@ impl Cosigner {
     /// The audit entry that announces a new key. It goes into the tree that the other nodes sign.
     fn announce_key_step(&self, key: &NodeKey, keyring: &Keyring) -> Step {
         let description = format!("new audit key {}", key.verifier_key());
-        let record = PlainRecord::new(&self.itself, &self.node_name, Subject::Other(&description));
+        let record = PlainRecord::new(&self.node_caller, &self.node_name, Subject::Other(&description));
         let operation = Operation::Look(MetadataRead::Other);
-        record.step_for(&self.cluster, keyring, &self.itself, Action::Operate, operation)
+        record.step_for(
+            &self.cluster,
+            keyring,
+            &self.node_caller,
+            Action::Operate,
+            operation,
+        )
     }
 
     /// Logs an error if another node signed a different history at the newest checkpoint.

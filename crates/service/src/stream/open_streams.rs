@@ -22,7 +22,7 @@ struct OpenCounts {
     /// The position of each stream.
     positions: Vec<Arc<AtomicU64>>,
     /// The counts of the principals that have a stream.
-    by_principal: BTreeMap<Principal, usize>,
+    per_principal: BTreeMap<Principal, usize>,
 }
 
 /// One stream's slot, released on drop.
@@ -47,14 +47,14 @@ impl OpenStreams {
 
     pub(super) fn open(self: &Arc<Self>, principal: &Principal) -> Result<OpenStream, StreamLimitError> {
         let mut open = self.state();
-        let principal_count = open.by_principal.get(principal).copied().unwrap_or(0);
+        let principal_count = open.per_principal.get(principal).copied().unwrap_or(0);
         if open.positions.len() >= self.limit || principal_count >= (self.limit / 4).max(1) {
             return Err(StreamLimitError);
         }
         // A stream that has not started has no lag.
         let position = Arc::new(AtomicU64::new(u64::MAX));
         open.positions.push(position.clone());
-        open.by_principal.insert(principal.clone(), principal_count + 1);
+        open.per_principal.insert(principal.clone(), principal_count + 1);
         Ok(OpenStream {
             streams: self.clone(),
             principal: principal.clone(),
@@ -92,10 +92,10 @@ impl Drop for OpenStream {
         let mut open = self.streams.state();
         open.positions
             .retain(|position| !Arc::ptr_eq(position, &self.position));
-        if let Some(principal_count) = open.by_principal.get_mut(&self.principal) {
+        if let Some(principal_count) = open.per_principal.get_mut(&self.principal) {
             *principal_count -= 1;
             if *principal_count == 0 {
-                open.by_principal.remove(&self.principal);
+                open.per_principal.remove(&self.principal);
             }
         }
     }
@@ -121,7 +121,7 @@ mod tests {
         let _fifth = open("e").unwrap();
         drop(others);
         assert_eq!(
-            streams.state().by_principal.len(),
+            streams.state().per_principal.len(),
             2,
             "principals without a stream are removed"
         );

@@ -31,10 +31,10 @@ pub(super) struct Reader {
 /// The next entries of a stream.
 pub(super) struct NextEntries {
     /// The number of entries that were pruned before the first.
-    pub(super) pruned: u64,
+    pub(super) pruned_count: u64,
     batch: Arc<Batch>,
     /// The number of entries at the batch's start that were already returned.
-    known: usize,
+    returned_count: usize,
 }
 
 /// The number of entries that are read from the state together.
@@ -90,8 +90,8 @@ impl Reader {
 
     fn take(&mut self, batch: Arc<Batch>) -> NextEntries {
         let next_entries = NextEntries {
-            pruned: batch.after.saturating_sub(self.position),
-            known: self.position.saturating_sub(batch.after) as usize,
+            pruned_count: batch.after.saturating_sub(self.position),
+            returned_count: self.position.saturating_sub(batch.after) as usize,
             batch,
         };
         self.position = next_entries.batch.end_position();
@@ -102,11 +102,11 @@ impl Reader {
 impl NextEntries {
     /// The number of entries before the first.
     pub(super) fn start_position(&self) -> u64 {
-        self.batch.after + self.known as u64
+        self.batch.after + self.returned_count as u64
     }
 
     pub(super) fn entries(&self) -> &[BatchEntry] {
-        &self.batch.records[self.known..]
+        &self.batch.records[self.returned_count..]
     }
 
     /// The batch's concatenated events, into which the entries' ranges point.

@@ -222,17 +222,17 @@ impl StreamSession {
             (next.events(self.filter.streamed).clone(), pieces)
         };
         if let [piece] = &pieces[..]
-            && next.pruned == 0
+            && next.pruned_count == 0
             && ends_at.is_none()
             && 2 * piece.len() >= events.len()
         {
             return events.slice(piece.clone());
         }
         let mut part = Vec::new();
-        if next.pruned > 0 {
+        if next.pruned_count > 0 {
             let last = next.start_position();
             let [first, last] =
-                [last + 1 - next.pruned, last].map(|records| self.numbering.event_id(records));
+                [last + 1 - next.pruned_count, last].map(|records| self.numbering.event_id(records));
             part.extend(event::pruned_event(&self.source, first..=last).into_bytes());
         }
         for piece in pieces {

@@ -51,7 +51,7 @@ struct State {
     /// Whether a table has ever been loaded.
     has_read: bool,
     /// The cluster-wide permissions that no principal has had since a reload.
-    lost: Vec<Action>,
+    lost_permissions: Vec<Action>,
     status: GrantsStatus,
 }
 
@@ -189,7 +189,7 @@ impl ConfiguredGrants {
         let state = State {
             grants: BTreeMap::new(),
             has_read: false,
-            lost: Vec::new(),
+            lost_permissions: Vec::new(),
             status: GrantsStatus {
                 digest: empty.digest(),
                 load_error: None,
@@ -219,7 +219,8 @@ impl ConfiguredGrants {
         });
         match new_table {
             Ok((grants, digest)) => {
-                let lost_permissions = lockout::lost_permissions(&state.grants, &state.lost, &grants);
+                let lost_permissions =
+                    lockout::lost_permissions(&state.grants, &state.lost_permissions, &grants);
                 let status = GrantsStatus {
                     digest,
                     load_error: None,
@@ -228,7 +229,7 @@ impl ConfiguredGrants {
                 *state = State {
                     grants,
                     has_read: true,
-                    lost: lost_permissions,
+                    lost_permissions,
                     status,
                 }
             }

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 pub fn object(text: &str, depth_max: usize, values_max: usize) -> Result<Zeroizing<Vec<u8>>, ObjectError> {
     let mut scanner = Scanner {
         text,
-        at: 0,
+        offset: 0,
         depth_max,
         values: 0,
         values_max,
@@ -35,7 +35,7 @@ pub fn object(text: &str, depth_max: usize, values_max: usize) -> Result<Zeroizi
 
 struct Scanner<'a> {
     text: &'a str,
-    at: usize,
+    offset: usize,
     depth_max: usize,
     /// Values seen so far, at any depth.
     values: usize,
@@ -71,7 +71,7 @@ impl<'a> Scanner<'a> {
         let mut keys = HashSet::new();
         loop {
             self.skip_white_space();
-            let offset = self.at;
+            let offset = self.offset;
             let key = string::Key::parse(self.string()?).ok_or(ObjectError::Malformed { at: offset })?;
             if !keys.insert(key) {
                 return Err(ObjectError::DuplicateKey { at: offset });
@@ -104,7 +104,7 @@ impl<'a> Scanner<'a> {
 
     /// Scans a string and returns it with its quotes.
     fn string(&mut self) -> Result<&'a str, ObjectError> {
-        let rest = &self.text[self.at..];
+        let rest = &self.text[self.offset..];
         let length = string::length(rest).ok_or_else(|| self.malformed())?;
         let string = &rest[..length];
         if !string::is_well_formed(string) {
@@ -116,7 +116,7 @@ impl<'a> Scanner<'a> {
 
     /// Scans a number, `true`, `false` or `null`.
     fn literal(&mut self) -> Result<(), ObjectError> {
-        let rest = &self.text[self.at..];
+        let rest = &self.text[self.offset..];
         let is_terminator = |byte: u8| !(byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'+' | b'.'));
         let length = rest.bytes().position(is_terminator).unwrap_or(rest.len());
         // `IgnoredAny` validates a number's syntax without converting it.
@@ -128,12 +128,12 @@ impl<'a> Scanner<'a> {
     }
 
     fn peek(&self) -> Option<u8> {
-        self.text.as_bytes().get(self.at).copied()
+        self.text.as_bytes().get(self.offset).copied()
     }
 
     fn skip_white_space(&mut self) {
         while let Some(b' ' | b'\t' | b'\n' | b'\r') = self.peek() {
-            self.at += 1;
+            self.offset += 1;
         }
     }
 
@@ -153,12 +153,12 @@ impl<'a> Scanner<'a> {
 
     fn keep(&mut self, length: usize) {
         self.compact
-            .extend_from_slice(&self.text.as_bytes()[self.at..self.at + length]);
-        self.at += length;
+            .extend_from_slice(&self.text.as_bytes()[self.offset..self.offset + length]);
+        self.offset += length;
     }
 
     fn malformed(&self) -> ObjectError {
-        ObjectError::Malformed { at: self.at }
+        ObjectError::Malformed { at: self.offset }
     }
 }
 

@@ -33,7 +33,7 @@ pub(super) async fn callback(call: PublicCall) -> Result<ApiResponse, VaultError
     let query = call.query().map(str::to_owned);
     let parameter = |name| query::parameter(query.as_deref(), name).unwrap_or_default();
     let login = LoginCompletion::find(call.app, call.caller, call.address, &parameter("state")).await?;
-    let LoginFlow::Browser(attempt) = &login.begun.content.way else {
+    let LoginFlow::Browser(attempt) = &login.pending_login.content.way else {
         return Err(expired_state_error());
     };
     login.revoke_lease().await?;
@@ -67,7 +67,7 @@ pub(super) async fn poll(call: PublicCall, body: Body) -> Result<ApiResponse, Va
         )
     };
     let mut login = LoginCompletion::find(app, caller, address, &text("state")?).await?;
-    let LoginFlow::Device(code) = &login.begun.content.way else {
+    let LoginFlow::Device(code) = &login.pending_login.content.way else {
         return Err(expired_state_error());
     };
     if let Err(error) = login.check_nonce(&text("client_nonce")?).await {
@@ -117,7 +117,7 @@ struct LoginCompletion {
     caller: Caller,
     address: MountAddress,
     deadline: Instant,
-    begun: PendingLogin,
+    pending_login: PendingLogin,
 }
 
 impl LoginCompletion {
@@ -133,7 +133,7 @@ impl LoginCompletion {
         let is_same_mount =
             |pending_login: &PendingLogin| pending_login.content.mount == address.mounted.mount.accessor;
         Ok(Self {
-            begun: pending_login
+            pending_login: pending_login
                 .filter(is_same_mount)
                 .ok_or_else(expired_state_error)?,
             app,
@@ -145,12 +145,14 @@ impl LoginCompletion {
 
     /// Revokes the login's lease, so that no other request can use it.
     async fn revoke_lease(&self) -> Result<(), VaultError> {
-        let revocation = self.begun.revoke_lease(&self.app, &self.caller, self.deadline);
+        let revocation = self
+            .pending_login
+            .revoke_lease(&self.app, &self.caller, self.deadline);
         revocation.await?.then_some(()).ok_or_else(expired_state_error)
     }
 
     async fn check_nonce(&self, client_nonce: &str) -> Result<(), VaultError> {
-        let expected = &self.begun.content.client_nonce;
+        let expected = &self.pending_login.content.client_nonce;
         if expected.is_empty() || expected == client_nonce {
             return Ok(());
         }
@@ -158,7 +160,7 @@ impl LoginCompletion {
     }
 
     async fn reject_login(&self, error: VaultError) -> VaultError {
-        let role = &self.begun.content.role;
+        let role = &self.pending_login.content.role;
         reject_login(&self.app, &self.caller, &self.address, role, error).await
     }
 
@@ -169,16 +171,20 @@ impl LoginCompletion {
         code: Option<(&OidcLoginAttempt, &str)>,
         tokens: Option<TokenEndpointResponse>,
     ) -> Result<ApiResponse, VaultError> {
-        let (app, home, name) = (&self.app, self.address.namespace_path(), &self.begun.content.role);
+        let (app, home, name) = (
+            &self.app,
+            self.address.namespace_path(),
+            &self.pending_login.content.role,
+        );
         let config = read_config(app, &self.address, self.deadline).await?;
         let record = names::record_name(&self.address, name);
         let role = login_preconditions::find::<Role>(app, home, record, self.deadline).await?;
         let role = role.ok_or_else(|| login_error("Role could not be found"))?;
         match self.map_claims(&config.record, &role.record, code, tokens).await {
             Ok(auth) => {
-                let completion = self
-                    .begun
-                    .mark_completed(app, &self.caller, &self.address, self.deadline);
+                let completion =
+                    self.pending_login
+                        .mark_completed(app, &self.caller, &self.address, self.deadline);
                 if !completion.await? {
                     return Err(expired_state_error());
                 }
@@ -254,7 +260,7 @@ impl LoginCompletion {
             (format!("oauth2_{name}"), token.clone())
         });
         map_claims(
-            &self.begun.content.role,
+            &self.pending_login.content.role,
             role,
             &claims,
             token_metadata.collect::<BTreeMap<_, _>>(),

@@ -24,13 +24,13 @@ pub(super) fn generate_password(
 ) -> Option<Zeroizing<String>> {
     let mut passwords = PasswordCounter {
         groups,
-        counted: BTreeMap::new(),
+        memo: BTreeMap::new(),
     };
     let mut characters = Zeroizing::new(Vec::with_capacity(length));
     let mut missing = Remainder {
         group: 0,
         characters: length,
-        of_sets: set_minimums,
+        set_minimums,
     };
     for group in groups {
         let group_count = passwords.sample_group_count(&missing)?;
@@ -55,20 +55,20 @@ struct Remainder {
     group: usize,
     characters: usize,
     /// The number of characters that each set still requires.
-    of_sets: Vec<usize>,
+    set_minimums: Vec<usize>,
 }
 
 impl Remainder {
     /// What remains after `group_count` characters come from the next group.
     fn after(&self, group: &CharacterGroup, group_count: usize) -> Self {
-        let mut set_minimums = self.of_sets.clone();
+        let mut set_minimums = self.set_minimums.clone();
         for set in &group.sets {
             set_minimums[*set] = set_minimums[*set].saturating_sub(group_count);
         }
         Self {
             group: self.group + 1,
             characters: self.characters - group_count,
-            of_sets: set_minimums,
+            set_minimums,
         }
     }
 }
@@ -76,7 +76,7 @@ impl Remainder {
 /// Counts passwords, with memoization. Counts reach 256^100, which `f64` holds with negligible error.
 struct PasswordCounter<'g> {
     groups: &'g [CharacterGroup],
-    counted: BTreeMap<Remainder, f64>,
+    memo: BTreeMap<Remainder, f64>,
 }
 
 impl PasswordCounter<'_> {
@@ -89,23 +89,23 @@ impl PasswordCounter<'_> {
         let is_lost = |(set, minimum): (usize, &usize)| {
             *minimum > 0 && !later.iter().any(|group| group.sets.contains(&set))
         };
-        if missing.of_sets.iter().enumerate().any(is_lost) {
+        if missing.set_minimums.iter().enumerate().any(is_lost) {
             return Some(0.0);
         }
         if later.is_empty() {
             return Some(if missing.characters == 0 { 1.0 } else { 0.0 });
         }
-        if let Some(cached_count) = self.counted.get(missing) {
+        if let Some(cached_count) = self.memo.get(missing) {
             return Some(*cached_count);
         }
         let mut count = 0.0;
         for group_count in 0..=missing.characters {
             count += self.count_taking(missing, group_count)?;
         }
-        if self.counted.len() == Self::MEMO_ENTRIES_MAX {
+        if self.memo.len() == Self::MEMO_ENTRIES_MAX {
             return None;
         }
-        self.counted.insert(missing.clone(), count);
+        self.memo.insert(missing.clone(), count);
         Some(count)
     }
 

@@ -21,7 +21,7 @@ pub(super) struct PasswordRules {
 struct CharacterSet {
     characters: BTreeSet<char>,
     /// The minimum number of characters from this set.
-    at_least: usize,
+    min_chars: usize,
 }
 
 /// The allowed password lengths.
@@ -38,7 +38,7 @@ impl PasswordRules {
 
     /// Generates a password. Returns `None` if the sets overlap in too many ways.
     pub(super) fn generate(&self) -> Option<Zeroizing<String>> {
-        let set_minimums = self.sets.iter().map(|set| set.at_least).collect();
+        let set_minimums = self.sets.iter().map(|set| set.min_chars).collect();
         generator::generate_password(self.length, &self.groups(), set_minimums)
     }
 
@@ -105,7 +105,7 @@ fn parse_rules(fields: Vec<Field>) -> Result<PasswordRules, SyntaxError> {
         );
         return Err(SyntaxError::at(length_at, reason));
     }
-    let least: usize = rules.sets.iter().map(|set| set.at_least).sum();
+    let least: usize = rules.sets.iter().map(|set| set.min_chars).sum();
     if least > rules.length {
         let length = rules.length;
         let reason = format!("specified rules require at least {least} characters but {length} is specified");
@@ -149,7 +149,7 @@ impl PasswordRules {
             }
             self.sets.push(CharacterSet {
                 characters,
-                at_least: min_chars,
+                min_chars,
             });
         }
         Ok(())
@@ -208,7 +208,7 @@ mod tests {
         for text in [HCL, JSON[0], JSON[1]] {
             let rules = PasswordRules::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"));
             let sets = rules.sets.iter();
-            let sets: Vec<_> = sets.map(|set| (set.characters.len(), set.at_least)).collect();
+            let sets: Vec<_> = sets.map(|set| (set.characters.len(), set.min_chars)).collect();
             assert_eq!((rules.length, &*sets), (20, &[(10, 1), (10, 2)][..]), "{text}");
             assert!(rules.warnings().is_empty());
             let password = rules.generate().unwrap();

@@ -25,7 +25,7 @@ impl Default for RequestCounters {
 
 struct Counter {
     interval_ends: Instant,
-    left: u64,
+    remaining: u64,
     /// All requests are rejected until this time.
     blocked_until: Option<Instant>,
 }
@@ -34,9 +34,9 @@ struct Counter {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct QuotaDecision {
     /// If the request is rejected, the time until the client may retry.
-    pub(super) refused_for: Option<Duration>,
+    pub(super) retry_after: Option<Duration>,
     /// The limit per interval and the remaining requests. `None` while the client is blocked.
-    of: Option<(u64, u64)>,
+    limit_and_remaining: Option<(u64, u64)>,
     interval_left: Duration,
 }
 
@@ -56,15 +56,15 @@ impl RequestCounters {
         );
         let new_counter = || Counter {
             interval_ends: now + interval,
-            left: quota.requests_per_interval(),
+            remaining: quota.requests_per_interval(),
             blocked_until: None,
         };
         let mut counters = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let counter = counters.get_or_evict((quota.id, source_of(from)), new_counter);
         if let Some(until) = counter.blocked_until.filter(|until| now < *until) {
             return QuotaDecision {
-                refused_for: Some(until - now),
-                of: None,
+                retry_after: Some(until - now),
+                limit_and_remaining: None,
                 interval_left: until - now,
             };
         }
@@ -72,14 +72,14 @@ impl RequestCounters {
             *counter = new_counter();
         }
         let interval_left = counter.interval_ends - now;
-        let is_refused = counter.left == 0;
+        let is_refused = counter.remaining == 0;
         if is_refused && !block.is_zero() {
             counter.blocked_until = Some(now + block);
         }
-        counter.left = counter.left.saturating_sub(1);
+        counter.remaining = counter.remaining.saturating_sub(1);
         QuotaDecision {
-            refused_for: is_refused.then_some(if block.is_zero() { interval_left } else { block }),
-            of: Some((quota.requests_per_interval(), counter.left)),
+            retry_after: is_refused.then_some(if block.is_zero() { interval_left } else { block }),
+            limit_and_remaining: Some((quota.requests_per_interval(), counter.remaining)),
             interval_left,
         }
     }
@@ -88,7 +88,9 @@ impl RequestCounters {
 impl QuotaDecision {
     /// Adds the `X-Ratelimit-` headers.
     pub(super) fn add_headers(&self, headers: &mut HeaderMap) {
-        let Some((limit, remaining)) = self.of else { return };
+        let Some((limit, remaining)) = self.limit_and_remaining else {
+            return;
+        };
         let reset_s = self.interval_left.as_millis().div_ceil(1000);
         for (name, value) in [
             ("x-ratelimit-limit", limit.to_string()),
@@ -113,7 +115,7 @@ mod tests {
         let (counts, quota, began) = (RequestCounters::default(), quota(2.0, 10, 0), Instant::now());
         let refused_for = |from, after_s| {
             let now = began + Duration::from_secs(after_s);
-            counts.count_request_at(&quota, from, now).refused_for
+            counts.count_request_at(&quota, from, now).retry_after
         };
         assert_eq!([refused_for(CLIENT, 0), refused_for(CLIENT, 1)], [None; 2]);
         assert_eq!(refused_for(CLIENT, 4), Some(Duration::from_secs(6)));
@@ -128,14 +130,14 @@ mod tests {
         let take = |quota: &Quota, after_s| {
             counts.count_request_at(quota, CLIENT, began + Duration::from_secs(after_s))
         };
-        assert_eq!(take(&quota, 0).refused_for, None);
-        assert_eq!(take(&quota, 0).refused_for, Some(Duration::from_secs(60)));
-        assert_eq!(take(&quota, 50).refused_for, Some(Duration::from_secs(10)));
-        assert_eq!(take(&quota, 60).refused_for, None);
+        assert_eq!(take(&quota, 0).retry_after, None);
+        assert_eq!(take(&quota, 0).retry_after, Some(Duration::from_secs(60)));
+        assert_eq!(take(&quota, 50).retry_after, Some(Duration::from_secs(10)));
+        assert_eq!(take(&quota, 60).retry_after, None);
         // Rewriting a quota resets its counters.
-        assert!(take(&quota, 60).refused_for.is_some());
+        assert!(take(&quota, 60).retry_after.is_some());
         quota.id += 1;
-        assert_eq!(take(&quota, 60).refused_for, None);
+        assert_eq!(take(&quota, 60).retry_after, None);
     }
 
     #[test]
@@ -157,7 +159,7 @@ mod tests {
             quota(1.0, 60, 0),
             Instant::now(),
         );
-        let is_refused = |from| counts.count_request_at(&quota, from, now).refused_for.is_some();
+        let is_refused = |from| counts.count_request_at(&quota, from, now).retry_after.is_some();
         assert!(!is_refused(CLIENT) && !is_refused(OTHER_CLIENT));
         for number in 0..1_000_u32 {
             assert!(!is_refused(IpAddr::from(number.to_be_bytes())));

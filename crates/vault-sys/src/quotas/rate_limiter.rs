@@ -53,7 +53,7 @@ struct RateLimiter {
 struct LoginQuotaCheck {
     limits: Arc<RateLimiter>,
     table: Arc<QuotaTable>,
-    taken: Arc<OnceLock<QuotaDecision>>,
+    decision: Arc<OnceLock<QuotaDecision>>,
 }
 
 async fn enforce_quotas(limits: Arc<RateLimiter>, mut request: Request) -> Response {
@@ -78,7 +78,7 @@ async fn enforce_quotas(limits: Arc<RateLimiter>, mut request: Request) -> Respo
         let check: Arc<dyn LoginCheck> = Arc::new(LoginQuotaCheck {
             limits: limits.clone(),
             table: table.clone(),
-            taken: decision_cell.clone(),
+            decision: decision_cell.clone(),
         });
         request.extensions_mut().insert(check);
     } else if let Err(rejection) =
@@ -100,11 +100,15 @@ impl LoginCheck for LoginQuotaCheck {
     /// Counts a login against the quota of the role that it asks for.
     fn check<'a>(&'a self, parts: &'a mut Parts) -> BoxFuture<'a, Result<(), VaultError>> {
         Box::pin(async move {
-            let Self { limits, table, taken } = self;
+            let Self {
+                limits,
+                table,
+                decision,
+            } = self;
             let target = RequestTarget::from_extensions(&parts.extensions).clone();
             let body = Body::read_early(&limits.app, &mut parts.extensions).await?;
             let role = requested_role(&limits.app, &target, &body).await?;
-            match limits.check_quota(table, &target, role.as_deref(), &parts.extensions, taken) {
+            match limits.check_quota(table, &target, role.as_deref(), &parts.extensions, decision) {
                 Err(rejection) if table.settings.records_refusals => {
                     Err(limits.audit_rejection(parts, rejection).await)
                 }
@@ -160,7 +164,7 @@ impl RateLimiter {
         };
         let from = RequestContext::of(extensions).connection.remote.ip();
         let decision = decision_cell.get_or_init(|| self.counts.count_request(quota, from));
-        match decision.refused_for {
+        match decision.retry_after {
             None => Ok(()),
             Some(retry_after) => Err(VaultError::OverQuota {
                 path: target.path.to_string(),

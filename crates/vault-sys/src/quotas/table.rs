@@ -14,9 +14,9 @@ pub(super) struct QuotaTable {
     exempt: Exemptions,
     absolute_exempt: Exemptions,
     /// By namespace ID.
-    of_namespaces: HashMap<String, Arc<Quota>>,
+    namespace_quotas: HashMap<String, Arc<Quota>>,
     /// By mount accessor.
-    of_mounts: HashMap<String, MountQuotas>,
+    mount_quotas: HashMap<String, MountQuotas>,
 }
 
 /// Path prefixes that are not counted (`true`), or are counted although a shorter prefix is exempt.
@@ -44,7 +44,7 @@ impl Exemptions {
 /// The quotas of one mount.
 #[derive(Default)]
 struct MountQuotas {
-    whole: Option<Arc<Quota>>,
+    mount_wide: Option<Arc<Quota>>,
     paths: BTreeMap<String, Arc<Quota>>,
     /// By path prefix.
     beginnings: BTreeMap<String, Arc<Quota>>,
@@ -64,8 +64,8 @@ impl QuotaTable {
             exempt: Exemptions::new(&settings.exempt_paths),
             absolute_exempt: Exemptions::new(&settings.absolute_exempt_paths),
             settings,
-            of_namespaces: HashMap::new(),
-            of_mounts: HashMap::new(),
+            namespace_quotas: HashMap::new(),
+            mount_quotas: HashMap::new(),
         };
         for name in records.names::<Quota>() {
             if let Some(quota) = records.get::<Quota>(&name)? {
@@ -78,10 +78,10 @@ impl QuotaTable {
     fn add(&mut self, quota: Arc<Quota>) {
         let scope = &quota.scope;
         let Some(mount) = &scope.mount else {
-            self.of_namespaces.insert(scope.namespace.clone(), quota);
+            self.namespace_quotas.insert(scope.namespace.clone(), quota);
             return;
         };
-        let mount_quotas = self.of_mounts.entry(mount.clone()).or_default();
+        let mount_quotas = self.mount_quotas.entry(mount.clone()).or_default();
         if !scope.role.is_empty() {
             mount_quotas.roles.insert(scope.role.to_lowercase(), quota);
         } else if let Some(prefix) = scope.path.strip_suffix('*') {
@@ -89,12 +89,12 @@ impl QuotaTable {
         } else if !scope.path.is_empty() {
             mount_quotas.paths.insert(scope.path.clone(), quota);
         } else {
-            mount_quotas.whole = Some(quota);
+            mount_quotas.mount_wide = Some(quota);
         }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.of_namespaces.is_empty() && self.of_mounts.is_empty()
+        self.namespace_quotas.is_empty() && self.mount_quotas.is_empty()
     }
 
     /// Whether a path is exempt, by its form within the namespace or by its full form.
@@ -121,20 +121,20 @@ impl QuotaTable {
             role.and_then(|role| quotas.roles.get(&role.to_lowercase()))
                 .or_else(|| quotas.paths.get(path))
                 .or_else(|| (0..=path.len()).rev().find_map(prefix_quota))
-                .or(quotas.whole.as_ref())
+                .or(quotas.mount_wide.as_ref())
         });
         let inherited_quota = || {
             let ancestors = target.above.iter().rev();
             let mut ancestor_quotas =
-                ancestors.filter_map(|namespace| self.of_namespaces.get(namespace.id()));
+                ancestors.filter_map(|namespace| self.namespace_quotas.get(namespace.id()));
             ancestor_quotas.find(|quota| quota.is_inheritable)
         };
         mount_quota
-            .or_else(|| self.of_namespaces.get(target.namespace.id()))
+            .or_else(|| self.namespace_quotas.get(target.namespace.id()))
             .or_else(inherited_quota)
     }
 
     fn for_mount(&self, target: &RequestTarget) -> Option<&MountQuotas> {
-        self.of_mounts.get(&target.mounted.as_ref()?.mount.accessor)
+        self.mount_quotas.get(&target.mounted.as_ref()?.mount.accessor)
     }
 }

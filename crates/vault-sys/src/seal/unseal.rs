@@ -263,7 +263,7 @@ const SHAMIR: &str = "shamir";
 
 fn seal_status_response(app: &AppState) -> ApiResponse {
     let node_status = NodeStatus::current(app);
-    let shamir_state = &node_status.shared;
+    let shamir_state = &node_status.shamir_state;
     let (share_progress, parameters) = match shamir_state {
         Some(ShamirSealState::Sealed(share_progress)) => (Some(share_progress), Some(share_progress.sharing)),
         Some(ShamirSealState::Open(parameters)) => (None, Some(*parameters)),

@@ -90,7 +90,7 @@ pub(super) struct Groups {
     by_alias: HashMap<(String, String), String>,
     by_alias_id: HashMap<String, String>,
     /// Maps the ID of an entity or group to the groups that list it as a member.
-    holding: HashMap<String, Vec<String>>,
+    parent_ids: HashMap<String, Vec<String>>,
 }
 
 impl Groups {
@@ -130,7 +130,7 @@ impl Groups {
 
     /// The groups that have a group as a member.
     pub(super) fn parents_of(&self, id: &str) -> impl Iterator<Item = &Arc<Group>> {
-        let parent_ids = self.holding.get(id).into_iter().flatten();
+        let parent_ids = self.parent_ids.get(id).into_iter().flatten();
         parent_ids.filter_map(|id| self.by_id.get(id))
     }
 
@@ -193,7 +193,7 @@ impl FromIterator<Arc<Group>> for Groups {
                 index.by_alias_id.insert(alias.id.clone(), id());
             }
             for member in group.entities.iter().chain(&group.groups) {
-                index.holding.entry(member.clone()).or_default().push(id());
+                index.parent_ids.entry(member.clone()).or_default().push(id());
             }
             index.by_id.insert(id(), group);
         }

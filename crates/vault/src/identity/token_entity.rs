@@ -20,7 +20,7 @@ pub(crate) struct TokenEntity {
     /// `None` if the entity was deleted or disabled. Its tokens are then denied everything.
     entity: Option<Arc<Entity>>,
     /// A precondition that the entity is unchanged.
-    pub(crate) unchanged: Precondition,
+    pub(crate) precondition: Precondition,
 }
 
 impl TokenEntity {
@@ -40,7 +40,7 @@ impl TokenEntity {
         Ok(Self {
             id: id.to_owned(),
             entity: lookup.record.filter(|entity| !entity.is_disabled),
-            unchanged: lookup.unchanged,
+            precondition: lookup.unchanged,
         })
     }
 

@@ -19,7 +19,7 @@ pub struct LoginRecord<R> {
     /// Its name in the registry.
     name: String,
     pub record: Arc<R>,
-    unchanged: Precondition,
+    precondition: Precondition,
 }
 
 /// Finds a record. It reports a missing one only after a read barrier.
@@ -53,12 +53,15 @@ async fn read_local<R: Record>(
     deadline: Instant,
 ) -> Result<Option<LoginRecord<R>>, OperationError> {
     let lookup = app.operations.registry().lookup(home, name, deadline);
-    let RecordLookup { record, unchanged } = lookup.await?;
+    let RecordLookup {
+        record,
+        unchanged: precondition,
+    } = lookup.await?;
     let name = name.to_owned();
     Ok(record.map(|record| LoginRecord {
         name,
         record,
-        unchanged,
+        precondition,
     }))
 }
 
@@ -80,12 +83,15 @@ impl<R: Record + PartialEq> LoginRecord<R> {
     ) -> AuthzPreconditions {
         let lease_precondition =
             presented_lease.map(|PresentedLease { lease, .. }| Precondition::Living { lease });
-        let preconditions = lease_precondition.into_iter().chain([self.unchanged]).collect();
+        let preconditions = lease_precondition
+            .into_iter()
+            .chain([self.precondition])
+            .collect();
         let authorizer = LoginAuthorizer {
             app: app.clone(),
             home: home.clone(),
-            found: self,
-            presented: presented_lease,
+            login_record: self,
+            presented_lease,
             is_use_spent: AtomicBool::new(false),
         };
         let basis = AuthzPreconditions::new(Arc::new(authorizer), preconditions);
@@ -111,12 +117,12 @@ impl<R: Record + PartialEq> LoginRecord<R> {
         let current = read_local::<R>(app, home, &self.name, app.deadline()).await?;
         let current = current.filter(|current| current.record == self.record);
         let current = current.ok_or(OperationError::JudgedAnew)?;
-        let precondition = current.unchanged;
+        let precondition = current.precondition;
         let authorizer = LoginAuthorizer {
             app: app.clone(),
             home: home.clone(),
-            found: current,
-            presented: None,
+            login_record: current,
+            presented_lease: None,
             is_use_spent: AtomicBool::new(false),
         };
         Ok(basis.and(Arc::new(authorizer), vec![precondition]))
@@ -126,8 +132,8 @@ impl<R: Record + PartialEq> LoginRecord<R> {
 struct LoginAuthorizer<R> {
     app: Arc<AppState>,
     home: NamespacePath,
-    found: LoginRecord<R>,
-    presented: Option<PresentedLease>,
+    login_record: LoginRecord<R>,
+    presented_lease: Option<PresentedLease>,
     /// The login has spent a use. It continues even if that was the last one.
     is_use_spent: AtomicBool,
 }
@@ -140,17 +146,19 @@ impl<R: Record + PartialEq> Authorizer for LoginAuthorizer<R> {
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let now_ms = self.app.cluster.read_barrier(deadline).await?.now_ms();
-            let lookup = self
-                .app
-                .operations
-                .registry()
-                .lookup::<R>(&self.home, &self.found.name, deadline);
+            let lookup =
+                self.app
+                    .operations
+                    .registry()
+                    .lookup::<R>(&self.home, &self.login_record.name, deadline);
             let lookup = lookup.await.map_err(|error| to_authz_error(error.into()))?;
             let exists = lookup.record.is_some();
-            let is_same = lookup.record.is_some_and(|record| *record == *self.found.record);
+            let is_same = lookup
+                .record
+                .is_some_and(|record| *record == *self.login_record.record);
             let mut preconditions = vec![lookup.unchanged];
             let mut is_lease_valid = true;
-            if let Some(PresentedLease { lease, .. }) = self.presented
+            if let Some(PresentedLease { lease, .. }) = self.presented_lease
                 && !self.is_use_spent.load(Ordering::Acquire)
             {
                 let view = self.app.cluster.view().lease(lease, now_ms)?;

@@ -39,7 +39,7 @@ pub(super) struct NativeToken {
     /// The path under which it was admitted.
     pub(super) target: Arc<RequestTarget>,
     /// `None` for the root token of a development cluster.
-    pub(super) held: Option<PresentedToken>,
+    pub(super) presented_token: Option<PresentedToken>,
     /// The action under which a denial is audited.
     pub(super) action: Action,
 }
@@ -76,7 +76,7 @@ impl AdmittedToken for NativeToken {
     ) -> BoxFuture<'a, Result<Caller, OperationError>> {
         Box::pin(async move {
             let (mut caller, target, presented_token) =
-                (caller.clone(), self.target.clone(), self.held.clone());
+                (caller.clone(), self.target.clone(), self.presented_token.clone());
             let scope = TokenScope::Listing;
             grants::grant(
                 &self.app,
@@ -109,7 +109,7 @@ impl AdmittedToken for NativeToken {
         mounts: &'a mut Vec<Arc<LocatedMount>>,
     ) -> BoxFuture<'a, Result<(), OperationError>> {
         Box::pin(async move {
-            let Some(PresentedToken { token, namespace, .. }) = &self.held else {
+            let Some(PresentedToken { token, namespace, .. }) = &self.presented_token else {
                 return Ok(());
             };
             if !token.content.is_root() {
@@ -128,7 +128,7 @@ impl AdmittedToken for NativeToken {
     fn describe(&self) -> BoxFuture<'_, Result<TokenDescription, OperationError>> {
         Box::pin(async move {
             let mut description = TokenDescription::default();
-            let Some(PresentedToken { token, namespace, .. }) = &self.held else {
+            let Some(PresentedToken { token, namespace, .. }) = &self.presented_token else {
                 description.display_name = Token::ROOT.to_owned();
                 description.policies = vec![Token::ROOT.to_owned()];
                 return Ok(description);
@@ -150,7 +150,7 @@ impl AdmittedToken for NativeToken {
     }
 
     fn leases(&self) -> Option<TokenLeases<'_>> {
-        self.held.as_ref().map(|presented_token| TokenLeases {
+        self.presented_token.as_ref().map(|presented_token| TokenLeases {
             token: &presented_token.token,
             namespace: &presented_token.namespace,
             session: presented_token.session.as_ref(),
@@ -179,7 +179,7 @@ impl NativeToken {
             grants: Arc::new(Grants::cluster_wide(&[Right::Operate])),
             basis: AuthzPreconditions::default(),
             asked: Some(authenticate::describe_for_audit(
-                self.held.as_ref(),
+                self.presented_token.as_ref(),
                 &target,
                 operation,
             )),
@@ -192,7 +192,8 @@ impl NativeToken {
         };
         let question = PolicyRequest::new(Arc::new(target), route_operation, RequestParameters::None);
         let (bearer, _) =
-            authorize::authorize_request(&self.app, &mut caller, question, self.held.clone()).await?;
+            authorize::authorize_request(&self.app, &mut caller, question, self.presented_token.clone())
+                .await?;
         Ok(PolicyReader {
             caller,
             retain_visible: Box::new(move |names: &mut Vec<String>| bearer.retain_visible(names)),

@@ -42,7 +42,7 @@ pub(super) async fn grant(
     let rules = GrantRules {
         app: app.clone(),
         scope,
-        listed: listed_store,
+        listed_store,
         namespace: presented_token
             .as_ref()
             .map_or_else(Namespace::root, |presented_token| {
@@ -58,7 +58,7 @@ pub(super) async fn grant(
         action,
         options: RouteOptions::ANY_TOKEN,
     };
-    let path_preconditions = target.by.clone();
+    let path_preconditions = target.preconditions.clone();
     let question = Arc::new(PolicyRequest::new(
         target,
         route_operation,
@@ -75,7 +75,8 @@ pub(super) async fn grant(
         current: Mutex::new(initial.clone()),
         initial,
     });
-    let basis = AuthzPreconditions::new(grants.clone(), decision.by).granting(move || grants.current());
+    let basis =
+        AuthzPreconditions::new(grants.clone(), decision.preconditions).granting(move || grants.current());
     caller.basis = match limited_use_id {
         Some(lease) => basis.spending(lease),
         None => basis,
@@ -113,7 +114,7 @@ impl Authorizer for TokenGrants {
             *self.current.lock().unwrap_or_else(PoisonError::into_inner) = grants;
             Ok(AuthzDecision {
                 is_allowed: decision.is_allowed(),
-                by: decision.by,
+                by: decision.preconditions,
             })
         })
     }
@@ -132,7 +133,7 @@ struct GrantRules {
     app: Arc<AppState>,
     scope: TokenScope,
     /// The store of a listing.
-    listed: StorePath,
+    listed_store: StorePath,
     /// The namespace that issued the token.
     namespace: Namespace,
 }
@@ -172,7 +173,7 @@ impl GrantRules {
     async fn visible_secrets(&self, acl: &Arc<Acl>, deadline: Instant) -> Result<Grants, OperationError> {
         let mut mounts = Vec::new();
         if self.scope == TokenScope::Listing {
-            mounts.extend(locate(&self.app, &self.listed, deadline).await?);
+            mounts.extend(locate(&self.app, &self.listed_store, deadline).await?);
         } else {
             let mut namespaces = self.app.mounts.namespaces(&self.namespace, deadline).await?;
             namespaces.push(self.namespace.clone());

@@ -82,7 +82,7 @@ impl NativeToken {
                 action: self.action,
                 options,
             };
-            let presented_token = self.held.as_ref();
+            let presented_token = self.presented_token.as_ref();
             caller.asked = Some(authenticate::describe_for_audit(
                 presented_token,
                 &target,
@@ -121,7 +121,7 @@ impl NativeToken {
                 options,
             };
             let question = PolicyRequest::new(Arc::new(target), route_operation, request.parameters);
-            let policies = PolicyAuthorizer::new(app, Arc::new(question), self.held.clone());
+            let policies = PolicyAuthorizer::new(app, Arc::new(question), self.presented_token.clone());
             let decision = policies.decide(Vec::new(), PreconditionGranularity::Namespaces, deadline);
             if !decision.await?.is_allowed() {
                 return Ok(false);
@@ -133,7 +133,7 @@ impl NativeToken {
     /// Whether the token can reach a secret of this name at all. Only root reaches those that have no path in Vault's API.
     fn can_address(&self, name: &FullName) -> bool {
         let is_root = self
-            .held
+            .presented_token
             .as_ref()
             .is_none_or(|presented_token| presented_token.token.content.is_root());
         is_root || is_addressable(name.name.as_str())
@@ -265,13 +265,7 @@ impl KvFields {
             SecretAccess::Read(_) | SecretAccess::ReadMetadata => (Operation::Read, RequestParameters::None),
             SecretAccess::Write(value) | SecretAccess::WriteChecked(value, _) => {
                 let (object, field_types) = (Arc::new(Object::of_value(value)), self.v1.clone());
-                (
-                    Operation::Update,
-                    RequestParameters::Body {
-                        object,
-                        declared: field_types,
-                    },
-                )
+                (Operation::Update, RequestParameters::Body { object, field_types })
             }
             SecretAccess::Activate(_)
             | SecretAccess::Undelete(_)
@@ -310,6 +304,6 @@ fn body_of(fields: &[(&str, &str)], field_types: &FieldTypes) -> Result<RequestP
     let object = Object::parse_around(1, text.as_bytes()).map_err(VaultError::Json)?;
     Ok(RequestParameters::Body {
         object: Arc::new(object),
-        declared: field_types.clone(),
+        field_types: field_types.clone(),
     })
 }

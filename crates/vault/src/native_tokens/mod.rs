@@ -104,7 +104,7 @@ impl NativeTokens {
             app: app.clone(),
             backends: self.backends,
             fields: self.fields.clone(),
-            held: presented_token,
+            presented_token,
             action,
         };
         Ok((caller, Credential::from_token(Box::new(token))))

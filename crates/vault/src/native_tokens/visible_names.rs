@@ -16,7 +16,7 @@ use std::{collections::BTreeMap, sync::Arc};
 /// A token's view of some KV mounts.
 pub(super) struct VisibleNames {
     acl: Arc<Acl>,
-    named: NamedDirectories,
+    named_directories: NamedDirectories,
     mounts: BTreeMap<StorePath, Arc<LocatedMount>>,
 }
 
@@ -34,7 +34,7 @@ impl VisibleNames {
             .into_iter()
             .map(|located_mount| (located_mount.store(), located_mount));
         Self {
-            named: NamedDirectories::of(&acl),
+            named_directories: NamedDirectories::of(&acl),
             acl,
             mounts: entries.collect(),
         }
@@ -95,7 +95,7 @@ impl ListRules for VisibleNames {
             let is_visible = visibility == KeyVisibility::Shown;
             let is_known = is_visible
                 || self
-                    .named
+                    .named_directories
                     .contains(&located_mount.namespace.path, &path[..directory_end]);
             if !is_known || !is_clean_segment(key.strip_suffix('/').unwrap_or(key)) {
                 break;

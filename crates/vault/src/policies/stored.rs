@@ -45,7 +45,7 @@ pub(super) struct PolicyFields {
 pub(super) struct StoredPolicy {
     /// Unique in this process. It identifies this version of the policy in cache keys.
     pub(super) instance: u64,
-    kept: PolicyFields,
+    fields: PolicyFields,
     /// Parsed on first use. It holds `None` if only a newer release can parse the text.
     policy: OnceLock<Option<Policy>>,
 }
@@ -55,7 +55,7 @@ impl From<PolicyFields> for StoredPolicy {
         static NEXT_INSTANCE: AtomicU64 = AtomicU64::new(0);
         Self {
             instance: NEXT_INSTANCE.fetch_add(1, Ordering::Relaxed),
-            kept: fields,
+            fields,
             policy: OnceLock::new(),
         }
     }
@@ -65,7 +65,7 @@ impl Record for StoredPolicy {
     const KIND: &'static str = "vault policy";
 
     fn write(&self) -> Zeroizing<Vec<u8>> {
-        plaintext::json(&self.kept)
+        plaintext::json(&self.fields)
     }
 
     fn read(bytes: &[u8]) -> Option<Self> {
@@ -75,14 +75,14 @@ impl Record for StoredPolicy {
 
 impl StoredPolicy {
     pub(super) fn fields(&self) -> &PolicyFields {
-        &self.kept
+        &self.fields
     }
 
     pub(super) fn to_granted_policy<'a>(
         &'a self,
         namespace: &'a NamespacePath,
     ) -> Result<GrantedPolicy<'a>, OperationError> {
-        let policy = self.policy.get_or_init(|| Policy::parse(&self.kept.text).ok());
+        let policy = self.policy.get_or_init(|| Policy::parse(&self.fields.text).ok());
         let later = || {
             OperationError::Damaged("a stored policy cannot be parsed by this version of Conclave".to_owned())
         };
@@ -90,8 +90,8 @@ impl StoredPolicy {
             policy: policy.as_ref().ok_or_else(later)?,
             namespace,
             filling: TemplateOptions {
-                slashes: self.kept.allows_slashes,
-                wildcards: self.kept.allows_wildcards,
+                slashes: self.fields.allows_slashes,
+                wildcards: self.fields.allows_wildcards,
             },
         })
     }
@@ -134,7 +134,7 @@ pub(super) fn effective(
 ) -> Option<Arc<StoredPolicy>> {
     let is_unexpired = |stored_policy: &Arc<StoredPolicy>| {
         stored_policy
-            .kept
+            .fields
             .expires_ms
             .is_none_or(|expires_ms| now_ms < expires_ms)
     };

@@ -47,7 +47,7 @@ pub(crate) async fn acl_with_cache(
     let (mut entity, mut preconditions) = (None::<TokenEntity>, Vec::new());
     if let Some(id) = &token.entity {
         let token_entity = TokenEntity::find(app, home, id, deadline).await?;
-        preconditions.push(token_entity.unchanged);
+        preconditions.push(token_entity.precondition);
         if granularity == PreconditionGranularity::Records {
             preconditions.push(TokenEntity::groups_unchanged(app, home, deadline).await?);
         }
@@ -61,7 +61,7 @@ pub(crate) async fn acl_with_cache(
     let cache = cache.filter(|_| granularity == PreconditionGranularity::Namespaces);
     let inputs = AclInputs {
         records: records.unchanged(),
-        entity: entity.as_ref().map(|entity| entity.unchanged),
+        entity: entity.as_ref().map(|entity| entity.precondition),
     };
     if let Some(acl) = cache.and_then(|cache| cache.get(inputs, now_ms)) {
         preconditions.push(inputs.records);
@@ -69,7 +69,7 @@ pub(crate) async fn acl_with_cache(
     }
     let holder_version = match &entity {
         Some(entity) => Some(IdentityVersion {
-            entity: entity.unchanged,
+            entity: entity.precondition,
             groups: TokenEntity::groups_generation(&records)?,
         }),
         None => None,
@@ -78,7 +78,7 @@ pub(crate) async fn acl_with_cache(
         cache: registry.computed(),
         records: &records,
         namespace,
-        holder: entity.as_ref().zip(holder_version),
+        entity: entity.as_ref().zip(holder_version),
         now_ms,
     };
     let names = compiler.names(token)?;
@@ -111,7 +111,7 @@ struct Compiler<'a> {
     cache: &'a ComputedCache,
     records: &'a Records,
     namespace: &'a Namespace,
-    holder: Option<(&'a TokenEntity, IdentityVersion)>,
+    entity: Option<(&'a TokenEntity, IdentityVersion)>,
     now_ms: u64,
 }
 
@@ -125,19 +125,19 @@ struct IdentityVersion {
 /// The policies of a token, its entity and the entity's groups.
 struct PolicyNames {
     names: Arc<[String]>,
-    holder: IdentityVersion,
+    identity_version: IdentityVersion,
 }
 
 struct CompiledPolicies {
     acl: Arc<Acl>,
     is_templated: bool,
     /// The entity that the templates were filled in for.
-    holder: Option<IdentityVersion>,
+    identity_version: Option<IdentityVersion>,
 }
 
 impl Compiler<'_> {
     fn names(&self, token: &Token) -> Result<Arc<[String]>, OperationError> {
-        let Some((entity, version)) = self.holder else {
+        let Some((entity, version)) = self.entity else {
             return Ok(token.policies.as_slice().into());
         };
         let build = || {
@@ -148,13 +148,13 @@ impl Compiler<'_> {
             let bytes: usize = names.iter().map(|name| size_of::<String>() + name.len()).sum();
             let names = PolicyNames {
                 names: names.into(),
-                holder: version,
+                identity_version: version,
             };
             Ok::<_, OperationError>((names, bytes))
         };
         // Debug formatting quotes the names, so different lists never share a key.
         let key = format!("names {:?} {:?}", entity.id(), token.policies);
-        let is_current = |names: &PolicyNames| names.holder == version;
+        let is_current = |names: &PolicyNames| names.identity_version == version;
         Ok(self.cache.get_or_build(&key, 0, is_current, build)?.names.clone())
     }
 
@@ -164,8 +164,8 @@ impl Compiler<'_> {
         let instances: Vec<u64> = policies.iter().map(|policy| policy.instance).collect();
         let key = format!("acl {:?} {instances:?}", self.namespace.path.as_str());
         let mut compiled_policies = self.cached(&key, policies, None)?;
-        if let Some((entity, _)) = self.holder.filter(|_| compiled_policies.is_templated) {
-            compiled_policies = self.cached(&format!("{key} {:?}", entity.id()), policies, self.holder)?;
+        if let Some((entity, _)) = self.entity.filter(|_| compiled_policies.is_templated) {
+            compiled_policies = self.cached(&format!("{key} {:?}", entity.id()), policies, self.entity)?;
         }
         Ok(compiled_policies.acl.clone())
     }
@@ -179,7 +179,8 @@ impl Compiler<'_> {
         let version = entity.map(|(_, version)| version);
         let is_current = |compiled_policies: &CompiledPolicies| {
             let until_ms = compiled_policies.acl.valid_until_ms();
-            compiled_policies.holder == version && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
+            compiled_policies.identity_version == version
+                && until_ms.is_none_or(|until_ms| self.now_ms < until_ms)
         };
         let text_bytes: usize = policies.iter().map(|policy| policy.fields().text.len()).sum();
         let build = || {
@@ -204,7 +205,7 @@ impl Compiler<'_> {
                     .iter()
                     .any(|granted_policy| granted_policy.policy.is_templated()),
                 acl: Arc::new(Acl::from_policies(granted_policies, &identity, self.now_ms)),
-                holder: version,
+                identity_version: version,
             };
             Ok::<_, OperationError>((compiled_policies, bytes))
         };

@@ -75,7 +75,7 @@ struct Shared {
     state: Mutex<State>,
     /// The spares' numbers, and when they became obsolete. The newest is last.
     spares: Mutex<Vec<(u32, Instant)>>,
-    ends: AtomicBool,
+    is_stopping: AtomicBool,
 }
 
 struct State {
@@ -107,7 +107,7 @@ impl Preallocator {
             segment_bytes,
             state: Mutex::new(state),
             spares: Mutex::default(),
-            ends: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
         };
         Self {
             shared: Arc::new(shared),
@@ -198,7 +198,7 @@ impl Preallocator {
 
 impl Drop for Preallocator {
     fn drop(&mut self) {
-        self.shared.ends.store(true, Ordering::Relaxed);
+        self.shared.is_stopping.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
             // The thread reports its own errors.
             let _ = thread.join();
@@ -246,7 +246,7 @@ impl Shared {
                 }
             }
             Err(error) => {
-                if !self.ends.load(Ordering::Relaxed) {
+                if !self.is_stopping.load(Ordering::Relaxed) {
                     tracing::warn!(%error, "failed to preallocate a log segment; it will grow as it is written");
                 }
                 // If this fails, the next start removes the file.
@@ -281,7 +281,7 @@ impl Shared {
     }
 
     fn check_may_continue(&self) -> io::Result<()> {
-        if self.ends.load(Ordering::Relaxed) {
+        if self.is_stopping.load(Ordering::Relaxed) {
             return Err(io::ErrorKind::Interrupted.into());
         }
         let stats = rustix::fs::statvfs(&self.directory)?;

@@ -19,7 +19,7 @@ use std::{
 #[derive(Clone, Copy)]
 pub(super) struct EntryLocation {
     pub(super) segment: u32,
-    pub(super) at: u32,
+    pub(super) offset: u32,
     pub(super) bytes: u32,
 }
 
@@ -29,9 +29,9 @@ pub(super) struct SegmentIndex {
     /// The oldest segment that is still needed.
     pub(super) oldest: u32,
     small: BTreeMap<Bytes, Bytes>,
-    held: EntryRange,
+    entries: EntryRange,
     /// The location of each entry, in order.
-    places: VecDeque<EntryLocation>,
+    locations: VecDeque<EntryLocation>,
 }
 
 impl SegmentIndex {
@@ -40,7 +40,7 @@ impl SegmentIndex {
 
     /// Validates a batch: entries must be appended consecutively, and deleted only at either end.
     pub(super) fn check(&self, batch: &Batch) -> io::Result<()> {
-        let mut entries = self.held;
+        let mut entries = self.entries;
         for change in batch.changes() {
             let possible = match change {
                 Change::Put { key, value } => match index_of(key) {
@@ -67,11 +67,11 @@ impl SegmentIndex {
         match record {
             Record::Put { key, value } => {
                 if let Some(index) = index_of(key) {
-                    self.held.append(index)?;
+                    self.entries.append(index)?;
                     let bytes = u32::try_from(value.len()).ok()?;
-                    self.places.push_back(EntryLocation {
+                    self.locations.push_back(EntryLocation {
                         segment,
-                        at: offset,
+                        offset,
                         bytes,
                     });
                 } else if key.starts_with(ENTRY_PREFIX) {
@@ -83,15 +83,15 @@ impl SegmentIndex {
             }
             Record::Delete { from, to } => {
                 self.small.retain(|key, _| !(*from..*to).contains(&&key[..]));
-                let before = self.held;
-                let removed_range = self.held.remove(from, to)?;
+                let before = self.entries;
+                let removed_range = self.entries.remove(from, to)?;
                 let count = usize::try_from(removed_range.end - removed_range.start).ok()?;
                 if removed_range.start == before.first {
-                    self.places.drain(..count);
+                    self.locations.drain(..count);
                 } else {
-                    self.places.truncate(self.places.len() - count);
+                    self.locations.truncate(self.locations.len() - count);
                 }
-                self.places.shrink_to(2 * self.places.len());
+                self.locations.shrink_to(2 * self.locations.len());
             }
             Record::Oldest(segment) => self.oldest = *segment,
             Record::End => {}
@@ -124,19 +124,19 @@ impl SegmentIndex {
             };
             part.push((key.clone(), value.clone()));
         }
-        let entries = self.held.within(&keys.start, &keys.end);
+        let entries = self.entries.within(&keys.start, &keys.end);
         contents.first = entries.start;
-        let location_index = |index: u64| usize::try_from(index - self.held.first).unwrap_or(usize::MAX);
+        let location_index = |index: u64| usize::try_from(index - self.entries.first).unwrap_or(usize::MAX);
         let locations = self
-            .places
+            .locations
             .range(location_index(entries.start)..location_index(entries.end));
-        contents.places = locations.copied().collect();
+        contents.locations = locations.copied().collect();
         contents
     }
 
     /// The segment that contains the first entry.
     pub(super) fn first_live_segment(&self) -> Option<u32> {
-        self.places.front().map(|location| location.segment)
+        self.locations.front().map(|location| location.segment)
     }
 }
 
@@ -146,7 +146,7 @@ pub(super) struct RangeContents {
     pub(super) before: Vec<(Bytes, Bytes)>,
     /// The index of the first of [`Self::places`].
     pub(super) first: u64,
-    pub(super) places: Vec<EntryLocation>,
+    pub(super) locations: Vec<EntryLocation>,
     pub(super) after: Vec<(Bytes, Bytes)>,
 }
 

@@ -82,7 +82,7 @@ pub struct SegmentEngine {
     content: Arc<Mutex<SegmentIndex>>,
     writer: Mutex<Writer>,
     /// Shared by the running scans. They may still read a purged segment, which must then not be overwritten.
-    scanning: RwLock<()>,
+    scan_lock: RwLock<()>,
     is_stopping: AtomicBool,
     // Released last.
     _lock: DirectoryLock,
@@ -121,7 +121,7 @@ impl SegmentEngine {
             directory: directory.to_owned(),
             content,
             writer: Mutex::new(writer),
-            scanning: RwLock::new(()),
+            scan_lock: RwLock::new(()),
             is_stopping: AtomicBool::new(false),
             _lock: lock,
         })
@@ -152,7 +152,7 @@ impl LogEngine for SegmentEngine {
     }
 
     fn scan(&self, keys: Range<Bytes>, visit: &mut ScanVisitor<'_>) -> io::Result<()> {
-        let _scan_guard = self.scanning.read().expect("no holder of the lock panics");
+        let _scan_guard = self.scan_lock.read().expect("no holder of the lock panics");
         let contents = self.content().within(&keys);
         for (key, value) in &contents.before {
             if !visit(key, value)? {
@@ -160,13 +160,13 @@ impl LogEngine for SegmentEngine {
             }
         }
         let (mut segment, mut value): (Option<Segment>, _) = (None, Vec::new());
-        for (index, location) in (contents.first..).zip(&contents.places) {
+        for (index, location) in (contents.first..).zip(&contents.locations) {
             let open = match segment.take() {
                 Some(open) if open.number == location.segment => open,
                 _ => Segment::open(&self.directory, location.segment)?,
             };
             value.resize(location.bytes as usize, 0);
-            open.read_at(&mut value, location.at)?;
+            open.read_at(&mut value, location.offset)?;
             let should_continue = visit(&entry_key(index), &value).map_err(|error| match error.kind() {
                 io::ErrorKind::InvalidData => with_path(open.path(), &error),
                 _ => error,
@@ -195,7 +195,7 @@ impl LogEngine for SegmentEngine {
             let mut writer = self.writer();
             let mut old: Vec<u32> = writer.retire_old_segments()?.collect();
             // A scan that begins later does not find their entries.
-            if self.scanning.try_write().is_ok() {
+            if self.scan_lock.try_write().is_ok() {
                 old.retain(|number| !writer.keep_spare(*number));
             }
             drop(writer);

@@ -236,23 +236,26 @@ fn header_checksum(segment: u32, offset: u32, header: &[u8]) -> u32 {
 #[derive(Clone)]
 pub(super) struct Records<'a> {
     bytes: &'a [u8],
-    at: usize,
+    offset: usize,
 }
 
 impl<'a> Records<'a> {
     pub(super) fn of(bytes: &'a [u8]) -> Self {
-        Self { bytes, at: 0 }
+        Self { bytes, offset: 0 }
     }
 
     fn record(&mut self) -> Option<(usize, Record<'a>)> {
-        let header = self.bytes.get(self.at..)?.first_chunk::<RECORD_HEADER_BYTES>()?;
+        let header = self
+            .bytes
+            .get(self.offset..)?
+            .first_chunk::<RECORD_HEADER_BYTES>()?;
         let key_bytes = usize::from(u16::from_le_bytes([header[1], header[2]]));
         let value_bytes = u32::from_le_bytes([header[3], header[4], header[5], header[6]]);
-        let key_at = self.at + RECORD_HEADER_BYTES;
+        let key_at = self.offset + RECORD_HEADER_BYTES;
         let value_at = key_at + key_bytes;
         let end = value_at.checked_add(usize::try_from(value_bytes).ok()?)?;
         let (key, value) = (self.bytes.get(key_at..value_at)?, self.bytes.get(value_at..end)?);
-        self.at = end;
+        self.offset = end;
         let record = match header[0] {
             PUT => Record::Put { key, value },
             DELETE => Record::Delete { from: key, to: value },
@@ -268,12 +271,12 @@ impl<'a> Iterator for Records<'a> {
     type Item = Option<(usize, Record<'a>)>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        if self.at >= self.bytes.len() {
+        if self.offset >= self.bytes.len() {
             return None;
         }
         let record = self.record();
         if record.is_none() {
-            self.at = self.bytes.len();
+            self.offset = self.bytes.len();
         }
         Some(record)
     }

@@ -57,8 +57,8 @@ fn segment_files() {
         let mut content = SegmentIndex::default();
         let read = in_bounded_memory(file.len(), || Frames::read(1, 1, &file, &mut content));
         let all = Bytes::new()..Bytes::from_static(&[0xff; 20]);
-        for place in content.within(&all).places {
-            assert!(place.at as usize + place.bytes as usize <= file.len());
+        for place in content.within(&all).locations {
+            assert!(place.offset as usize + place.bytes as usize <= file.len());
         }
         match read {
             Ok(frames) => {

@@ -44,7 +44,7 @@ pub(super) struct Writer {
     log: u32,
     segment: Segment,
     /// The offset of the next frame.
-    at: u32,
+    offset: u32,
     /// How much of the segment is synced.
     synced_bytes: u32,
     filler: Filler,
@@ -78,7 +78,7 @@ impl Writer {
             sizes,
             content,
             log,
-            at: offset,
+            offset,
             synced_bytes: offset,
             filler: Filler::Nothing,
             rolled_over: None,
@@ -136,7 +136,7 @@ impl Writer {
     /// spares of that age for deletion.
     pub(super) fn erase_purged(&mut self, age: Duration) -> Vec<u32> {
         if !self.has_failed {
-            self.filler.erase_purged(&self.segment, self.at, age);
+            self.filler.erase_purged(&self.segment, self.offset, age);
         }
         self.ahead.erase_purged(age)
     }
@@ -148,10 +148,10 @@ impl Writer {
         }
         // Cleared again only if everything below succeeds.
         self.has_failed = true;
-        if self.at > 0 && self.is_full_for(frame)? {
+        if self.offset > 0 && self.is_full_for(frame)? {
             self.roll_over()?;
         }
-        if self.at == 0 {
+        if self.offset == 0 {
             let mut head = self.first_frame()?;
             self.append(&mut head)?;
         }
@@ -170,8 +170,8 @@ impl Writer {
 
     /// A segment that was not preallocated also counts as full as soon as a preallocated one is ready.
     fn is_full_for(&mut self, frame: &Frame) -> io::Result<bool> {
-        let is_next_ready = self.at >= self.sizes.prepare_after_bytes && self.ahead.prepare()?;
-        let end = self.at as usize + frame.bytes().len();
+        let is_next_ready = self.offset >= self.sizes.prepare_after_bytes && self.ahead.prepare()?;
+        let end = self.offset as usize + frame.bytes().len();
         Ok(end > self.sizes.segment_bytes as usize || self.filler == Filler::Nothing && is_next_ready)
     }
 
@@ -182,17 +182,18 @@ impl Writer {
         let number = number.ok_or_else(|| io::Error::other("the log has run out of segment numbers"))?;
         let (next, filler) = self.ahead.take(number)?;
         self.append(&mut Frame::of(&[Record::End])?)?;
-        if self.sizes.segment_bytes.saturating_sub(self.at) > self.sizes.segment_bytes / Self::UNUSED_DIVISOR
+        if self.sizes.segment_bytes.saturating_sub(self.offset)
+            > self.sizes.segment_bytes / Self::UNUSED_DIVISOR
         {
-            self.segment.truncate(self.at)?;
+            self.segment.truncate(self.offset)?;
         } else if matches!(self.filler, Filler::Purged(_)) {
             // Otherwise the end of the file could keep its purged entries through any number of reuses.
-            self.segment.zero_from(self.at)?;
+            self.segment.zero_from(self.offset)?;
         }
         self.sync()?;
         self.segment = next;
         self.is_marked = false;
-        (self.at, self.synced_bytes, self.filler) = (0, 0, filler);
+        (self.offset, self.synced_bytes, self.filler) = (0, 0, filler);
         self.rolled_over = Some(Instant::now());
         Ok(())
     }
@@ -210,7 +211,7 @@ impl Writer {
 
     /// Returns where the frame begins.
     fn append(&mut self, frame: &mut Frame) -> io::Result<u32> {
-        let offset = self.at;
+        let offset = self.offset;
         let end = u32::try_from(frame.bytes().len())
             .ok()
             .and_then(|bytes| offset.checked_add(bytes));
@@ -222,13 +223,13 @@ impl Writer {
             Filler::Purged(_) => frame.with_tail_marker(self.segment.number, end, write)?,
             Filler::Nothing | Filler::Zeros => write(frame.bytes())?,
         }
-        self.at = end;
+        self.offset = end;
         Ok(offset)
     }
 
     fn sync(&mut self) -> io::Result<()> {
         self.segment.sync()?;
-        self.synced_bytes = self.at;
+        self.synced_bytes = self.offset;
         Ok(())
     }
 
@@ -256,7 +257,7 @@ impl Drop for Writer {
     /// Frees the unused preallocated space. The next start does so too, durably.
     fn drop(&mut self) {
         if !self.has_failed {
-            let _ = self.segment.truncate(self.at);
+            let _ = self.segment.truncate(self.offset);
         }
     }
 }

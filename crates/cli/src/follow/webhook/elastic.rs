@@ -66,7 +66,7 @@ pub fn check_response(body: &[u8], events: &[&Event]) -> Result<(), Rejection> {
         if !matches!(result.status, 200..300 | CONFLICT) {
             let error = result.error.unwrap_or_default().to_string();
             return Err(Rejection {
-                accepted: index,
+                accepted_count: index,
                 ..Rejection::from(format!(
                     "its document has status {}: {}",
                     result.status,
@@ -118,7 +118,7 @@ mod tests {
                 .map(|status| json!({"create": {"status": status}}))
                 .collect();
             let body = json!({"errors": errors, "items": items}).to_string();
-            check_response(body.as_bytes(), &events).map_err(|rejection| rejection.accepted)
+            check_response(body.as_bytes(), &events).map_err(|rejection| rejection.accepted_count)
         };
         assert_eq!(check(false, &[201, 201, 201]), Ok(()));
         assert_eq!(check(false, &[]), Ok(()));

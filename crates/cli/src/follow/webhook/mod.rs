@@ -61,7 +61,7 @@ enum BodyFormat {
 struct Rejection {
     reason: String,
     /// The number of events at the start of the batch that were accepted.
-    accepted: usize,
+    accepted_count: usize,
     /// The response's status, unless it was 2xx.
     status: Option<StatusCode>,
     retry_after: Option<Duration>,
@@ -117,7 +117,7 @@ impl Webhook {
             let Err(rejection) = self.post(batch, &body).await else {
                 return Ok(batch.len());
             };
-            let id = &batch[rejection.accepted].id;
+            let id = &batch[rejection.accepted_count].id;
             match rejection.status {
                 Some(StatusCode::GONE) => {
                     let message = format!("the webhook rejected event {id} permanently (410 Gone)");
@@ -143,8 +143,8 @@ impl Webhook {
             if let Some(headers) = &mut self.headers {
                 headers.reload();
             }
-            if rejection.accepted > 0 {
-                return Ok(rejection.accepted);
+            if rejection.accepted_count > 0 {
+                return Ok(rejection.accepted_count);
             }
         }
     }
@@ -229,7 +229,7 @@ impl From<String> for Rejection {
     fn from(reason: String) -> Self {
         Self {
             reason,
-            accepted: 0,
+            accepted_count: 0,
             status: None,
             retry_after: None,
         }
@@ -255,7 +255,7 @@ async fn send(request: RequestBuilder) -> Result<ResponseBody, Rejection> {
             Ok(body) if !body.is_empty() => format!("{status}: {}", excerpt(&body)),
             _ => status.to_string(),
         },
-        accepted: 0,
+        accepted_count: 0,
         status: Some(status),
         retry_after,
     })

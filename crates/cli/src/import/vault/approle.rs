@@ -32,8 +32,8 @@ pub(super) async fn copy(
     report: &mut Report,
 ) -> Result<(), CliError> {
     let servers = Servers {
-        there: source,
-        here: &destination.server,
+        source,
+        destination: &destination.server,
         is_dry_run,
     };
     let (mounts, accessors) = servers.prepare_mounts(source_mounts, report).await?;
@@ -43,8 +43,8 @@ pub(super) async fn copy(
         servers,
         default: policies.compare_default(report).await?,
         policies,
-        entities_there: EntityLookup::new(source),
-        entities_here: EntityLookup::new(&destination.server),
+        source_entities: EntityLookup::new(source),
+        destination_entities: EntityLookup::new(&destination.server),
         are_entities_unchecked: false,
         is_default_used: false,
         reduced_roles: Vec::new(),
@@ -55,8 +55,8 @@ pub(super) async fn copy(
 /// The source and the destination.
 #[derive(Clone, Copy)]
 pub(super) struct Servers<'a> {
-    pub(super) there: &'a Server,
-    pub(super) here: &'a Server,
+    pub(super) source: &'a Server,
+    pub(super) destination: &'a Server,
     is_dry_run: bool,
 }
 
@@ -64,19 +64,19 @@ pub(super) struct Servers<'a> {
 struct AppRoleMount {
     name: String,
     /// The URL path of its roles.
-    folder: String,
+    roles_path: String,
     roles: Vec<String>,
-    accessor_there: String,
+    source_accessor: String,
     /// `None` in a dry run that would create it.
-    accessor_here: Option<String>,
+    destination_accessor: Option<String>,
 }
 
 struct RoleCopier<'a> {
     servers: Servers<'a>,
     policies: PolicyCopier<'a>,
     default: DefaultPolicy,
-    entities_there: EntityLookup<'a>,
-    entities_here: EntityLookup<'a>,
+    source_entities: EntityLookup<'a>,
+    destination_entities: EntityLookup<'a>,
     are_entities_unchecked: bool,
     is_default_used: bool,
     /// Roles that lose permissions with their entity.
@@ -107,7 +107,7 @@ impl Servers<'_> {
             let mount = mount.trim_end_matches('/');
             let roles_path = encode_path(mount).map(|path| format!("auth/{path}/role"));
             let roles = match &roles_path {
-                Some(roles_path) => self.there.names(roles_path).await?,
+                Some(roles_path) => self.source.names(roles_path).await?,
                 None => None,
             };
             let (Some(roles_path), Some(roles)) = (roles_path, roles) else {
@@ -121,22 +121,22 @@ impl Servers<'_> {
             } else if self.ensure_auth_mount(mount, source_mount, report).await? {
                 approle_mounts.push(AppRoleMount {
                     name: mount.to_owned(),
-                    folder: roles_path,
+                    roles_path,
                     roles,
-                    accessor_there: accessor(source_mount),
-                    accessor_here: None,
+                    source_accessor: accessor(source_mount),
+                    destination_accessor: None,
                 });
             }
         }
-        let destination_mounts = self.here.mounts().await?;
+        let destination_mounts = self.destination.mounts().await?;
         let mut accessors = AccessorMap::default();
         for mount in &mut approle_mounts {
-            mount.accessor_here = destination_mounts
+            mount.destination_accessor = destination_mounts
                 .auth
                 .get(&format!("{}/", mount.name))
                 .map(accessor);
             // A placeholder that remains if a dry run has not created the mount.
-            accessors.insert(&mount.accessor_there, &mount.accessor_there);
+            accessors.insert(&mount.source_accessor, &mount.source_accessor);
         }
         for (path, source_mount) in &source_mounts.auth {
             if let Some(destination_mount) = destination_mounts
@@ -158,7 +158,7 @@ impl Servers<'_> {
         source_mount: &Value,
         report: &mut Report,
     ) -> Result<bool, CliError> {
-        let mounts = self.here.mounts().await?;
+        let mounts = self.destination.mounts().await?;
         let (name, path) = (format!("auth/{mount}"), encode_path(mount).unwrap_or_default());
         let destination_mount = mounts.auth.get(&format!("{mount}/"));
         let token_type = type_of_tokens(source_mount);
@@ -197,9 +197,9 @@ impl Servers<'_> {
         destination_mount: Option<&Value>,
     ) -> Result<(MountTtls, Option<MountTtls>), ClientError> {
         let tune_path = format!("sys/mounts/auth/{path}/tune");
-        match self.there.read(&tune_path).await {
+        match self.source.read(&tune_path).await {
             Ok(Some(source_ttls)) if destination_mount.is_none() => Ok((source_ttls, None)),
-            Ok(Some(source_ttls)) => Ok((source_ttls, self.here.read(&tune_path).await?)),
+            Ok(Some(source_ttls)) => Ok((source_ttls, self.destination.read(&tune_path).await?)),
             Ok(None) | Err(ClientError::Denied(_)) => Ok((
                 MountTtls::from_mount_entry(source_mount),
                 destination_mount.map(MountTtls::from_mount_entry),
@@ -213,7 +213,7 @@ impl Servers<'_> {
         if self.is_dry_run {
             return Ok(Outcome::Copied);
         }
-        let warnings = match self.here.write(path, body).await {
+        let warnings = match self.destination.write(path, body).await {
             Ok(response) => warnings_of(&response),
             Err(ClientError::Invalid(reason)) => return Ok(Outcome::Refused(reason)),
             Err(error) => return Err(error),
@@ -243,7 +243,7 @@ impl RoleCopier<'_> {
                 let name = format!("auth/{}/{role}", mount.name);
                 let outcome = match encode_path(role) {
                     Some(path) => {
-                        self.copy(mount, &name, &format!("{}/{path}", mount.folder))
+                        self.copy(mount, &name, &format!("{}/{path}", mount.roles_path))
                             .await?
                     }
                     None => Outcome::Refused("its name is not valid in a Vault path".to_owned()),
@@ -252,10 +252,10 @@ impl RoleCopier<'_> {
                 report.record(&ImportResult::other("role", name, outcome))?;
             }
         }
-        if self.is_default_used && !self.default.gained.is_empty() {
+        if self.is_default_used && !self.default.gained_paths.is_empty() {
             let reason = format!(
                 "it grants more here, on {}; write the source's text here",
-                self.default.gained.join(", ")
+                self.default.gained_paths.join(", ")
             );
             report.record(&ImportResult::other("policy", DEFAULT, Outcome::Differs(reason)))?;
         }
@@ -275,13 +275,13 @@ impl RoleCopier<'_> {
     }
 
     async fn copy(&mut self, mount: &AppRoleMount, name: &str, path: &str) -> Result<Outcome, ClientError> {
-        let mut source_role = match read_role(self.servers.there, path).await {
+        let mut source_role = match read_role(self.servers.source, path).await {
             Ok(Some(role)) => role,
             Ok(None) => return Ok(changed_at_source()),
             Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
             Err(error) => return Err(error),
         };
-        let destination_role = match read_role(self.servers.here, path).await {
+        let destination_role = match read_role(self.servers.destination, path).await {
             // A dry run has not created the mount.
             Err(ClientError::NotFound(_)) => None,
             role => role?,
@@ -343,7 +343,7 @@ impl RoleCopier<'_> {
             if self.default.is_unparsable
                 || self
                     .default
-                    .lost
+                    .lost_rules
                     .iter()
                     .any(|lost_rule| loss_may_grant_more(lost_rule, &rules))
             {
@@ -369,7 +369,7 @@ impl RoleCopier<'_> {
         let templated_rules = || {
             role_rules
                 .iter()
-                .filter(|rule| depends_on_entity(rule, &mount.accessor_there))
+                .filter(|rule| depends_on_entity(rule, &mount.source_accessor))
         };
         let templated_restriction = templated_rules()
             .find(|rule| loss_may_grant_more(rule, rules))
@@ -379,7 +379,7 @@ impl RoleCopier<'_> {
                     rule.path
                 )
             });
-        let source_entity = match self.entities_there.find(&mount.accessor_there, role_id).await {
+        let source_entity = match self.source_entities.find(&mount.source_accessor, role_id).await {
             Ok(Some(entity)) => entity,
             Ok(None) => return Ok(None),
             Err(ClientError::Denied(_) | ClientError::NotFound(_)) => {
@@ -391,8 +391,8 @@ impl RoleCopier<'_> {
             }
             Err(error) => return Err(error),
         };
-        let destination_entity = match &mount.accessor_here {
-            Some(accessor) => self.entities_here.find(accessor, role_id).await?,
+        let destination_entity = match &mount.destination_accessor {
+            Some(accessor) => self.destination_entities.find(accessor, role_id).await?,
             None => None,
         };
         const REMEDY: &str = "create its entity, alias and groups here, and import again";

@@ -22,7 +22,7 @@ const POLICIES: &str = "sys/policies/acl";
 pub(super) struct PolicyCopier<'a> {
     servers: Servers<'a>,
     accessors: AccessorMap,
-    copied: BTreeMap<String, CopiedPolicy>,
+    copies: BTreeMap<String, CopiedPolicy>,
 }
 
 pub(super) struct CopiedPolicy {
@@ -37,9 +37,9 @@ pub(super) struct DefaultPolicy {
     /// The destination's rules.
     pub(super) rules: Vec<RuleOutline>,
     /// Rules that an operator added at the source, and that the destination lacks.
-    pub(super) lost: Vec<RuleOutline>,
+    pub(super) lost_rules: Vec<RuleOutline>,
     /// Paths on which only the destination's grants something.
-    pub(super) gained: Vec<String>,
+    pub(super) gained_paths: Vec<String>,
     /// The source's has rules that Conclave does not support.
     pub(super) is_unparsable: bool,
 }
@@ -54,12 +54,12 @@ impl<'a> PolicyCopier<'a> {
         Self {
             servers,
             accessors,
-            copied: BTreeMap::new(),
+            copies: BTreeMap::new(),
         }
     }
 
     pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), CliError> {
-        let Some(names) = self.servers.there.names(POLICIES).await? else {
+        let Some(names) = self.servers.source.names(POLICIES).await? else {
             report.note("Policies were left out: the source token may not list them.");
             return Ok(());
         };
@@ -74,11 +74,11 @@ impl<'a> PolicyCopier<'a> {
 
     /// Copies a policy, unless that was tried already.
     pub(super) async fn copy(&mut self, name: &str) -> Result<&CopiedPolicy, ClientError> {
-        if !self.copied.contains_key(name) {
+        if !self.copies.contains_key(name) {
             let copied_policy = self.copy_once(name).await?;
-            self.copied.insert(name.to_owned(), copied_policy);
+            self.copies.insert(name.to_owned(), copied_policy);
         }
-        Ok(&self.copied[name])
+        Ok(&self.copies[name])
     }
 
     async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
@@ -88,11 +88,11 @@ impl<'a> PolicyCopier<'a> {
                 "its name is not valid in a Vault path".to_owned(),
             ));
         };
-        let source_policy: Option<PolicyText> = match self.servers.there.read(&path).await {
+        let source_policy: Option<PolicyText> = match self.servers.source.read(&path).await {
             Err(ClientError::Denied(_)) => return without_rules(Outcome::Unreadable),
             source_policy => source_policy?,
         };
-        let destination_policy: Option<PolicyText> = self.servers.here.read(&path).await?;
+        let destination_policy: Option<PolicyText> = self.servers.destination.read(&path).await?;
         let parse_result = source_policy
             .as_ref()
             .map(|source_policy| Policy::parse(&source_policy.policy));
@@ -122,14 +122,14 @@ impl<'a> PolicyCopier<'a> {
     pub(super) async fn compare_default(&self, report: &mut Report) -> Result<DefaultPolicy, ClientError> {
         let path = format!("{POLICIES}/{DEFAULT}");
         let outline = |text: &str| Policy::parse(text).map(|policy| policy.outline());
-        let destination_policy: Option<PolicyText> = self.servers.here.read(&path).await?;
+        let destination_policy: Option<PolicyText> = self.servers.destination.read(&path).await?;
         let mut default = DefaultPolicy {
             rules: destination_policy
                 .and_then(|destination_policy| outline(&destination_policy.policy).ok())
                 .unwrap_or_default(),
             ..DefaultPolicy::default()
         };
-        let source_rules = match self.servers.there.read::<PolicyText>(&path).await {
+        let source_rules = match self.servers.source.read::<PolicyText>(&path).await {
             Ok(Some(source_policy)) => outline(&self.accessors.rewrite(&source_policy.policy)),
             Ok(None) => return Ok(default),
             Err(ClientError::Denied(_)) => {
@@ -147,15 +147,15 @@ impl<'a> PolicyCopier<'a> {
                     .rules
                     .iter()
                     .filter(|rule| !source_rules.contains(rule) && !rule.capabilities.is_empty());
-                default.gained = gained_rules
+                default.gained_paths = gained_rules
                     .filter(|rule| !is_stock(rule))
                     .map(|rule| rule.path.clone())
                     .collect();
                 let lost_rules = source_rules
                     .into_iter()
                     .filter(|rule| !default.rules.contains(rule) && !is_stock(rule));
-                default.lost = lost_rules.collect();
-                let paths: Vec<&str> = default.lost.iter().map(|rule| rule.path.as_str()).collect();
+                default.lost_rules = lost_rules.collect();
+                let paths: Vec<&str> = default.lost_rules.iter().map(|rule| rule.path.as_str()).collect();
                 paths.join(", ")
             }
             Err(error) => {

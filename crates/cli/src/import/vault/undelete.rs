@@ -29,7 +29,7 @@ use tokio::task::spawn_blocking;
 /// The journal directory.
 #[derive(Clone)]
 pub(super) struct UndeleteJournal {
-    folder: PathBuf,
+    directory: PathBuf,
     store: String,
 }
 
@@ -81,7 +81,7 @@ impl UndeleteJournal {
         let create_result = DirBuilder::new().recursive(true).mode(0o700).create(directory);
         create_result.map_err(|error| journal_error(directory, &error))?;
         Ok(Self {
-            folder: directory.to_owned(),
+            directory: directory.to_owned(),
             store,
         })
     }
@@ -110,8 +110,10 @@ impl UndeleteJournal {
     /// The versions that an interrupted import left undeleted.
     fn leftovers(&self) -> Result<Vec<JournalEntry>, CliError> {
         let mut journal_entries = Vec::new();
-        for entry in fs::read_dir(&self.folder).map_err(|error| journal_error(&self.folder, &error))? {
-            let path = entry.map_err(|error| journal_error(&self.folder, &error))?.path();
+        for entry in fs::read_dir(&self.directory).map_err(|error| journal_error(&self.directory, &error))? {
+            let path = entry
+                .map_err(|error| journal_error(&self.directory, &error))?
+                .path();
             if path
                 .extension()
                 .is_none_or(|extension| extension != JOURNAL_EXTENSION)
@@ -162,7 +164,7 @@ impl UndeleteJournal {
     fn path(&self, secret: &str) -> PathBuf {
         let hash = Sha256::digest(secret);
         let name = hex::encode(&hash[..16]);
-        self.folder.join(name).with_extension(JOURNAL_EXTENSION)
+        self.directory.join(name).with_extension(JOURNAL_EXTENSION)
     }
 }
 

@@ -36,18 +36,18 @@ struct AuthenticatorState {
 /// A device's grants, and the preconditions under which they apply.
 struct DeviceAuthorization {
     grants: Arc<Grants>,
-    by: Vec<Precondition>,
+    preconditions: Vec<Precondition>,
     device: Arc<Device>,
 }
 
 /// Reauthorizes the request of an authenticated device.
 struct DeviceAuthorizer {
     callers: DeviceAuthenticator,
-    shown: Arc<PresentedDeviceCertificate>,
+    certificate: Arc<PresentedDeviceCertificate>,
     /// The grants when the request began.
     grants: Arc<Grants>,
     /// The current grants, if they differ.
-    changed: Mutex<Option<Arc<Grants>>>,
+    changed_grants: Mutex<Option<Arc<Grants>>>,
 }
 
 impl DeviceAuthenticator {
@@ -91,7 +91,7 @@ impl DeviceAuthenticator {
         preconditions.push(lookup.unchanged);
         Ok(Some(DeviceAuthorization {
             grants: grants.of_tagged(&principal(certificate), &authorized_device.device.tags),
-            by: preconditions,
+            preconditions,
             device: authorized_device.device,
         }))
     }
@@ -144,8 +144,11 @@ impl DeviceRegistry for DeviceAuthenticator {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Option<AuthenticatedCaller>, AuthzError>> {
         Box::pin(async move {
-            let Some(DeviceAuthorization { grants, by, device }) =
-                self.authorize_device(&certificate, from, deadline).await?
+            let Some(DeviceAuthorization {
+                grants,
+                preconditions,
+                device,
+            }) = self.authorize_device(&certificate, from, deadline).await?
             else {
                 return Ok(None);
             };
@@ -156,13 +159,13 @@ impl DeviceRegistry for DeviceAuthenticator {
             };
             let authorizer = DeviceAuthorizer {
                 callers: self.clone(),
-                shown: certificate,
+                certificate,
                 grants,
-                changed: Mutex::default(),
+                changed_grants: Mutex::default(),
             };
             Ok(Some(AuthenticatedCaller {
                 identity,
-                basis: AuthzPreconditions::new(Arc::new(authorizer), by),
+                basis: AuthzPreconditions::new(Arc::new(authorizer), preconditions),
                 audit_identity: Some(Arc::new(device.audit_identity())),
             }))
         })
@@ -178,11 +181,11 @@ impl Authorizer for DeviceAuthorizer {
         Box::pin(async move {
             let authorization = self
                 .callers
-                .authorize_after_barrier(&self.shown, deadline)
+                .authorize_after_barrier(&self.certificate, deadline)
                 .await?;
             let is_allowed = authorization.is_some();
             let (grants, preconditions) = authorization.map_or_else(Default::default, |authorization| {
-                (authorization.grants, authorization.by)
+                (authorization.grants, authorization.preconditions)
             });
             *self.lock_changed_grants() = (grants != self.grants).then_some(grants);
             Ok(AuthzDecision {
@@ -202,6 +205,6 @@ impl Authorizer for DeviceAuthorizer {
 
 impl DeviceAuthorizer {
     fn lock_changed_grants(&self) -> MutexGuard<'_, Option<Arc<Grants>>> {
-        self.changed.lock().unwrap_or_else(PoisonError::into_inner)
+        self.changed_grants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

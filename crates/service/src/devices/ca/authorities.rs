@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 /// All trusted device CAs.
 pub(super) struct DeviceCaSet {
-    signing: SigningCa,
+    signing_ca: SigningCa,
     /// Previous CAs whose certificates are still valid, newest first.
     earlier: Vec<PreviousCa>,
     /// Certificates signed before this time are invalid, because the key may have been compromised. 0: no
@@ -63,7 +63,7 @@ impl Record for DeviceCaSet {
             certificate_pem,
             private_key_pem,
             ends_ms,
-        } = &self.signing;
+        } = &self.signing_ca;
         let earlier = self.earlier.iter();
         let earlier: Vec<_> = earlier
             .map(|earlier| (&earlier.certificate_pem, earlier.until_ms))
@@ -100,7 +100,7 @@ impl Record for DeviceCaSet {
             until_ms,
         });
         (format == FORMAT).then(|| Self {
-            signing: signing_ca,
+            signing_ca,
             earlier: earlier.collect(),
             since_ms,
         })
@@ -114,7 +114,7 @@ impl DeviceCaSet {
     /// Creates the cluster's first device CA.
     pub(super) fn initial(now_ms: u64) -> Result<Self, OperationError> {
         Ok(Self {
-            signing: SigningCa::generate(now_ms)?,
+            signing_ca: SigningCa::generate(now_ms)?,
             earlier: Vec::new(),
             since_ms: 0,
         })
@@ -129,7 +129,7 @@ impl DeviceCaSet {
         let mut earlier = Vec::new();
         if previous_trust == PreviousCaTrust::StaysTrusted {
             earlier.push(PreviousCa {
-                certificate_pem: self.signing.certificate_pem.clone(),
+                certificate_pem: self.signing_ca.certificate_pem.clone(),
                 until_ms: now_ms + to_ms(CERTIFICATE_LIFETIME),
             });
             earlier.extend(self.trusted_previous_cas(now_ms).cloned());
@@ -141,7 +141,7 @@ impl DeviceCaSet {
             )));
         }
         Ok(Self {
-            signing: SigningCa::generate(now_ms)?,
+            signing_ca: SigningCa::generate(now_ms)?,
             earlier,
             since_ms: match previous_trust {
                 PreviousCaTrust::StaysTrusted => self.since_ms,
@@ -152,16 +152,16 @@ impl DeviceCaSet {
 
     /// Whether the signing CA expires soon, or a previous CA has no valid certificates left.
     pub(super) fn is_maintenance_due(&self, now_ms: u64) -> bool {
-        self.signing.expires_soon(now_ms) || self.trusted_previous_cas(now_ms).count() < self.earlier.len()
+        self.signing_ca.expires_soon(now_ms) || self.trusted_previous_cas(now_ms).count() < self.earlier.len()
     }
 
     /// Returns a copy with the due maintenance done: the CA is rotated, or unneeded previous CAs are dropped.
     pub(super) fn after_maintenance(&self, now_ms: u64) -> Result<Self, OperationError> {
-        if self.signing.expires_soon(now_ms) {
+        if self.signing_ca.expires_soon(now_ms) {
             return self.rotated(PreviousCaTrust::StaysTrusted, now_ms);
         }
         Ok(Self {
-            signing: self.signing.clone(),
+            signing_ca: self.signing_ca.clone(),
             earlier: self.trusted_previous_cas(now_ms).cloned().collect(),
             since_ms: self.since_ms,
         })
@@ -191,12 +191,12 @@ impl DeviceCaSet {
     ) -> Result<SignedCertificate, OperationError> {
         // Node clocks differ slightly.
         let now_ms = now_ms.max(self.since_ms);
-        let expires_ms = (now_ms + to_ms(CERTIFICATE_LIFETIME)).min(self.signing.ends_ms);
+        let expires_ms = (now_ms + to_ms(CERTIFICATE_LIFETIME)).min(self.signing_ca.ends_ms);
         let validity = Validity {
             from: system_time(now_ms) - BACKDATE,
             until: system_time(expires_ms),
         };
-        let ca = self.signing.parse_ca()?;
+        let ca = self.signing_ca.parse_ca()?;
         let certificate_pem = ca.certify_device(name, key, validity).map_err(ca_error)?;
         Ok(SignedCertificate {
             certificate_pem,
@@ -209,7 +209,7 @@ impl DeviceCaSet {
         let earlier = self.trusted_previous_cas(now_ms);
         let previous_pems = earlier.map(|earlier| &earlier.certificate_pem);
         let mut roots = RootCertStore::empty();
-        for certificate_pem in previous_pems.chain([&self.signing.certificate_pem]) {
+        for certificate_pem in previous_pems.chain([&self.signing_ca.certificate_pem]) {
             roots.add_parsable_certificates(CertificateDer::from_pem_slice(certificate_pem.as_bytes()));
         }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -300,7 +300,7 @@ mod tests {
         assert!(new.is_maintenance_due(later_ms));
         let kept_up = new.after_maintenance(later_ms).unwrap();
         assert_eq!(kept_up.earlier, []);
-        assert!(kept_up.signing.certificate_pem == new.signing.certificate_pem);
+        assert!(kept_up.signing_ca.certificate_pem == new.signing_ca.certificate_pem);
     }
 
     #[test]
@@ -318,10 +318,10 @@ mod tests {
     #[test]
     fn an_expiring_ca_is_rotated_before_it_shortens_certificates() {
         let first = DeviceCaSet::initial(NOW_MS).unwrap();
-        let last_ms = first.signing.ends_ms - 30 * DAY_MS;
+        let last_ms = first.signing_ca.ends_ms - 30 * DAY_MS;
         assert!(!first.is_maintenance_due(last_ms));
         let next = first.after_maintenance(last_ms + 1).unwrap();
-        assert!(next.signing.ends_ms > first.signing.ends_ms);
+        assert!(next.signing_ca.ends_ms > first.signing_ca.ends_ms);
         assert!(next.trusts(&sign(&first, last_ms).0, last_ms + 1));
     }
 
@@ -347,7 +347,7 @@ mod tests {
     #[test]
     fn the_stored_format_is_stable() {
         let authorities = DeviceCaSet {
-            signing: SigningCa {
+            signing_ca: SigningCa {
                 certificate_pem: "new".to_owned(),
                 private_key_pem: Zeroizing::new("key".to_owned()),
                 ends_ms: 3,

@@ -75,7 +75,7 @@ impl NodeKeys {
 /// Stores the node keys that this node sees. Runs until [`Devices`] is dropped.
 pub(in crate::devices) async fn sync_node_keys(devices: Weak<Devices>, caller: &Caller) {
     let Some((mut known_keys, mut seal)) = devices.upgrade().map(|devices| {
-        let known_keys = devices.authority.certificates.node_keys();
+        let known_keys = devices.ca.certificates.node_keys();
         (known_keys, devices.sealer.status())
     }) else {
         return;

@@ -114,7 +114,7 @@ impl ChangeAttempt<'_> {
             (Err(error), _) => Err(error),
             (Ok(configuration), Some(current)) => {
                 self.check_permissions(&call, current, &configuration).await?;
-                call.based_on = Some(Precondition::Unchanged {
+                call.precondition = Some(Precondition::Unchanged {
                     secret: current.facts.secret,
                     revision: current.facts.revision,
                 });
@@ -122,7 +122,7 @@ impl ChangeAttempt<'_> {
             }
             (Ok(configuration), None) => {
                 authorize_creation(&call, &configuration).await?;
-                call.based_on = Some(Precondition::StillThere {
+                call.precondition = Some(Precondition::StillThere {
                     place: name_key,
                     secret: None,
                 });
@@ -176,7 +176,7 @@ impl ChangeAttempt<'_> {
         let cluster = &self.operations.cluster;
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
-        if let Some(secret_by_id) = &call.found
+        if let Some(secret_by_id) = &call.secret_by_id
             && !secret_by_id.is_unchanged(&view)?
         {
             return Err(OperationError::Changing);

@@ -146,7 +146,7 @@ impl Operations {
         let attempt = ChangeAttempt {
             operations: self,
             caller,
-            aim: target,
+            target,
             deadline,
         };
         match change {
@@ -218,14 +218,14 @@ impl Operations {
 struct ChangeAttempt<'c> {
     operations: &'c Operations,
     caller: &'c Caller,
-    aim: &'c ResolvedTarget<'c>,
+    target: &'c ResolvedTarget<'c>,
     deadline: Instant,
 }
 
 impl<'c> ChangeAttempt<'c> {
     /// Begins the call, audited as `action`.
     async fn begin_call(&self, action: Action) -> Result<Call<'c>, OperationError> {
-        Call::begin_for_target(self.operations, self.caller, action, self.aim, self.deadline).await
+        Call::begin_for_target(self.operations, self.caller, action, self.target, self.deadline).await
     }
 
     /// Fails if the secret is soft-deleted.
@@ -238,13 +238,17 @@ impl<'c> ChangeAttempt<'c> {
     }
 
     fn name(&self) -> &'c FullName {
-        &self.aim.name
+        &self.target.name
     }
 
     /// The result of a change that keeps the secret's name.
     fn result_at(&self, applied: LogPosition) -> ChangeResult {
         ChangeResult {
-            secret: self.aim.found.as_ref().map(|secret_by_id| secret_by_id.secret()),
+            secret: self
+                .target
+                .secret_by_id
+                .as_ref()
+                .map(|secret_by_id| secret_by_id.secret()),
             name: self.name().clone(),
             version: None,
             applied,

@@ -260,7 +260,7 @@ impl ChangeAttempt<'_> {
         let freshness = cluster.read_barrier(self.deadline).await?;
         let view = cluster.view();
         let name_key = call.keyring.name_key(self.name());
-        let secret = match &call.found {
+        let secret = match &call.secret_by_id {
             Some(secret_by_id) if !secret_by_id.is_unchanged(&view)? => return Err(OperationError::Changing),
             Some(secret_by_id) => Some(secret_by_id.secret()),
             None => view.secret_at(&name_key)?,
@@ -277,7 +277,7 @@ impl ChangeAttempt<'_> {
             freshness.index,
         )
         .await?;
-        call.based_on = Some(Precondition::Unchanged {
+        call.precondition = Some(Precondition::Unchanged {
             secret: secret_view.secret,
             revision: secret_view.revision,
         });

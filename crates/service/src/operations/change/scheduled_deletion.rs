@@ -12,10 +12,10 @@ use conclave_cluster::{
 
 /// The secrets that hold values under one name.
 pub(super) struct SecretsAtName {
-    place: NameKey,
+    name_key: NameKey,
     has_current: bool,
     /// Bounded by the tombstones with an owner that a name key can have (64).
-    scheduled: Vec<(SecretId, SecretRecord)>,
+    scheduled_secrets: Vec<(SecretId, SecretRecord)>,
 }
 
 impl SecretsAtName {
@@ -40,36 +40,36 @@ impl SecretsAtName {
         }
         // Older state machine versions know neither this precondition nor scheduled deletions.
         if cluster.state_machine_version() >= FETCH {
-            call.based_on = Some(Precondition::StillThere {
+            call.precondition = Some(Precondition::StillThere {
                 place: name_key,
                 secret: record.secret,
             });
         }
         Ok(Self {
-            place: name_key,
+            name_key,
             has_current: record.secret.is_some(),
-            scheduled: scheduled_secrets,
+            scheduled_secrets,
         })
     }
 
     /// Leaves out the scheduled secrets that never had one of these versions.
     pub(super) fn with_any_of(mut self, versions: &[Version]) -> Self {
-        self.scheduled
+        self.scheduled_secrets
             .retain(|(_, record)| versions.iter().any(|&version| record.used.contains(version)));
         self
     }
 
     pub(super) fn has_scheduled(&self) -> bool {
-        !self.scheduled.is_empty()
+        !self.scheduled_secrets.is_empty()
     }
 
     /// One step for each secret. If there is none, one step that is audited and rejected as not found.
     pub(super) fn steps(&self, call: &Call<'_>, operation: impl Fn(SecretRef) -> Operation) -> Vec<Step> {
         let mut steps = Vec::new();
-        if self.has_current || self.scheduled.is_empty() {
-            steps.push(call.step(operation(SecretRef::At(self.place))));
+        if self.has_current || self.scheduled_secrets.is_empty() {
+            steps.push(call.step(operation(SecretRef::At(self.name_key))));
         }
-        for (secret, record) in &self.scheduled {
+        for (secret, record) in &self.scheduled_secrets {
             let mut step = call.step(operation(SecretRef::Id(*secret)));
             // Restored and renamed, it would no longer be the secret that the caller was authorized for.
             step.preconditions.push(Precondition::Unchanged {

@@ -156,7 +156,7 @@ impl ChangeAttempt<'_> {
         let versions: Vec<Version> = active.into_iter().collect();
         call.detail = Some(detail(verb, &versions));
         if let Some((secret, record)) = record.filter(|_| active.is_some()) {
-            call.based_on = Some(Precondition::Unchanged {
+            call.precondition = Some(Precondition::Unchanged {
                 secret,
                 revision: record.revision,
             });

@@ -110,14 +110,14 @@ impl Operations {
             let mut terms = PutOptions {
                 preconditions: cas_precondition.into_iter().collect(),
                 metadata: Some(&new.metadata).filter(|metadata| !metadata.is_empty()),
-                about: new.about,
+                metadata_hook: new.about,
                 on_creation: new.on_creation,
                 ..PutOptions::default()
             };
             let is_made_of_it = matches!(new.value, NewValue::Of(_));
             let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
             // Other writes are optimistic. These inspect the secret first, or start over after any conflict.
-            if rules.obeys_store && (takes_turns || target.found.is_some()) {
+            if rules.obeys_store && (takes_turns || target.secret_by_id.is_some()) {
                 terms.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
             }
             let _guard = match takes_turns {

@@ -36,7 +36,7 @@ pub(super) struct PutOptions<'a> {
     /// The new version's metadata.
     pub(super) metadata: Option<&'a VersionMetadata>,
     /// Inspects the secret's metadata and may change it.
-    pub(super) about: Option<&'a MetadataHook<'a>>,
+    pub(super) metadata_hook: Option<&'a MetadataHook<'a>>,
     /// Sets the metadata of a secret that the put creates.
     pub(super) on_creation: Option<&'a MetadataHook<'a>>,
     /// Steps that precede the put in the same command.
@@ -290,7 +290,7 @@ impl Operations {
         terms: &PutOptions<'_>,
     ) -> Result<Option<SecretSnapshot>, OperationError> {
         let on_creation = terms.on_creation.filter(|_| existing_id.is_none());
-        let has_hooks = on_creation.is_some() || terms.about.is_some();
+        let has_hooks = on_creation.is_some() || terms.metadata_hook.is_some();
         if !rules.disable_previous && !has_hooks {
             return Ok(None);
         }
@@ -306,7 +306,7 @@ impl Operations {
                 let ciphertext = record.as_ref().and_then(|record| record.metadata.as_ref());
                 let before = call.decrypt_metadata(secret, ciphertext, index).await??;
                 let mut then = before.clone();
-                for hook in on_creation.into_iter().chain(terms.about) {
+                for hook in on_creation.into_iter().chain(terms.metadata_hook) {
                     hook(&mut then)?;
                 }
                 match then == before {

@@ -32,7 +32,7 @@ pub enum Transfer<'a> {
 /// What a transfer does to the destination's metadata.
 #[derive(Clone, Copy)]
 struct MetadataHooks<'a> {
-    about: Option<&'a MetadataHook<'a>>,
+    metadata_hook: Option<&'a MetadataHook<'a>>,
     on_creation: Option<&'a MetadataHook<'a>>,
 }
 
@@ -56,7 +56,7 @@ impl Operations {
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
         let hooks = MetadataHooks {
-            about: metadata_hook,
+            metadata_hook,
             on_creation: None,
         };
         self.transfer_with(source, destination, transfer, hooks, deadline)
@@ -74,7 +74,7 @@ impl Operations {
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
         let hooks = MetadataHooks {
-            about: None,
+            metadata_hook: None,
             on_creation: Some(on_creation),
         };
         self.transfer_with(source, destination, transfer, hooks, deadline)
@@ -152,13 +152,13 @@ impl Operations {
             delete_call.detail.clone_from(&read_call.detail);
         }
         write_call.detail = Some(format!("from {}", audit_name(from)));
-        write_call.based_on = Some(Precondition::Unchanged {
+        write_call.precondition = Some(Precondition::Unchanged {
             secret: active_value.secret,
             revision: active_value.revision,
         });
         let terms = PutOptions {
             store: Some(store),
-            about: hooks.about,
+            metadata_hook: hooks.metadata_hook,
             on_creation: hooks.on_creation,
             before: source_steps(&read_call, delete_call.as_ref(), from, active_value.version),
             ..PutOptions::default()

@@ -22,7 +22,7 @@ pub struct QueuePermit(
 #[derive(Default)]
 struct QueueState {
     /// Tokio's mutex is fair: first come, first served.
-    turn: Arc<tokio::sync::Mutex<()>>,
+    mutex: Arc<tokio::sync::Mutex<()>>,
     is_closed: AtomicBool,
 }
 
@@ -52,7 +52,7 @@ impl Queue {
 
     /// Waits until all earlier attempts have finished.
     pub async fn acquire(&self) -> QueuePermit {
-        QueuePermit(self.0.turn.clone().lock_owned().await)
+        QueuePermit(self.0.mutex.clone().lock_owned().await)
     }
 
     /// Sets whether the name is locked, so that waiting attempts can skip the password check.

@@ -27,7 +27,7 @@ pub(super) struct LocalSecret {
     pub(super) settings: SecretSettings,
     pub(super) active: Option<Version>,
     /// All version numbers that it ever used.
-    pub(super) used: NumberRanges,
+    pub(super) used_numbers: NumberRanges,
     /// Its versions. Destroyed ones may be missing.
     pub(super) versions: BTreeMap<Version, LocalVersion>,
 }
@@ -51,11 +51,11 @@ pub(super) struct Comparison {
     /// Versions that exist locally, but cannot be compared until their values are sent.
     pub(super) unsure: Vec<Version>,
     /// Versions to mark as imported because their values match, or whose description changed at the source.
-    pub(super) to_note: Vec<Version>,
+    pub(super) versions_to_mark: Vec<Version>,
     /// State changes to copy from the source: hiding or restoring a version. Active versions are last.
-    pub(super) to_follow: Vec<(Version, VersionChange)>,
+    pub(super) state_changes: Vec<(Version, VersionChange)>,
     /// The version to activate, because the source hid the locally active one or restored this one.
-    pub(super) to_activate: Option<Version>,
+    pub(super) new_active: Option<Version>,
     /// Versions whose numbers are used locally, but whose values can be recovered only at the source.
     pub(super) only_numbers: Vec<Version>,
     /// Whether the metadata and version settings are to be copied from the source.
@@ -104,7 +104,7 @@ impl Comparison {
             Some(local) => {
                 let is_active = |version: Version| [local.active, source.active].contains(&Some(version));
                 comparison
-                    .to_follow
+                    .state_changes
                     .sort_by_key(|(version, _)| is_active(*version));
                 comparison.compare_metadata(source, local);
             }
@@ -123,7 +123,7 @@ impl Comparison {
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
         let Some(active) = local.active.and_then(|active| local.versions.get(&active)) else {
-            return match local.used.is_empty() {
+            return match local.used_numbers.is_empty() {
                 true => self.is_another = true,
                 false => self.add_conflict("its value was deleted here"),
             };
@@ -152,7 +152,7 @@ impl Comparison {
         now_ms: u64,
         has_value: impl Fn(&Plaintext, &ValueDigest) -> bool,
     ) {
-        if !local.used.contains(number) {
+        if !local.used_numbers.contains(number) {
             self.missing.push(number);
             return;
         }
@@ -177,7 +177,7 @@ impl Comparison {
         match (&source.value, &local_version.digest) {
             _ if is_copy => {}
             (None, _) => self.unsure.push(number),
-            (Some(value), Some(digest)) if has_value(value, digest) => self.to_note.push(number),
+            (Some(value), Some(digest)) if has_value(value, digest) => self.versions_to_mark.push(number),
             (Some(_), _) => {
                 self.add_conflict(format!("version {number} has another value here"));
                 return;
@@ -189,7 +189,7 @@ impl Comparison {
         if is_copy && local_version.expires_ms != source.expires_ms {
             self.add_conflict(format!("version {number} has a different expiry time here"));
         } else if is_copy && local_version.metadata.hidden_there {
-            self.to_follow.push((number, VersionChange::Enable));
+            self.state_changes.push((number, VersionChange::Enable));
         } else if is_hidden(local_version.state) && !has_ended {
             self.add_conflict(format!(
                 "version {number} is deleted or disabled here, but not at the source"
@@ -210,7 +210,7 @@ impl Comparison {
         if is_set_locally {
             self.add_conflict(format!("version {number} has another description here"));
         } else if is_copy && !local.hidden_there {
-            self.to_note.push(number);
+            self.versions_to_mark.push(number);
         }
     }
 
@@ -231,7 +231,7 @@ impl Comparison {
                     "version {number} was restored here, but not at the source"
                 ));
             }
-            Some(change) => self.to_follow.push((number, change)),
+            Some(change) => self.state_changes.push((number, change)),
             None => {}
         }
     }
@@ -282,7 +282,7 @@ impl Comparison {
             let is_it = |(number, change): &(Version, VersionChange)| {
                 *number == version && (*change == VersionChange::Enable) == comes_back
             };
-            self.to_follow.iter().any(is_it)
+            self.state_changes.iter().any(is_it)
         };
         let is_hidden_at_source = |number: Version| {
             let version = versions.get(&number);
@@ -297,13 +297,13 @@ impl Comparison {
             .is_some_and(|local_active| has_state_change(local_active, false))
             || has_state_change(active, true)
         {
-            self.to_activate = Some(active);
+            self.new_active = Some(active);
         } else {
             let pair = local.versions.get(&active).zip(versions.get(&active));
             let is_copy = pair.is_some_and(|(local, source)| {
                 !source.written.is_empty() && local.metadata.imported == source.written
             });
-            let is_same_value = is_copy || self.to_note.contains(&active);
+            let is_same_value = is_copy || self.versions_to_mark.contains(&active);
             let local_active = match local.active {
                 None => "no version".to_owned(),
                 Some(version) => format!("version {version}"),
@@ -449,9 +449,9 @@ mod tests {
 
     /// Each version has its state, its import marker and the first byte of its value.
     fn local_secret(active: u32, versions: &[(u32, VersionState, &str, u8)]) -> LocalSecret {
-        let mut used = NumberRanges::default();
+        let mut used_numbers = NumberRanges::default();
         let versions = versions.iter().map(|&(version, state, imported, value)| {
-            used.insert(number(version));
+            used_numbers.insert(number(version));
             let present = LocalVersion {
                 state,
                 expires_ms: None,
@@ -473,7 +473,7 @@ mod tests {
             metadata: SecretMetadata::default(),
             settings: SecretSettings::default(),
             active: Version::new(active),
-            used,
+            used_numbers,
             versions,
         }
     }
@@ -527,12 +527,12 @@ mod tests {
         let later = source_secret(4, &[(3, Deleted, None), (4, Enabled, None), (5, Destroyed, None)]);
         let compared = compare(&later, Some(&copied));
         assert_eq!(compared.missing, [5, 4].map(number));
-        assert_eq!(compared.to_follow, [(number(3), USER_DELETION)]);
+        assert_eq!(compared.state_changes, [(number(3), USER_DELETION)]);
         assert_eq!(compared.differences, Vec::<String>::new());
         // Hiding the active version makes readers fall back until it is restored.
         let back = source_secret(2, &[(2, Enabled, None), (3, ImportedState::Disabled, None)]);
         let compared = compare(&back, Some(&copied));
-        assert_eq!(compared.to_activate, Some(number(2)));
+        assert_eq!(compared.new_active, Some(number(2)));
         assert_eq!(compared.differences, Vec::<String>::new());
         let mut hidden = local_secret(
             2,
@@ -542,8 +542,8 @@ mod tests {
         of_three.expect("it is there").metadata.hidden_there = true;
         let forth = source_secret(3, &[(2, Enabled, None), (3, Enabled, None)]);
         let compared = compare(&forth, Some(&hidden));
-        assert_eq!(compared.to_follow, [(number(3), VersionChange::Enable)]);
-        assert_eq!(compared.to_activate, Some(number(3)));
+        assert_eq!(compared.state_changes, [(number(3), VersionChange::Enable)]);
+        assert_eq!(compared.new_active, Some(number(3)));
         assert_eq!(compared.differences, Vec::<String>::new());
     }
 
@@ -559,8 +559,8 @@ mod tests {
             for first in [ENABLED, USER_DELETED_STATE] {
                 let copied = local_secret(1, &[(1, first, "at 1", 1), (2, VersionState::Destroyed, "", 0)]);
                 let compared = compare(&hidden, Some(&copied));
-                assert_eq!(compared.to_follow.len(), usize::from(first == ENABLED));
-                assert_eq!((compared.to_activate, compared.differences), (None, vec![]));
+                assert_eq!(compared.state_changes.len(), usize::from(first == ENABLED));
+                assert_eq!((compared.new_active, compared.differences), (None, vec![]));
             }
         }
     }
@@ -571,7 +571,7 @@ mod tests {
         let emptied = source_secret(2, &[(1, Destroyed, None), (2, Destroyed, None)]);
         let compared = compare(&emptied, Some(&copied));
         assert_eq!(
-            compared.to_follow,
+            compared.state_changes,
             [1, 2].map(|version| (number(version), USER_DELETION))
         );
         let hidden = local_secret(
@@ -582,14 +582,14 @@ mod tests {
             ],
         );
         let again = compare(&emptied, Some(&hidden));
-        assert_eq!((again.to_follow, again.differences), (vec![], vec![]));
+        assert_eq!((again.state_changes, again.differences), (vec![], vec![]));
         // A version that a user restored locally is not hidden again.
         let mut back = copied;
         back.versions
             .values_mut()
             .for_each(|version| version.metadata.hidden_there = true);
         let again = compare(&emptied, Some(&back));
-        assert_eq!((again.to_follow, again.differences.len()), (vec![], 2));
+        assert_eq!((again.state_changes, again.differences.len()), (vec![], 2));
     }
 
     #[test]
@@ -631,7 +631,10 @@ mod tests {
             [number(1)]
         );
         let same = compare(&source_secret(1, &[(1, Enabled, Some("a"))]), Some(&by_hand));
-        assert_eq!((same.to_note, same.differences), (vec![number(1)], vec![]));
+        assert_eq!(
+            (same.versions_to_mark, same.differences),
+            (vec![number(1)], vec![])
+        );
         let other = compare(&source_secret(1, &[(1, Enabled, Some("b"))]), Some(&by_hand));
         assert_eq!(other.differences, ["version 1 has another value here"]);
     }

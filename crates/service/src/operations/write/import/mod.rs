@@ -115,9 +115,9 @@ pub struct ImportProgress {
 
 /// The current state of a name key.
 struct LocalState {
-    present: Option<LocalSecret>,
+    secret: Option<LocalSecret>,
     /// The version numbers of deleted secrets of this name.
-    buried: NumberRanges,
+    deleted_numbers: NumberRanges,
     applied: LogPosition,
 }
 
@@ -201,15 +201,15 @@ impl Operations {
         let name_key = call.keyring.name_key(name);
         let _guard = self.changes.lock_name_key(&name_key, deadline).await?;
         let LocalState {
-            present,
-            buried,
+            secret,
+            deleted_numbers,
             applied,
         } = self.local_state(&call, name, name_key).await?;
-        if present.is_none() {
+        if secret.is_none() {
             let name_check = name.check_new();
             name_check.map_err(|error| OperationError::Invalid(error.to_string()))?;
         }
-        call.based_on = Some(match &present {
+        call.precondition = Some(match &secret {
             Some(local) => Precondition::Unchanged {
                 secret: local.secret,
                 revision: local.revision,
@@ -219,27 +219,33 @@ impl Operations {
                 secret: None,
             },
         });
-        if let Some(local) = &present {
+        if let Some(local) = &secret {
             self.load_digest_keys(&mut call, local, applied.index).await?;
         }
         let has_compared = AtomicBool::new(false);
         let has_value = |value: &Plaintext, digest: &ValueDigest| {
             has_compared.store(true, Ordering::Relaxed);
-            let secret = present.as_ref().map(|local| local.secret);
+            let secret = secret.as_ref().map(|local| local.secret);
             secret.is_some_and(|secret| {
                 let digest_check = call.keyring.check_digest(secret, value.as_bytes(), digest);
                 digest_check.is_ok()
             })
         };
-        let comparison = Comparison::new(source, present.as_ref(), &buried, applied.time_ms, has_value);
+        let comparison = Comparison::new(
+            source,
+            secret.as_ref(),
+            &deleted_numbers,
+            applied.time_ms,
+            has_value,
+        );
         if !may_compare && has_compared.load(Ordering::Relaxed) {
             return Ok(None);
         }
-        let plan = ImportPlan::new(source, present.as_ref(), &comparison);
+        let plan = ImportPlan::new(source, secret.as_ref(), &comparison);
         if is_trial || !comparison.differences.is_empty() || plan.is_empty() {
             let is_changed = is_trial && plan.would_change();
             // Comparing values allows guessing them, so the audit entry shows it.
-            if present.is_some() && source.versions.have_values() {
+            if secret.is_some() && source.versions.have_values() {
                 call.detail = Some("compared with values that its caller sent".to_owned());
             }
             audit_comparison(&call, name_key).await?;
@@ -295,8 +301,8 @@ impl Operations {
         let secret_view = secret_id.map(|secret| view.secret_view_at(&secret, applied.time_ms));
         let Some(secret_view) = secret_view.transpose()?.flatten() else {
             return Ok(LocalState {
-                present: None,
-                buried: deleted_numbers,
+                secret: None,
+                deleted_numbers,
                 applied,
             });
         };
@@ -324,12 +330,12 @@ impl Operations {
             metadata,
             settings: secret_view.settings,
             active: secret_view.active,
-            used: secret_view.used,
+            used_numbers: secret_view.used,
             versions,
         };
         Ok(LocalState {
-            present: Some(local),
-            buried: deleted_numbers,
+            secret: Some(local),
+            deleted_numbers,
             applied,
         })
     }

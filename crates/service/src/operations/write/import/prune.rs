@@ -61,7 +61,7 @@ impl Operations {
             call.require(Right::Delete, None).await?;
             let name_key = call.keyring.name_key(name);
             let _guard = self.changes.lock_name_key(&name_key, deadline).await?;
-            let local = self.local_state(&call, name, name_key).await?.present;
+            let local = self.local_state(&call, name, name_key).await?.secret;
             let decision = local.as_ref().map(|local| verdict(local, &source_marker(source)));
             let decision = decision.unwrap_or(PruneVerdict::Deleted);
             let is_to_delete = decision == PruneVerdict::Prunable && method != PruneMethod::DryRun;
@@ -69,7 +69,7 @@ impl Operations {
                 audit_comparison(&call, name_key).await?;
                 return Ok(decision);
             };
-            call.based_on = Some(Precondition::Unchanged {
+            call.precondition = Some(Precondition::Unchanged {
                 secret: local.secret,
                 revision: local.revision,
             });

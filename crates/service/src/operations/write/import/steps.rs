@@ -19,15 +19,15 @@ use conclave_types::{name::FullName, plaintext::Plaintext, random::random_bytes}
 
 /// The plan for one import command.
 pub(super) struct ImportPlan<'a> {
-    there: &'a ImportedSecret,
-    present: Option<&'a LocalSecret>,
+    source: &'a ImportedSecret,
+    local: Option<&'a LocalSecret>,
     comparison: &'a Comparison,
     /// The versions to create, in order.
     versions: Vec<(NumberChoice, &'a ImportedVersion)>,
     /// The versions to mark as imported.
-    to_note: &'a [Version],
+    versions_to_mark: &'a [Version],
     /// The versions to hide or restore, once all others exist.
-    to_follow: &'a [(Version, VersionChange)],
+    state_changes: &'a [(Version, VersionChange)],
     /// Whether this command completes the import.
     completes: bool,
 }
@@ -44,7 +44,7 @@ impl<'a> ImportPlan<'a> {
         local: Option<&'a LocalSecret>,
         comparison: &'a Comparison,
     ) -> Self {
-        let versions_to_mark = first_batch(&comparison.to_note);
+        let versions_to_mark = first_batch(&comparison.versions_to_mark);
         let (versions, has_all_versions) = match &source.versions {
             ImportedVersions::Only(version) => {
                 let another = comparison.is_another.then_some((NumberChoice::Next, version));
@@ -64,23 +64,23 @@ impl<'a> ImportPlan<'a> {
                 let ready = ready.map(|(number, version)| (NumberChoice::Exactly(*number), version));
                 let ready: Vec<_> = ready.take(VERSIONS_MAX).collect();
                 let are_all_created = are_all_ready && ready.len() == comparison.missing.len();
-                let are_all_known =
-                    comparison.unsure.is_empty() && versions_to_mark.len() == comparison.to_note.len();
+                let are_all_known = comparison.unsure.is_empty()
+                    && versions_to_mark.len() == comparison.versions_to_mark.len();
                 (ready, are_all_created && are_all_known)
             }
         };
         let state_changes: &[_] = match has_all_versions {
-            true => first_batch(&comparison.to_follow),
+            true => first_batch(&comparison.state_changes),
             false => &[],
         };
         Self {
-            there: source,
-            present: local,
+            source,
+            local,
             comparison,
             versions,
-            to_note: versions_to_mark,
-            to_follow: state_changes,
-            completes: has_all_versions && state_changes.len() == comparison.to_follow.len(),
+            versions_to_mark,
+            state_changes,
+            completes: has_all_versions && state_changes.len() == comparison.state_changes.len(),
         }
     }
 
@@ -88,14 +88,16 @@ impl<'a> ImportPlan<'a> {
     pub(super) fn remaining_versions(&self) -> Vec<Version> {
         let Comparison {
             unsure,
-            to_note,
-            to_follow,
+            versions_to_mark,
+            state_changes,
             ..
         } = self.comparison;
-        let changed_versions = to_follow.iter().map(|(version, _)| version);
-        let remaining = unsure.iter().chain(&to_note[self.to_note.len()..]);
+        let changed_versions = state_changes.iter().map(|(version, _)| version);
+        let remaining = unsure
+            .iter()
+            .chain(&versions_to_mark[self.versions_to_mark.len()..]);
         remaining
-            .chain(changed_versions.skip(self.to_follow.len()))
+            .chain(changed_versions.skip(self.state_changes.len()))
             .copied()
             .collect()
     }
@@ -107,23 +109,24 @@ impl<'a> ImportPlan<'a> {
 
     /// Whether anything changes besides creating versions.
     pub(super) fn has_other_changes(&self) -> bool {
-        let is_completed = self.comparison.copies_metadata || self.comparison.to_activate.is_some();
-        !self.to_note.is_empty() || !self.to_follow.is_empty() || self.completes && is_completed
+        let is_completed = self.comparison.copies_metadata || self.comparison.new_active.is_some();
+        !self.versions_to_mark.is_empty() || !self.state_changes.is_empty() || self.completes && is_completed
     }
 
     /// For a dry run: whether the complete import would change anything besides creating the missing
     /// versions.
     pub(super) fn would_change(&self) -> bool {
-        let is_new = self.present.is_none();
+        let is_new = self.local.is_none();
         let Comparison {
             is_another,
-            to_note,
-            to_follow,
-            to_activate,
+            versions_to_mark,
+            state_changes,
+            new_active,
             copies_metadata,
             ..
         } = self.comparison;
-        let changes_versions = !to_note.is_empty() || !to_follow.is_empty() || to_activate.is_some();
+        let changes_versions =
+            !versions_to_mark.is_empty() || !state_changes.is_empty() || new_active.is_some();
         is_new || *is_another || *copies_metadata || changes_versions
     }
 
@@ -148,14 +151,14 @@ impl<'a> ImportPlan<'a> {
         now_ms: u64,
     ) -> Result<Vec<Step>, OperationError> {
         let secret = self
-            .present
+            .local
             .map_or_else(|| SecretId(random_bytes()), |local| local.secret);
         let (old_settings, then) = (self.settings_before(), self.settings_after());
         let interim_settings = self.settings_during(&old_settings, &then);
         let metadata = self.metadata(now_ms);
         let seal = |metadata: &SecretMetadata| metadata.seal(&call.keyring, secret);
         let mut metadata = metadata.as_ref().map(seal).transpose()?;
-        let mut create = match self.present {
+        let mut create = match self.local {
             Some(_) => None,
             None => Some(Create {
                 name: call.keyring.encrypt_name(secret, name),
@@ -173,7 +176,7 @@ impl<'a> ImportPlan<'a> {
             call.step_as(Action::Configure, operation)
         };
         let mut steps = Vec::new();
-        if self.present.is_some() && interim_settings != old_settings {
+        if self.local.is_some() && interim_settings != old_settings {
             steps.push(configure_step(None, Some(interim_settings.clone())));
         }
         if self.versions.is_empty()
@@ -186,10 +189,10 @@ impl<'a> ImportPlan<'a> {
             }));
         }
         // Mark versions first, because a new version may destroy an old one.
-        for number in self.to_note {
+        for number in self.versions_to_mark {
             steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
         }
-        for (number, _) in self.to_follow {
+        for (number, _) in self.state_changes {
             steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
         }
         let (mut destroyed_versions, mut deleted_versions) = (Vec::new(), Vec::new());
@@ -204,7 +207,7 @@ impl<'a> ImportPlan<'a> {
             }
         }
         let follow = |change: VersionChange| {
-            let versions = self.to_follow.iter();
+            let versions = self.state_changes.iter();
             let versions = versions.filter(|(_, state_change)| *state_change == change);
             let versions: Vec<Version> = versions.map(|(version, _)| *version).collect();
             let (_, verb) = audit_action_and_verb(change);
@@ -212,7 +215,7 @@ impl<'a> ImportPlan<'a> {
         };
         steps.extend(follow(VersionChange::Enable));
         if self.completes {
-            let activate_step = self.comparison.to_activate.map(|version| {
+            let activate_step = self.comparison.new_active.map(|version| {
                 let operation = Operation::Activate {
                     at: secret_ref,
                     version,
@@ -269,7 +272,7 @@ impl<'a> ImportPlan<'a> {
         let metadata = metadata.map(|metadata| metadata.seal(&call.keyring, secret));
         let is_active = match number {
             NumberChoice::Next => true,
-            NumberChoice::Exactly(number) => self.there.active == Some(number),
+            NumberChoice::Exactly(number) => self.source.active == Some(number),
         };
         let put_step = call.step(Operation::Put(Put {
             place: name_key,
@@ -313,9 +316,9 @@ impl<'a> ImportPlan<'a> {
         secret: SecretId,
         number: Version,
     ) -> Result<Option<Step>, OperationError> {
-        let local_version = self.present.and_then(|local| local.versions.get(&number));
+        let local_version = self.local.and_then(|local| local.versions.get(&number));
         let (ImportedVersions::Numbered(source_versions), Some(local_version)) =
-            (&self.there.versions, local_version)
+            (&self.source.versions, local_version)
         else {
             return Ok(None);
         };
@@ -341,8 +344,8 @@ impl<'a> ImportPlan<'a> {
     fn metadata(&self, now_ms: u64) -> Option<SecretMetadata> {
         let ImportedSecret {
             metadata, settings, ..
-        } = self.there;
-        match self.present {
+        } = self.source;
+        match self.local {
             None if !self.completes => Some(SecretMetadata {
                 imported: UNFINISHED.to_owned(),
                 ..SecretMetadata::default()
@@ -359,13 +362,13 @@ impl<'a> ImportPlan<'a> {
     }
 
     fn settings_before(&self) -> SecretSettings {
-        self.present
+        self.local
             .map_or_else(SecretSettings::default, |local| local.settings.clone())
     }
 
     fn settings_after(&self) -> SecretSettings {
         match self.completes && self.comparison.copies_metadata {
-            true => self.there.settings.clone(),
+            true => self.source.settings.clone(),
             false => self.settings_before(),
         }
     }
@@ -373,13 +376,13 @@ impl<'a> ImportPlan<'a> {
     /// The settings during the command. They must not reject an imported version, give it a TTL or destroy
     /// another one.
     fn settings_during(&self, before: &SecretSettings, then: &SecretSettings) -> SecretSettings {
-        let base = if self.present.is_none() { then } else { before };
-        if self.versions.is_empty() && self.to_follow.is_empty() {
+        let base = if self.local.is_none() { then } else { before };
+        if self.versions.is_empty() && self.state_changes.is_empty() {
             return base.clone();
         }
-        let used_count = self.present.map_or(0, |local| local.used.count());
+        let used_count = self.local.map_or(0, |local| local.used_numbers.count());
         let numbers = used_count + self.versions.len() as u64;
-        let highest = self.present.and_then(|local| local.used.highest());
+        let highest = self.local.and_then(|local| local.used_numbers.highest());
         // If all versions are newer, the version limit can drop old ones as it did at the source.
         let follow_all = highest.is_some()
             && self.versions.iter().all(|(number, _)| match number {
@@ -387,7 +390,7 @@ impl<'a> ImportPlan<'a> {
                 NumberChoice::Exactly(number) => Some(*number) > highest,
             });
         // If the source's limit is now higher, its older versions must stay here too.
-        let source_limit = self.there.settings.keep_versions;
+        let source_limit = self.source.settings.keep_versions;
         let matches_source = |keep: u32| {
             follow_all
                 && source_limit.is_some_and(|limit| keep >= limit)
@@ -404,12 +407,12 @@ impl<'a> ImportPlan<'a> {
     /// Whether this version limit destroys no version that has a value at the source. A source can have more
     /// versions than its limit, because it drops them only with its next write.
     fn retains_source_versions(&self, keep: u32) -> bool {
-        let ImportedVersions::Numbered(source_versions) = &self.there.versions else {
+        let ImportedVersions::Numbered(source_versions) = &self.source.versions else {
             return true;
         };
         let mut used_numbers = self
-            .present
-            .map_or_else(NumberRanges::default, |local| local.used.clone());
+            .local
+            .map_or_else(NumberRanges::default, |local| local.used_numbers.clone());
         for (number, _) in &self.versions {
             if let NumberChoice::Exactly(number) = number {
                 used_numbers.insert(*number);
