@@ -6,7 +6,7 @@
 const COMPILER_FLAGS: &str = "-DMI_DEFAULT_ARENA_MAX_OBJECT_SIZE=256 -DMI_NO_ALIGNED_HINT";
 
 /// The warning to log at startup if this binary lacks the settings.
-pub fn build_warning() -> Option<String> {
+pub(crate) fn build_warning() -> Option<String> {
     // Whether this was a cross build is unknown here, so both cases are checked.
     [option_env!("HOST_CFLAGS"), option_env!("TARGET_CFLAGS")]
         .into_iter()

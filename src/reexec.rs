@@ -3,7 +3,7 @@
 use std::{env, io, os::unix::process::CommandExt, process::Command};
 
 /// Executes this binary again with the same arguments. Returns only if that fails.
-pub fn reexec() -> io::Error {
+pub(crate) fn reexec() -> io::Error {
     let mut command = match env::current_exe() {
         Ok(program) => Command::new(program),
         Err(error) => return io::Error::new(error.kind(), format!("the binary was not found: {error}")),

@@ -20,7 +20,7 @@ const STACK_BYTES: usize = 8 << 20;
 ///
 /// SIGTERM or SIGINT shuts it down gracefully. SIGHUP reloads certificates, grants and the seal key.
 #[derive(Args, Debug)]
-pub struct Server {
+pub(crate) struct Server {
     #[command(flatten)]
     source: ConfigOptions,
     /// Scan all stored data first, fetch corrupt audit files from other members, and start only if the data is
@@ -33,7 +33,7 @@ pub struct Server {
 }
 
 impl Server {
-    pub fn run(self) -> Result<(), CliError> {
+    pub(crate) fn run(self) -> Result<(), CliError> {
         if let Some(parent) = self.exit_with_parent {
             exit_with_parent(parent)?;
         }

@@ -3,6 +3,7 @@
 use std::{env, path::Path};
 
 #[path = "src/compile.rs"]
+#[expect(unreachable_pub, reason = "another crate exports this file")]
 mod compile;
 
 fn main() {

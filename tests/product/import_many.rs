@@ -211,7 +211,10 @@ fn page(mut names: Vec<String>, query: &str) -> Vec<String> {
 }
 
 /// Runs a command to completion. Returns its output and its peak memory in KiB.
-pub async fn run_measuring_memory(mut command: tokio::process::Command, stdout_path: &Path) -> (Output, u64) {
+pub(crate) async fn run_measuring_memory(
+    mut command: tokio::process::Command,
+    stdout_path: &Path,
+) -> (Output, u64) {
     let file = File::create(stdout_path).expect("a new file");
     let mut process: Child = command.stdout(file).spawn().expect("it starts");
     let status = format!("/proc/{}/status", process.id().expect("it runs"));

@@ -858,7 +858,7 @@ impl MockState {
 
 /// Runs the import as this caller. It trusts the CA of `trusted` for the source, or by default this
 /// cluster's.
-pub async fn run(
+pub(crate) async fn run(
     cluster: &TestCluster,
     identity: &Identity,
     address: &str,

@@ -116,7 +116,7 @@ async fn a_recovered_standby_is_the_voter_of_a_new_cluster() {
 }
 
 /// Starts a cluster whose last node is a standby.
-pub async fn start_with_standby(builder: Builder) -> TestCluster {
+pub(crate) async fn start_with_standby(builder: Builder) -> TestCluster {
     let mut cluster = builder.start_only(&[]).launch();
     let standby = cluster.len() - 1;
     for node in 0..standby {
@@ -148,7 +148,7 @@ pub async fn start_with_standby(builder: Builder) -> TestCluster {
 }
 
 /// Waits until a node is unsealed and has a leader.
-pub async fn wait_until_ready(cluster: &TestCluster, node: usize) {
+pub(crate) async fn wait_until_ready(cluster: &TestCluster, node: usize) {
     eventually("the node is ready", TIMEOUT, async || {
         match cluster.status(node).await {
             Some(status) if status.leader_id.is_some() && !status.sealed && status.waits_for.is_none() => {
@@ -161,7 +161,7 @@ pub async fn wait_until_ready(cluster: &TestCluster, node: usize) {
 }
 
 /// Waits until a node exports a series with an expected value.
-pub async fn wait_for_metric(
+pub(crate) async fn wait_for_metric(
     cluster: &TestCluster,
     node: usize,
     series: &str,

@@ -10,13 +10,13 @@ use conclave_raft::{identity::ClusterId, state_machine::LogPosition, storage::re
 use serde::{Deserialize, Serialize};
 
 /// The first line, with the format's version.
-pub const TITLE: &[u8] = b"conclave backup 1\n";
+pub(super) const TITLE: &[u8] = b"conclave backup 1\n";
 
 /// Size of a length prefix, including its version and checksum.
-pub const LENGTH_BYTES: usize = 9;
+pub(super) const LENGTH_BYTES: usize = 9;
 
 /// Target size of a part. A part of pairs exceeds it by at most one pair.
-pub const PART_BYTES: usize = 1024 * 1024;
+pub(super) const PART_BYTES: usize = 1024 * 1024;
 
 /// Describes the cluster and the state in a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -41,7 +41,7 @@ pub struct Header {
 
 /// One part of a backup. Variant indexes are part of the format: only append.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Part {
+pub(crate) enum Part {
     /// The first part.
     Header(Header),
     /// Key-value pairs of the state, sorted by table and key.
@@ -54,7 +54,7 @@ pub enum Part {
 
 /// Consecutive bytes of an audit file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct FilePart {
+pub(crate) struct FilePart {
     /// The file's name is derived from this, so a backup cannot name any other path.
     pub file: FileId,
     pub offset: u64,
@@ -63,7 +63,7 @@ pub struct FilePart {
 
 /// A stored pair.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Pair {
+pub(crate) struct Pair {
     pub table: Table,
     pub key: Bytes,
     pub value: Bytes,
@@ -71,7 +71,7 @@ pub struct Pair {
 
 impl Part {
     /// Encodes the part with its length prefix.
-    pub fn to_bytes(&self) -> Vec<u8> {
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let part = record::encode_checksummed(self);
         let length =
             u32::try_from(part.len()).expect("a part is at most PART_BYTES plus one pair, far below 4 GiB");

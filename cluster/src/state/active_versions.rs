@@ -30,7 +30,7 @@ const BUCKET_GROWTH_ITEMS: usize = 4;
 const MARKS: usize = 1 << 18;
 
 /// The cache of active versions.
-pub struct ActiveVersions {
+pub(crate) struct ActiveVersions {
     /// Random, so that a peer cannot choose name keys whose hashes collide.
     hash_key: [u8; blake3::KEY_LEN],
     buckets: Box<[Mutex<Vec<Item>>]>,
@@ -41,7 +41,7 @@ pub struct ActiveVersions {
 
 /// How far apply has come in loading the cache from the rows of name keys.
 #[derive(Default)]
-pub struct PreloadCursor {
+pub(crate) struct PreloadCursor {
     /// The key of the next row.
     pub next_key: Vec<u8>,
     /// Whether all rows were loaded.
@@ -75,7 +75,7 @@ impl Default for ActiveVersions {
 impl ActiveVersions {
     /// For readers: the secret and the active version under a name key at `moment`, if they are
     /// cached.
-    pub fn get(&self, name_key: &NameKey, moment: Moment) -> Option<(SecretId, Version)> {
+    pub(crate) fn get(&self, name_key: &NameKey, moment: Moment) -> Option<(SecretId, Version)> {
         let (secret, version) = self.latest(name_key)?;
         // Apply marks a secret before it inserts an item that reflects the write.
         self.is_unwritten_since(&secret, moment.entries())
@@ -84,7 +84,7 @@ impl ActiveVersions {
 
     /// For readers: caches the version that was active at `moment`, unless it has limits or its secret
     /// was written since.
-    pub fn insert_read(
+    pub(crate) fn insert_read(
         &self,
         name_key: &NameKey,
         secret: SecretId,
@@ -104,7 +104,7 @@ impl ActiveVersions {
     }
 
     /// For apply: the secret and the active version under a name key, if they are cached.
-    pub fn latest(&self, name_key: &NameKey) -> Option<(SecretId, Version)> {
+    pub(crate) fn latest(&self, name_key: &NameKey) -> Option<(SecretId, Version)> {
         let (bucket, tag) = self.bucket(name_key);
         let item = bucket.iter().find(|item| item.tag == tag)?;
         Some((item.secret, item.version))
@@ -112,7 +112,7 @@ impl ActiveVersions {
 
     /// For apply: caches the active version, unless it has limits. No attempt may be open, because a rollback
     /// would not remove the item.
-    pub fn insert_latest(
+    pub(crate) fn insert_latest(
         &self,
         name_key: &NameKey,
         secret: SecretId,
@@ -126,7 +126,7 @@ impl ActiveVersions {
 
     /// For apply: notes that the Raft entry at `position` changes a secret or one of its versions, or gives
     /// the secret's name key to another.
-    pub fn invalidate(&self, secret: SecretId, name_key: Option<NameKey>, position: LogPosition) {
+    pub(crate) fn invalidate(&self, secret: SecretId, name_key: Option<NameKey>, position: LogPosition) {
         self.mark_secret(&secret.0, Moment::after(Some(position)));
         if let Some(name_key) = name_key {
             let (mut bucket, tag) = self.bucket(&name_key);
@@ -138,7 +138,7 @@ impl ActiveVersions {
 
     /// Marks the secret of a row that is written as of the moment `from`. Call it before that moment is
     /// visible to readers.
-    pub fn mark_row(&self, table: Table, key: &[u8], from: Moment) {
+    pub(crate) fn mark_row(&self, table: Table, key: &[u8], from: Moment) {
         if let (Table::Secret | Table::Version, Some(secret)) = (table, key.first_chunk()) {
             self.mark_secret(secret, from);
         }
@@ -146,17 +146,17 @@ impl ActiveVersions {
 
     /// Whether neither a secret nor its versions were written since a moment. May return false for an
     /// unchanged secret.
-    pub fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
+    pub(crate) fn is_unwritten_since(&self, secret: &SecretId, since: u64) -> bool {
         self.write_moments[mark(&secret.0)].load(Ordering::Acquire) <= since
     }
 
     /// For apply: its progress in loading the cache.
-    pub fn preload_cursor(&self) -> MutexGuard<'_, PreloadCursor> {
+    pub(crate) fn preload_cursor(&self) -> MutexGuard<'_, PreloadCursor> {
         lock(&self.preload)
     }
 
     /// Clears the cache.
-    pub fn clear(&self) {
+    pub(crate) fn clear(&self) {
         for bucket in &self.buckets {
             lock(bucket).clear();
         }

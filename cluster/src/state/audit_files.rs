@@ -21,7 +21,7 @@ use metrics::gauge;
 use std::{collections::BTreeSet, fs, io, path::Path, sync::Arc};
 
 /// The audit files of a writable state.
-pub struct AuditFiles {
+pub(crate) struct AuditFiles {
     pub directory: Arc<AuditDirectory>,
     pub jobs: Jobs,
     pub retired: RetiredFiles,
@@ -30,7 +30,7 @@ pub struct AuditFiles {
 impl AuditFiles {
     /// Loads the segments of a database that was just opened, deletes the files that it does not name, and
     /// starts its pending jobs. Nothing is repaired, and nothing is deleted if a named file is missing.
-    pub fn open(database: &Arc<Database>, scheduling: Scheduling) -> io::Result<(Self, SegmentSet)> {
+    pub(crate) fn open(database: &Arc<Database>, scheduling: Scheduling) -> io::Result<(Self, SegmentSet)> {
         let directory = AuditDirectory::new(database.directory());
         let set = load_segments(database, &directory)?;
         delete_unnamed_files(directory.path(), &set)?;
@@ -45,7 +45,7 @@ impl AuditFiles {
     }
 
     /// Exports the number and sizes of the files.
-    pub fn show_metrics(&self, set: &SegmentSet) {
+    pub(crate) fn show_metrics(&self, set: &SegmentSet) {
         let files = set.files();
         let mut total_bytes = 0;
         for (kind, label) in [
@@ -66,7 +66,7 @@ impl AuditFiles {
 }
 
 /// Loads the segments of a database that is not being written, and checks the sizes of their files.
-pub fn load_segments(database: &Database, directory: &Arc<AuditDirectory>) -> io::Result<SegmentSet> {
+pub(super) fn load_segments(database: &Database, directory: &Arc<AuditDirectory>) -> io::Result<SegmentSet> {
     let Some((meta, adopted_records)) = stored_records(database)? else {
         return Ok(SegmentSet::default());
     };
@@ -91,7 +91,7 @@ pub fn load_segments(database: &Database, directory: &Arc<AuditDirectory>) -> io
 }
 
 /// The files that a database names. It must not be written meanwhile.
-pub fn named_files(database: &Database) -> io::Result<Vec<FileId>> {
+pub(super) fn named_files(database: &Database) -> io::Result<Vec<FileId>> {
     let Some((meta, adopted_records)) = stored_records(database)? else {
         return Ok(Vec::new());
     };
@@ -114,7 +114,7 @@ pub(super) fn file_records(
 
 /// Hashes the heads file and the pruned file. Their predecessors often have the same size and valid checksums, and
 /// apply would continue the wrong hash chains.
-pub fn verify_tables(directory: &Path, set: &SegmentSet) -> io::Result<()> {
+pub(super) fn verify_tables(directory: &Path, set: &SegmentSet) -> io::Result<()> {
     let tables = set.meta().into_iter().flat_map(|meta| [meta.heads, meta.pruned]);
     for table in tables.flatten() {
         verify_file(directory, &table.file, &mut |_| true)?;
@@ -123,7 +123,7 @@ pub fn verify_tables(directory: &Path, set: &SegmentSet) -> io::Result<()> {
 }
 
 /// Adds the remedy to an error about a corrupt or missing audit file.
-pub fn with_remedy(error: io::Error) -> io::Error {
+pub(super) fn with_remedy(error: io::Error) -> io::Error {
     if !is_corrupt_file_error(&error) {
         return error;
     }
@@ -131,7 +131,7 @@ pub fn with_remedy(error: io::Error) -> io::Error {
 }
 
 /// Hard-links files of the state in `from` into a snapshot's directory, which the caller syncs.
-pub fn link_files(files: &[FileId], from: &Path, to: &Path) -> io::Result<()> {
+pub(super) fn link_files(files: &[FileId], from: &Path, to: &Path) -> io::Result<()> {
     for file in files {
         let name = file.name();
         let path = from.join(&name);

@@ -10,7 +10,7 @@ use std::{
 };
 
 /// A state under construction. It must not be read before [`Self::finish`].
-pub struct StateBuilder {
+pub(crate) struct StateBuilder {
     database: Database,
     /// The audit file that is being written.
     file: Option<(FileId, FileWriter)>,
@@ -18,13 +18,13 @@ pub struct StateBuilder {
 
 impl StateBuilder {
     /// Creates the database in a directory that has no state.
-    pub fn begin(root: &Path) -> io::Result<Self> {
+    pub(crate) fn begin(root: &Path) -> io::Result<Self> {
         let database = Database::open(&generation::current(root)?)?;
         Ok(Self { database, file: None })
     }
 
     /// Writes pairs.
-    pub fn add<'p>(&self, pairs: impl Iterator<Item = (Table, &'p [u8], &'p [u8])>) -> io::Result<()> {
+    pub(crate) fn add<'p>(&self, pairs: impl Iterator<Item = (Table, &'p [u8], &'p [u8])>) -> io::Result<()> {
         let mut batch = WriteBatch::default();
         for (table, key, value) in pairs {
             batch.put_cf(self.database.family(table), key, value);
@@ -33,7 +33,7 @@ impl StateBuilder {
     }
 
     /// Appends to an audit file. A file must be complete before the next one begins.
-    pub fn append_to_file(&mut self, id: FileId, bytes: &[u8]) -> io::Result<()> {
+    pub(crate) fn append_to_file(&mut self, id: FileId, bytes: &[u8]) -> io::Result<()> {
         if let Some((_, previous)) = self.file.take_if(|(current, _)| *current != id) {
             previous.finish()?;
         }
@@ -48,7 +48,7 @@ impl StateBuilder {
 
     /// Stores the expected state digest and makes the state durable. The caller must verify the digest after
     /// opening the state.
-    pub fn finish(mut self, digest: &Digest) -> io::Result<()> {
+    pub(crate) fn finish(mut self, digest: &Digest) -> io::Result<()> {
         if let Some((_, last)) = self.file.take() {
             last.finish()?;
         }

@@ -9,7 +9,7 @@ use crate::audit::segments::{ChainHeads, SegmentSet};
 use std::{io, sync::Arc};
 
 /// The caches. They match the database, plus the writes of the run in progress.
-pub struct ApplyCaches {
+pub(crate) struct ApplyCaches {
     pub rows: Arc<RowCache>,
     pub window: WindowIndex,
     pub lingering: DeferredDeleteIndex,
@@ -19,7 +19,7 @@ pub struct ApplyCaches {
 
 impl ApplyCaches {
     /// Loads the caches from the database and its audit segments. `rows` is shared with readers.
-    pub fn load(database: &Database, segments: &SegmentSet, rows: Arc<RowCache>) -> io::Result<Self> {
+    pub(crate) fn load(database: &Database, segments: &SegmentSet, rows: Arc<RowCache>) -> io::Result<Self> {
         Ok(Self {
             rows,
             window: WindowIndex::load(database)?,

@@ -89,7 +89,7 @@ const OPEN_FILES: i32 = 512;
 const MESSAGE_LOG_BYTES: usize = 1024 * 1024;
 
 /// An open database. The store serializes writers; readers are concurrent.
-pub struct Database {
+pub(crate) struct Database {
     rocks: DB,
     // Dropped after `rocks`, so that the files are deleted only after the database is closed.
     files: Files,
@@ -98,7 +98,7 @@ pub struct Database {
 
 impl Database {
     /// Opens the database in a directory, creating it if needed.
-    pub fn open(directory: &Path) -> io::Result<Self> {
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let mut families = stored_families(directory);
         families.extend(Table::ALL.map(|table| table.name().to_owned()));
@@ -114,12 +114,12 @@ impl Database {
 
     /// Opens an existing database without changing its files. One that an older version wrote may lack tables
     /// ([`Self::has`]).
-    pub fn open_read_only(directory: &Path) -> io::Result<Self> {
+    pub(crate) fn open_read_only(directory: &Path) -> io::Result<Self> {
         Self::open_families_read_only(directory, stored_families(directory))
     }
 
     /// Like [`Self::open_read_only`], but cheaper, because it opens only these tables. They must exist.
-    pub fn open_tables_read_only(directory: &Path, tables: &[Table]) -> io::Result<Self> {
+    pub(crate) fn open_tables_read_only(directory: &Path, tables: &[Table]) -> io::Result<Self> {
         let names = tables.iter().map(|table| table.name());
         let names = names.chain([rocksdb::DEFAULT_COLUMN_FAMILY_NAME]);
         Self::open_families_read_only(directory, names.map(str::to_owned).collect())
@@ -140,17 +140,17 @@ impl Database {
     }
 
     /// The database's directory.
-    pub fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         &self.files.directory
     }
 
     /// Marks the files for deletion once the last reader is gone.
-    pub fn retire(&self) {
+    pub(crate) fn retire(&self) {
         self.files.is_retired.store(true, Ordering::Release);
     }
 
     /// The latest value of a key.
-    pub fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
+    pub(crate) fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Row>> {
         self.rocks
             .get_pinned_cf(self.family(table), key)
             .map(|value| value.as_deref().map(Row::from))
@@ -158,7 +158,7 @@ impl Database {
     }
 
     /// Visits keys of a table, of the snapshot in `options` if there is one.
-    pub fn cursor(
+    pub(crate) fn cursor(
         &self,
         table: Table,
         range: &KeyRange,
@@ -181,7 +181,7 @@ impl Database {
     }
 
     /// Visits the latest keys of a table in order, without filling the block cache or counting the rows.
-    pub fn scan_uncached(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
+    pub(crate) fn scan_uncached(&self, table: Table, range: &KeyRange) -> Cursor<'_> {
         let mut options = ReadOptions::default();
         options.fill_cache(false);
         let mut cursor = self.cursor(table, range, Direction::Ascending, options);
@@ -190,7 +190,7 @@ impl Database {
     }
 
     /// Writes a batch atomically, to memory only: the Raft log is the durable copy.
-    pub fn write(&self, batch: WriteBatch) -> io::Result<()> {
+    pub(crate) fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         self.rocks
@@ -199,7 +199,7 @@ impl Database {
     }
 
     /// Flushes all memtables durably, while other writes continue. A failure must not be retried.
-    pub fn flush(&self) -> io::Result<()> {
+    pub(crate) fn flush(&self) -> io::Result<()> {
         let families = Table::ALL.map(|table| self.family(table));
         self.rocks
             .flush_cfs_opt(&families, &FlushOptions::default())
@@ -208,7 +208,7 @@ impl Database {
 
     /// Creates a RocksDB checkpoint (hard links) in `directory`, which must not exist, while other writes
     /// continue. It holds the state as of the last flush, like the directory after a crash.
-    pub fn checkpoint_flushed(&self, directory: &Path) -> io::Result<()> {
+    pub(crate) fn checkpoint_flushed(&self, directory: &Path) -> io::Result<()> {
         /// RocksDB flushes first if its write-ahead log has this size.
         const NEVER_FLUSH: u64 = u64::MAX;
         Checkpoint::new(&self.rocks)
@@ -217,7 +217,7 @@ impl Database {
     }
 
     /// Exports the tables' metrics.
-    pub fn show_metrics(&self) {
+    pub(crate) fn show_metrics(&self) {
         metrics::counter!(STATE_ROWS_READ).absolute(ROWS_READ.load(Ordering::Relaxed));
         self.metrics.show(Table::ALL.map(|table| {
             let property = move |name: &str| {
@@ -229,12 +229,12 @@ impl Database {
     }
 
     /// One of RocksDB's numeric properties of a table.
-    pub fn int_property(&self, table: Table, name: &rocksdb::properties::PropName) -> Option<u64> {
+    pub(crate) fn int_property(&self, table: Table, name: &rocksdb::properties::PropName) -> Option<u64> {
         self.rocks.property_int_value_cf(self.family(table), name).ok()?
     }
 
     /// Approximate size of a table's rows, in files and in memory.
-    pub fn approximate_bytes(&self, table: Table) -> u64 {
+    pub(crate) fn approximate_bytes(&self, table: Table) -> u64 {
         let figure = |name| self.int_property(table, name).unwrap_or(0);
         let filter_bytes = if FILTERED_TABLES.contains(&table) {
             MEMTABLE_FILTER_BYTES
@@ -251,7 +251,7 @@ impl Database {
     }
 
     /// Whether the database has this table.
-    pub fn has(&self, table: Table) -> bool {
+    pub(crate) fn has(&self, table: Table) -> bool {
         self.rocks.cf_handle(table.name()).is_some()
     }
 
@@ -263,12 +263,12 @@ impl Database {
     }
 
     /// Decodes a stored row. A failure is corruption.
-    pub fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
+    pub(crate) fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
         codec::decode(row).map_err(|error| self.corruption_error(table, &error.to_string()))
     }
 
     /// Builds the error for corruption in a table.
-    pub fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
+    pub(crate) fn corruption_error(&self, table: Table, reason: &str) -> io::Error {
         io::Error::new(
             io::ErrorKind::InvalidData,
             format!(
@@ -302,7 +302,7 @@ impl Database {
 }
 
 /// Visits keys in order.
-pub struct Cursor<'d> {
+pub(crate) struct Cursor<'d> {
     database: &'d Database,
     table: Table,
     iterator: DBRawIterator<'d>,
@@ -314,7 +314,7 @@ pub struct Cursor<'d> {
 
 impl Cursor<'_> {
     /// The next pair, or `None` at the end.
-    pub fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
+    pub(crate) fn next(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         match (self.is_started, self.direction) {
             (false, Direction::Ascending) => self.iterator.seek_to_first(),
             (false, Direction::Descending) => self.iterator.seek_to_last(),
@@ -325,7 +325,7 @@ impl Cursor<'_> {
     }
 
     /// The first pair at or beyond `key` in the cursor's direction.
-    pub fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
+    pub(crate) fn seek(&mut self, key: &[u8]) -> io::Result<Option<(&[u8], &[u8])>> {
         match self.direction {
             Direction::Ascending => self.iterator.seek(key),
             Direction::Descending => self.iterator.seek_for_prev(key),
@@ -342,7 +342,7 @@ impl Cursor<'_> {
     }
 
     /// The pair that was visited last.
-    pub fn current(&self) -> io::Result<Option<(&[u8], &[u8])>> {
+    pub(crate) fn current(&self) -> io::Result<Option<(&[u8], &[u8])>> {
         match self.iterator.item() {
             Some(pair) => Ok(Some(pair)),
             None => match self.iterator.status() {

@@ -9,7 +9,7 @@ use rocksdb::ReadOptions;
 use std::{collections::VecDeque, io};
 
 /// Mirrors the keys of the `lingering` and `lingering_values` tables.
-pub struct DeferredDeleteIndex {
+pub(crate) struct DeferredDeleteIndex {
     /// Whether any value may have its own row, as before state machine version 7.
     pub has_single: bool,
     /// The keys of the rows that list several values, oldest first.
@@ -18,7 +18,7 @@ pub struct DeferredDeleteIndex {
 
 impl DeferredDeleteIndex {
     /// Loads the index from the database.
-    pub fn load(database: &Database) -> io::Result<Self> {
+    pub(crate) fn load(database: &Database) -> io::Result<Self> {
         let (range, order) = (KeyRange::default(), Direction::Ascending);
         let cursor = |table| database.cursor(table, &range, order, ReadOptions::default());
         let mut rows = VecDeque::new();

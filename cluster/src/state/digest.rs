@@ -18,20 +18,20 @@ pub const SAVED_DIGESTS_MAX: u64 = 64;
 
 /// A multiset hash of stored pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Digest([u64; 4]);
+pub(crate) struct Digest([u64; 4]);
 
 /// One stored pair's summand in the digest.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct DigestTerm([u64; 4]);
+pub(crate) struct DigestTerm([u64; 4]);
 
 impl Digest {
     /// Adds a stored pair.
-    pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
+    pub(crate) fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         self.add_term(DigestTerm::of(table, key, value));
     }
 
     /// Adds a pair's term.
-    pub fn add_term(&mut self, term: DigestTerm) {
+    pub(crate) fn add_term(&mut self, term: DigestTerm) {
         let mut carry = 0;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
             let sum = u128::from(*limb) + u128::from(term) + carry;
@@ -46,7 +46,7 @@ impl Digest {
     }
 
     /// Subtracts a pair's term.
-    pub fn remove_term(&mut self, term: DigestTerm) {
+    pub(crate) fn remove_term(&mut self, term: DigestTerm) {
         let mut borrow = false;
         for (limb, term) in self.0.iter_mut().zip(term.0) {
             let (difference, underflow) = limb.overflowing_sub(term);
@@ -57,7 +57,7 @@ impl Digest {
     }
 
     /// The digest as bytes, little-endian.
-    pub fn to_bytes(self) -> [u8; 32] {
+    pub(crate) fn to_bytes(self) -> [u8; 32] {
         let mut bytes = [0; 32];
         for (chunk, limb) in bytes.chunks_exact_mut(8).zip(self.0) {
             chunk.copy_from_slice(&limb.to_le_bytes());
@@ -76,7 +76,7 @@ impl fmt::Debug for Digest {
 
 impl DigestTerm {
     /// Hashes a pair.
-    pub fn of(table: Table, key: &[u8], value: &[u8]) -> Self {
+    pub(crate) fn of(table: Table, key: &[u8], value: &[u8]) -> Self {
         let mut hasher = blake3::Hasher::new();
         hasher.update(&[table as u8]);
         hasher.update(&(key.len() as u64).to_le_bytes());

@@ -20,10 +20,10 @@ use std::{io, mem};
 
 /// Maximum size of the inline fields, because each audit entry of the name key rewrites them. Changing it
 /// needs a new state machine version.
-pub const INLINE_SECRET_BYTES_MAX: usize = 512;
+pub(super) const INLINE_SECRET_BYTES_MAX: usize = 512;
 
 /// Number of audit entries per row of the index by name key. Changing it needs a new state machine version.
-pub const AUDIT_KEYS_PER_ROW: usize = 8;
+pub(super) const AUDIT_KEYS_PER_ROW: usize = 8;
 
 /// Both limits, lowered in tests.
 const EFFECTIVE_LIMITS: (usize, usize) = if cfg!(test) {
@@ -34,7 +34,7 @@ const EFFECTIVE_LIMITS: (usize, usize) = if cfg!(test) {
 
 /// The inline fields of a secret: those that a put changes, and those that the next put or read needs.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct InlineSecret {
+pub(crate) struct InlineSecret {
     /// [`SecretRecord::changed_ms`].
     pub changed_ms: u64,
     /// [`SecretRecord::active`].
@@ -53,7 +53,7 @@ pub struct InlineSecret {
 
 impl InlineSecret {
     /// The secret's current record: its own row, overridden by the inline fields.
-    pub fn merge_into(&self, stored_record: SecretRecord) -> SecretRecord {
+    pub(crate) fn merge_into(&self, stored_record: SecretRecord) -> SecretRecord {
         SecretRecord {
             changed_ms: self.changed_ms,
             active: self.active,
@@ -65,7 +65,7 @@ impl InlineSecret {
     }
 
     /// Whether the secret's own row already matches `record` in all other fields, and so needs no rewrite.
-    pub fn other_fields_match(stored_record: &SecretRecord, record: &SecretRecord) -> bool {
+    pub(crate) fn other_fields_match(stored_record: &SecretRecord, record: &SecretRecord) -> bool {
         let SecretRecord {
             place,
             name,
@@ -85,7 +85,7 @@ impl InlineSecret {
     }
 
     /// The copy of a version's row, if there is one.
-    pub fn version(&self, number: Version) -> Option<&VersionRecord> {
+    pub(crate) fn version(&self, number: Version) -> Option<&VersionRecord> {
         let mut copies = self.versions.iter();
         copies.find_map(|(copy_number, version)| (*copy_number == number).then_some(version))
     }
@@ -93,7 +93,7 @@ impl InlineSecret {
 
 /// A decoded name key row.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct NameKeyRow {
+pub(crate) struct NameKeyRow {
     /// The name key's record.
     pub record: NameKeyRecord,
     /// Concatenated keys of the latest audit entries.
@@ -104,7 +104,7 @@ pub struct NameKeyRow {
 
 impl NameKeyRow {
     /// Reads a name key's row. A missing row reads as empty.
-    pub fn load<R: Rows>(rows: &R, name_key: NameKey) -> io::Result<Self> {
+    pub(crate) fn load<R: Rows>(rows: &R, name_key: NameKey) -> io::Result<Self> {
         let Some(row) = rows.row(Table::Place, &name_key.to_key())? else {
             return Ok(Self::default());
         };
@@ -112,7 +112,7 @@ impl NameKeyRow {
     }
 
     /// Decodes a row, leaving the inline fields encoded.
-    pub fn decode(row: &[u8]) -> Result<Self, CodecError> {
+    pub(crate) fn decode(row: &[u8]) -> Result<Self, CodecError> {
         let (record, length) = codec::decode_prefix(row)?;
         let rest = &row[length..];
         if rest.is_empty() {
@@ -130,19 +130,23 @@ impl NameKeyRow {
     }
 
     /// Concatenated keys of the name key's latest audit entries.
-    pub fn audit_keys(&self) -> &[u8] {
+    pub(crate) fn audit_keys(&self) -> &[u8] {
         &self.records
     }
 
     /// Appends an audit entry's key. Once there are enough for an index row, removes and returns them.
-    pub fn add_audit_key(&mut self, key: AuditKey) -> Option<Vec<u8>> {
+    pub(crate) fn add_audit_key(&mut self, key: AuditKey) -> Option<Vec<u8>> {
         self.records.extend_from_slice(&key.to_key());
         let is_enough = self.records.len() >= EFFECTIVE_LIMITS.1 * AuditKey::BYTES;
         is_enough.then(|| mem::take(&mut self.records))
     }
 
     /// The inline fields, if the name key points to `secret` and has them.
-    pub fn inline_secret_of<R: Rows>(&self, rows: &R, secret: SecretId) -> io::Result<Option<InlineSecret>> {
+    pub(crate) fn inline_secret_of<R: Rows>(
+        &self,
+        rows: &R,
+        secret: SecretId,
+    ) -> io::Result<Option<InlineSecret>> {
         if self.record.secret == Some(secret) {
             self.inline_secret(rows)
         } else {
@@ -151,7 +155,7 @@ impl NameKeyRow {
     }
 
     /// The inline fields of the name key's current secret, if any.
-    pub fn inline_secret<R: Rows>(&self, rows: &R) -> io::Result<Option<InlineSecret>> {
+    pub(crate) fn inline_secret<R: Rows>(&self, rows: &R) -> io::Result<Option<InlineSecret>> {
         if self.resident.is_empty() {
             return Ok(None);
         }
@@ -162,7 +166,7 @@ impl NameKeyRow {
 
     /// Replaces the inline fields, dropping the copies of versions if they are too large. Returns whether
     /// they fit.
-    pub fn set_inline_secret(&mut self, resident: &mut InlineSecret) -> bool {
+    pub(crate) fn set_inline_secret(&mut self, resident: &mut InlineSecret) -> bool {
         self.encode_inline_secret(resident);
         if self.resident.len() > EFFECTIVE_LIMITS.0 {
             resident.versions.clear();
@@ -176,12 +180,12 @@ impl NameKeyRow {
     }
 
     /// Removes the inline fields.
-    pub fn clear_inline_secret(&mut self) {
+    pub(crate) fn clear_inline_secret(&mut self) {
         self.resident.clear();
     }
 
     /// Encodes the row.
-    pub fn encode_into(&self, row: &mut Vec<u8>) {
+    pub(crate) fn encode_into(&self, row: &mut Vec<u8>) {
         codec::encode_into(&self.record, row);
         if !(self.records.is_empty() && self.resident.is_empty()) {
             codec::encode_into(Bytes::new(&self.records), row);
@@ -197,7 +201,7 @@ impl NameKeyRow {
 
 /// The name key whose row may hold a secret's inline fields. `None` in the system namespace, where every put
 /// must write the secret's own row to trigger a change notification.
-pub fn inline_location(secret: &SecretRecord) -> Option<NameKey> {
+pub(crate) fn inline_location(secret: &SecretRecord) -> Option<NameKey> {
     secret
         .place
         .filter(|name_key| name_key.namespace != NameHmac::SYSTEM_NAMESPACE)

@@ -124,7 +124,7 @@ impl StateView {
 }
 
 /// A lease's record, if it and all its ancestors are valid at `now_ms`.
-pub fn valid_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
+pub(crate) fn valid_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseRecord>> {
     let record: Option<LeaseRecord> = rows.get(Table::Lease, &lease.0)?;
     match record.filter(|record| record.is_valid_at(now_ms)) {
         Some(record) if all_ancestors(rows, &record, |ancestor| ancestor.is_valid_at(now_ms))? => {
@@ -136,7 +136,7 @@ pub fn valid_lease(rows: &impl Rows, lease: LeaseId, now_ms: u64) -> io::Result<
 
 /// Whether all ancestors of a lease satisfy `is_valid`. The chain stops at a released lease, whose row stays
 /// while it has children. So a missing ancestor has ended.
-pub fn all_ancestors(
+pub(crate) fn all_ancestors(
     rows: &impl Rows,
     record: &LeaseRecord,
     is_valid: impl Fn(&LeaseRecord) -> bool,

@@ -37,13 +37,13 @@ use std::{
 };
 
 /// The key of the running digest in its table.
-pub const RUNNING_DIGEST_KEY: &[u8] = b"running";
+pub(super) const RUNNING_DIGEST_KEY: &[u8] = b"running";
 
 /// Maximum overhead of a batch, and of each write in it: kind, table and two lengths.
 const WRITE_OVERHEAD_BYTES: usize = 16;
 
 /// A run of entries that is being applied.
-pub struct Transaction<'d> {
+pub(crate) struct Transaction<'d> {
     database: &'d Database,
     files: &'d AuditFiles,
     segments: SegmentChanges,
@@ -89,7 +89,7 @@ struct Write {
 }
 
 /// The result of a run of entries.
-pub struct FinishedRun {
+pub(crate) struct FinishedRun {
     /// Everything to write, the digests included.
     pub batch: WriteBatch,
     /// The digest after the run.
@@ -103,7 +103,7 @@ pub struct FinishedRun {
 impl<'d> Transaction<'d> {
     /// Begins a run on a state with these segments, moment and digest. `recent` must match that state, and runs
     /// ahead of it from here on: if the batch is not written, the caller must discard `recent`.
-    pub fn new(
+    pub(crate) fn new(
         database: &'d Database,
         files: &'d AuditFiles,
         segments: SegmentSet,
@@ -132,13 +132,13 @@ impl<'d> Transaction<'d> {
     }
 
     /// Begins an attempt, which is ended by [`Self::commit_attempt`] or [`Self::roll_back_attempt`].
-    pub fn begin_attempt(&mut self) {
+    pub(crate) fn begin_attempt(&mut self) {
         self.attempt_count += 1;
         self.attempts.push((self.attempt_count, self.undo_log.len()));
     }
 
     /// Keeps what the last attempt wrote.
-    pub fn commit_attempt(&mut self) {
+    pub(crate) fn commit_attempt(&mut self) {
         self.attempts.pop().expect("begin came before keep");
         if self.attempts.is_empty() {
             self.undo_log.clear();
@@ -146,7 +146,7 @@ impl<'d> Transaction<'d> {
     }
 
     /// Rolls back what the last attempt wrote.
-    pub fn roll_back_attempt(&mut self) {
+    pub(crate) fn roll_back_attempt(&mut self) {
         let (_, from) = self.attempts.pop().expect("begin came before undo");
         for (table, key, before) in self.undo_log.drain(from..).rev() {
             let writes = &mut self.entry.0[table.position()];
@@ -158,13 +158,13 @@ impl<'d> Transaction<'d> {
     }
 
     /// Writes a record.
-    pub fn put<T: Serialize>(&mut self, table: Table, key: &[u8], record: &T) {
+    pub(crate) fn put<T: Serialize>(&mut self, table: Table, key: &[u8], record: &T) {
         let row = self.encode(record);
         self.write(table, key, Some(row), false);
     }
 
     /// Writes a record under a key that no earlier entry wrote, and returns its size.
-    pub fn put_new<T: Serialize>(&mut self, table: Table, key: &[u8], record: &T) -> usize {
+    pub(crate) fn put_new<T: Serialize>(&mut self, table: Table, key: &[u8], record: &T) -> usize {
         let row = self.encode(record);
         let size_bytes = row.len();
         self.write(table, key, Some(row), true);
@@ -172,12 +172,12 @@ impl<'d> Transaction<'d> {
     }
 
     /// Like [`Self::put_new`], with raw bytes, which may be empty.
-    pub fn put_new_bytes(&mut self, table: Table, key: &[u8], bytes: &[u8]) {
+    pub(crate) fn put_new_bytes(&mut self, table: Table, key: &[u8], bytes: &[u8]) {
         self.write(table, key, Some(bytes.into()), true);
     }
 
     /// Writes the bytes that `encode` appends to a buffer.
-    pub fn put_with(&mut self, table: Table, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
+    pub(crate) fn put_with(&mut self, table: Table, key: &[u8], encode: impl FnOnce(&mut Vec<u8>)) {
         self.encode_buffer.clear();
         encode(&mut self.encode_buffer);
         let row = self.encode_buffer.as_slice().into();
@@ -185,18 +185,18 @@ impl<'d> Transaction<'d> {
     }
 
     /// Writes a key with an empty value.
-    pub fn put_key(&mut self, table: Table, key: &[u8]) {
+    pub(crate) fn put_key(&mut self, table: Table, key: &[u8]) {
         self.write(table, key, Some([].into()), false);
     }
 
     /// Deletes a key.
-    pub fn delete(&mut self, table: Table, key: &[u8]) {
+    pub(crate) fn delete(&mut self, table: Table, key: &[u8]) {
         self.write(table, key, None, false);
     }
 
     /// A pair's term in the digest, if the key exists. The row is not cached, because the caller is about to
     /// delete it.
-    pub fn term(&self, table: Table, key: &[u8]) -> io::Result<Option<DigestTerm>> {
+    pub(crate) fn term(&self, table: Table, key: &[u8]) -> io::Result<Option<DigestTerm>> {
         if let Some(write) = self.entry.0[table.position()].get(key) {
             let row = write.value.as_ref();
             return Ok(row.map(|row| DigestTerm::of(table, key, row)));
@@ -215,14 +215,14 @@ impl<'d> Transaction<'d> {
 
     /// Deletes a key whose digest term is known, without reading it. No attempt may be open, and the current
     /// entry must not have written the key.
-    pub fn delete_known(&mut self, table: Table, key: Vec<u8>, term: DigestTerm) {
+    pub(crate) fn delete_known(&mut self, table: Table, key: Vec<u8>, term: DigestTerm) {
         debug_assert!(self.attempts.is_empty() && !self.entry.0[table.position()].contains_key(&key));
         self.digest.remove_term(term);
         self.run.0[table.position()].insert(key, Write::of(None));
     }
 
     /// Deletes a key and returns its row, under the conditions of [`Self::delete_known`].
-    pub fn take(&mut self, table: Table, key: Vec<u8>) -> io::Result<Row> {
+    pub(crate) fn take(&mut self, table: Table, key: Vec<u8>) -> io::Result<Row> {
         let row = self.read(table, &key)?;
         let row = row.ok_or_else(|| self.corruption_error(table, "a row is missing"))?;
         let term = DigestTerm::of(table, &key, &row);
@@ -231,27 +231,27 @@ impl<'d> Transaction<'d> {
     }
 
     /// The index of deferred deletions. Code that writes their tables must update it.
-    pub fn deferred_deletes(&mut self) -> &mut DeferredDeleteIndex {
+    pub(crate) fn deferred_deletes(&mut self) -> &mut DeferredDeleteIndex {
         &mut self.recent.lingering
     }
 
     /// The cache of active versions. Code that changes a secret must invalidate it.
-    pub fn active_versions(&self) -> &ActiveVersions {
+    pub(crate) fn active_versions(&self) -> &ActiveVersions {
         &self.recent.rows.active_versions
     }
 
     /// The index of the entry that applied a proposal, if it is in the retry window.
-    pub fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
+    pub(crate) fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
         self.recent.window.entry_of(proposal)
     }
 
     /// Adds a proposal to the retry window's index.
-    pub fn add_to_window_index(&mut self, proposal: ProposalId, index: u64) {
+    pub(crate) fn add_to_window_index(&mut self, proposal: ProposalId, index: u64) {
         self.recent.window.insert(proposal, index);
     }
 
     /// Writes a row of the retry window, whose first outcome is at `first_position`, and returns its size.
-    pub fn put_outcomes(&mut self, index: u64, first_position: u32, row: &WindowRow) -> u64 {
+    pub(crate) fn put_outcomes(&mut self, index: u64, first_position: u32, row: &WindowRow) -> u64 {
         let (key, bytes) = (window_key(index, first_position), codec::encode(row));
         self.put_new_bytes(Table::Window, &key, &bytes);
         self.recent.window.add_row(index, key, row, &bytes);
@@ -259,12 +259,12 @@ impl<'d> Transaction<'d> {
     }
 
     /// The retry window's oldest row.
-    pub fn oldest_outcomes(&self) -> Option<&WindowRowSummary> {
+    pub(crate) fn oldest_outcomes(&self) -> Option<&WindowRowSummary> {
         self.recent.window.oldest_row()
     }
 
     /// Deletes the retry window's oldest row. Call it before the entry's other writes.
-    pub fn evict_oldest_outcomes(&mut self) {
+    pub(crate) fn evict_oldest_outcomes(&mut self) {
         if let Some(row) = self.recent.window.pop_oldest_row() {
             self.delete_known(Table::Window, row.key, row.term);
         }
@@ -272,7 +272,7 @@ impl<'d> Transaction<'d> {
 
     /// Ends an entry: merges its writes into the run and the digest. Saves the digest every
     /// [`DIGEST_INTERVAL`] entries.
-    pub fn end_entry(&mut self, index: u64) -> io::Result<()> {
+    pub(crate) fn end_entry(&mut self, index: u64) -> io::Result<()> {
         assert!(
             self.attempts.is_empty(),
             "an entry must not end while an attempt is open"
@@ -328,22 +328,22 @@ impl<'d> Transaction<'d> {
     }
 
     /// Asks the store to retain a view of the state after this run.
-    pub fn request_view(&mut self) {
+    pub(crate) fn request_view(&mut self) {
         self.is_view_requested = true;
     }
 
     /// Whether [`Self::request_view`] was called.
-    pub fn is_view_requested(&self) -> bool {
+    pub(crate) fn is_view_requested(&self) -> bool {
         self.is_view_requested
     }
 
     /// Whether an entry of the run saved the audit log's roots.
-    pub fn has_saved_roots(&self) -> bool {
+    pub(crate) fn has_saved_roots(&self) -> bool {
         !self.run.0[Table::AuditRoots.position()].is_empty()
     }
 
     /// Ends the run, which brings the state to the moment `after`.
-    pub fn finish(mut self, after: Moment) -> FinishedRun {
+    pub(crate) fn finish(mut self, after: Moment) -> FinishedRun {
         self.run.0[Table::Digest.position()].insert(
             RUNNING_DIGEST_KEY.to_vec(),
             Write::of(Some(codec::encode(&self.digest))),
@@ -374,12 +374,12 @@ impl<'d> Transaction<'d> {
     }
 
     /// Whether the key exists.
-    pub fn contains(&self, table: Table, key: &[u8]) -> io::Result<bool> {
+    pub(crate) fn contains(&self, table: Table, key: &[u8]) -> io::Result<bool> {
         Ok(self.read(table, key)?.is_some())
     }
 
     /// Decodes a row that a scan visited.
-    pub fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
+    pub(crate) fn decode<T: DeserializeOwned>(&self, table: Table, row: &[u8]) -> io::Result<T> {
         self.database.decode(table, row)
     }
 

@@ -16,13 +16,13 @@ type VersionKey = [u8; 20];
 
 /// The digest terms of one version's rows.
 #[derive(Clone, Copy)]
-pub struct RowTerms {
+pub(crate) struct RowTerms {
     pub version: DigestTerm,
     pub value: DigestTerm,
 }
 
 /// The cache. It is empty after a start, and evicts the oldest version when it is full.
-pub struct VersionTerms(LruCache<VersionKey, RowTerms>);
+pub(crate) struct VersionTerms(LruCache<VersionKey, RowTerms>);
 
 impl Default for VersionTerms {
     fn default() -> Self {
@@ -33,12 +33,12 @@ impl Default for VersionTerms {
 
 impl VersionTerms {
     /// The terms of the version with this key.
-    pub fn get(&self, key: &[u8]) -> Option<RowTerms> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<RowTerms> {
         self.0.peek(<&VersionKey>::try_from(key).ok()?).copied()
     }
 
     /// Adds a version whose rows are being written.
-    pub fn insert(&mut self, key: &[u8], terms: RowTerms) {
+    pub(crate) fn insert(&mut self, key: &[u8], terms: RowTerms) {
         let Ok(key) = key.try_into() else { return };
         if self.0.len() >= VERSIONS_MAX {
             self.0.pop_lru();
@@ -47,7 +47,7 @@ impl VersionTerms {
     }
 
     /// Removes a version, because one of its rows is being written or deleted.
-    pub fn remove(&mut self, key: &[u8]) {
+    pub(crate) fn remove(&mut self, key: &[u8]) {
         if let Ok(key) = <&VersionKey>::try_from(key) {
             self.0.pop(key);
         }

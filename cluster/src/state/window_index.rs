@@ -24,7 +24,7 @@ const CHAINS: usize = if cfg!(test) { 1 << 6 } else { 1 << 19 };
 const CHUNK_PROPOSALS: usize = if cfg!(test) { 16 } else { 2048 };
 
 /// Mirrors the `window` table, without the outcomes.
-pub struct WindowIndex {
+pub(crate) struct WindowIndex {
     /// The numbers of the proposals in the window. The first ever has number 0.
     numbers: Range<u64>,
     /// Those proposals, from the chunk that has the oldest.
@@ -46,7 +46,7 @@ struct QueuedProposal {
 }
 
 /// What apply needs in order to delete a row of the window without reading it.
-pub struct WindowRowSummary {
+pub(crate) struct WindowRowSummary {
     /// The Raft entry's index.
     pub index: u64,
     /// The Raft entry's state time.
@@ -77,7 +77,7 @@ impl Default for WindowIndex {
 
 impl WindowIndex {
     /// Loads the index from the database.
-    pub fn load(database: &Database) -> io::Result<Self> {
+    pub(crate) fn load(database: &Database) -> io::Result<Self> {
         let mut window = Self::default();
         let mut rows = database.cursor(
             Table::Window,
@@ -98,7 +98,7 @@ impl WindowIndex {
     }
 
     /// The index of the entry that applied a proposal, if it is in the window.
-    pub fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
+    pub(crate) fn entry_of(&self, proposal: ProposalId) -> Option<u64> {
         let mut number = self.newest_in_chain(self.chain_of(proposal))?;
         loop {
             let entry = self.queued(number);
@@ -114,7 +114,7 @@ impl WindowIndex {
     }
 
     /// Adds an applied proposal. [`Self::add_row`] follows with its row.
-    pub fn insert(&mut self, proposal: ProposalId, index: u64) {
+    pub(crate) fn insert(&mut self, proposal: ProposalId, index: u64) {
         let (chain, number) = (self.chain_of(proposal), self.numbers.end);
         let distance = self
             .newest_in_chain(chain)
@@ -134,7 +134,7 @@ impl WindowIndex {
     }
 
     /// Appends a row, which holds the outcomes of all proposals that were added since the previous one.
-    pub fn add_row(&mut self, index: u64, key: Vec<u8>, row: &WindowRow, bytes: &[u8]) {
+    pub(crate) fn add_row(&mut self, index: u64, key: Vec<u8>, row: &WindowRow, bytes: &[u8]) {
         let term = DigestTerm::of(Table::Window, &key, bytes);
         self.rows.push_back(WindowRowSummary {
             index,
@@ -148,12 +148,12 @@ impl WindowIndex {
     }
 
     /// The row that expires next.
-    pub fn oldest_row(&self) -> Option<&WindowRowSummary> {
+    pub(crate) fn oldest_row(&self) -> Option<&WindowRowSummary> {
         self.rows.front()
     }
 
     /// Removes and returns the oldest row.
-    pub fn pop_oldest_row(&mut self) -> Option<WindowRowSummary> {
+    pub(crate) fn pop_oldest_row(&mut self) -> Option<WindowRowSummary> {
         let row = self.rows.pop_front()?;
         let unused_chunks = chunk_of(row.end_number) - chunk_of(self.numbers.start);
         self.chunks.drain(..unused_chunks as usize);

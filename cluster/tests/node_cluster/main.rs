@@ -4,6 +4,7 @@ mod clocks;
 mod commands;
 mod divergence;
 #[path = "../../../tests/support/loopback.rs"]
+#[expect(unreachable_pub, reason = "another crate exports this file")]
 mod loopback;
 mod members;
 mod memory_network;

@@ -138,7 +138,7 @@ impl BundleReader {
 }
 
 /// Like [`verify_bundles_in`], for a file with exactly one bundle.
-pub fn verify_bundle(
+pub(crate) fn verify_bundle(
     file: &mut dyn Read,
     keys: &[String],
     previous: Option<&Checkpoint>,

@@ -248,7 +248,7 @@ impl CheckpointSignatures {
 }
 
 /// Returns the names of the cluster's members.
-pub fn members(cluster: &Cluster) -> BTreeSet<String> {
+pub(crate) fn members(cluster: &Cluster) -> BTreeSet<String> {
     let name = |member: &Member| member.record.name.clone();
     cluster
         .status()

@@ -5,10 +5,10 @@ use conclave_cluster::audit::{TILE_HASHES, TILE_HEIGHT};
 use tlog_tiles::Tile;
 
 /// The number of hashes in a full tile.
-pub const FULL_WIDTH: u32 = TILE_HASHES as u32;
+pub(crate) const FULL_WIDTH: u32 = TILE_HASHES as u32;
 
 /// The path of a tile.
-pub fn tile_path(tile: &Tile) -> String {
+pub(crate) fn tile_path(tile: &Tile) -> String {
     // The library's path includes the height, as Go's checksum database does.
     tile.path().replacen(&format!("tile/{TILE_HEIGHT}/"), "tile/", 1)
 }

@@ -16,9 +16,9 @@ mod status;
 mod storage;
 mod target;
 
-pub use source::BackupSource;
-pub use status::BackupStatuses;
-pub use storage::{StorageOptions, is_directory, storage_error};
+pub(crate) use source::BackupSource;
+pub(crate) use status::BackupStatuses;
+pub(crate) use storage::{StorageOptions, is_directory, storage_error};
 
 use super::{
     CliError, backup_file,
@@ -88,7 +88,7 @@ struct Verify {
 
 /// The keys that must have signed a backup.
 #[derive(Args, Debug, Default)]
-pub struct Signers {
+pub(crate) struct Signers {
     /// The output of `conclave audit key`, or only its first line. Without it, a forged backup is not
     /// detected
     #[arg(long, value_name = "KEY", value_delimiter = '\n')]
@@ -337,13 +337,13 @@ fn read_contents(
 impl Signers {
     /// Checks that the checkpoint at the end of a backup covers this backup and, if keys were given, that
     /// they signed it.
-    pub fn check(&self, contents: &Contents) -> Result<Checkpoint, String> {
+    pub(crate) fn check(&self, contents: &Contents) -> Result<Checkpoint, String> {
         check_signature(contents, &self.key)
     }
 }
 
 /// Returns a callback that shows the progress of reading a backup.
-pub fn progress(format: Format, label: &'static str) -> impl FnMut(&Header, u64) {
+pub(crate) fn progress(format: Format, label: &'static str) -> impl FnMut(&Header, u64) {
     let progress = Progress::start(format, label.to_owned());
     move |header, bytes| show_progress(&progress, label, bytes, Some(header.approximate_bytes))
 }
@@ -359,7 +359,7 @@ fn show_progress(progress: &Progress, label: &str, bytes: u64, estimated_bytes: 
 }
 
 /// Converts a backup error into one that names the file.
-pub fn backup_error(file: &Path, error: BackupError) -> CliError {
+pub(crate) fn backup_error(file: &Path, error: BackupError) -> CliError {
     let file = file.display();
     match error {
         BackupError::Unsound(reason) => CliError::Invalid(format!("{file}: {reason}")),

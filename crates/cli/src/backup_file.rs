@@ -7,7 +7,7 @@ use flate2::read::MultiGzDecoder;
 use std::io::{self, BufRead, BufReader, Read};
 
 /// Opens a backup in either format.
-pub fn open(file: &Storage) -> io::Result<Box<dyn Read>> {
+pub(crate) fn open(file: &Storage) -> io::Result<Box<dyn Read>> {
     const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
     let mut file = BufReader::new(file.open()?);
     if file.fill_buf()?.starts_with(&GZIP_MAGIC) {

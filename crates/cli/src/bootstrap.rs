@@ -5,8 +5,8 @@ mod credentials;
 mod lease_kinds;
 mod seal_key;
 
-pub use credentials::{CredentialCounts, CredentialOptions, CredentialRetention};
-pub use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck, slots_to_json};
+pub(crate) use credentials::{CredentialCounts, CredentialOptions, CredentialRetention};
+pub(crate) use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck, slots_to_json};
 
 use super::{CliError, config::ConfigOptions, output::Format};
 use conclave_audit::format_time_ms;
@@ -18,7 +18,7 @@ use std::{fs, os::unix::fs::MetadataExt};
 
 /// Loads the node's configuration and prepares its data directory. Returns `None`, after reporting it, if
 /// this completed an interrupted earlier run.
-pub fn prepare_bootstrap(
+pub(crate) fn prepare_bootstrap(
     source: &ConfigOptions,
     format: Format,
 ) -> Result<Option<(RecoveryNode, ConfiguredSeal)>, CliError> {
@@ -64,7 +64,7 @@ pub fn prepare_bootstrap(
 }
 
 /// Prints the new cluster's summary and the next steps.
-pub fn report(
+pub(crate) fn report(
     restore_report: &RestoreReport,
     seal: &SealCheck,
     counts: &CredentialCounts,

@@ -12,7 +12,7 @@
 mod source;
 mod sourced;
 
-pub use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
+pub(crate) use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
 
 use super::{
     CliError,
@@ -41,7 +41,7 @@ const NO_CA: &str =
 /// The variable that holds a Vault token. There is no option for it, because other users can see arguments.
 const TOKEN_VARIABLE: &str = "CONCLAVE_TOKEN";
 /// The variables that hold a credential or point to one. Programs that the CLI starts do not inherit them.
-pub const CREDENTIAL_VARIABLES: &[&str] = &[
+pub(crate) const CREDENTIAL_VARIABLES: &[&str] = &[
     TOKEN_VARIABLE,
     "CONCLAVE_CLIENT_CERT",
     "CONCLAVE_CLIENT_KEY",
@@ -55,7 +55,7 @@ const SETEC_DENIAL: &str = "access denied";
 /// The cluster's addresses and the caller's credentials. After `conclave login` or `conclave join`, none is needed.
 #[derive(Args, Debug, Clone)]
 #[command(next_help_heading = "Connection")]
-pub struct Connection {
+pub(crate) struct Connection {
     #[command(flatten)]
     context: ContextOption,
     /// The nodes' API addresses (https://host:port), separated by commas. If one is unavailable, the next is
@@ -98,7 +98,7 @@ pub struct Connection {
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug, Clone)]
-pub struct ContextOption {
+pub(crate) struct ContextOption {
     /// Use this context instead of the current one. The option hides the other CONCLAVE_ variables of this section,
     /// except the timeout
     #[arg(long, env = "CONCLAVE_CONTEXT", value_name = "NAME", value_parser = SourcedParser(context::parse_name))]
@@ -107,7 +107,7 @@ pub struct ContextOption {
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug, Clone)]
-pub struct TimeoutOption {
+pub(crate) struct TimeoutOption {
     /// Timeout for a request, including retries on other nodes
     #[arg(
         long = "timeout",
@@ -121,7 +121,7 @@ pub struct TimeoutOption {
 }
 
 /// The cluster and the credential that the order of precedence selects.
-pub struct ResolvedConnection {
+pub(crate) struct ResolvedConnection {
     /// With a token they have no certificate, so that a node that ignores tokens cannot serve the request under it.
     pub settings: Settings,
     pub token: Option<Zeroizing<String>>,
@@ -133,7 +133,7 @@ pub struct ResolvedConnection {
 }
 
 /// The nodes and the CA that options and variables give.
-pub struct GivenCluster {
+pub(crate) struct GivenCluster {
     pub addresses: Vec<String>,
     pub has_addresses_option: bool,
     pub ca: Option<PathBuf>,
@@ -149,7 +149,7 @@ enum Credential {
 
 impl ContextOption {
     /// The context that the option or its variable names.
-    pub fn name(&self) -> Option<&str> {
+    pub(crate) fn name(&self) -> Option<&str> {
         self.context.as_ref().map(|name| name.value.as_str())
     }
 
@@ -160,7 +160,7 @@ impl ContextOption {
 
 impl TimeoutOption {
     /// The timeout for a request.
-    pub fn duration(&self) -> Duration {
+    pub(crate) fn duration(&self) -> Duration {
         Duration::from_secs(self.timeout_s)
     }
 }
@@ -186,7 +186,7 @@ impl ResolvedConnection {
     }
 
     /// Creates the client.
-    pub fn client(&self) -> Result<Client, CliError> {
+    pub(crate) fn client(&self) -> Result<Client, CliError> {
         let client = Client::new(&self.settings)?;
         Ok(match &self.token {
             Some(token) => client.with_token(token)?,
@@ -197,37 +197,37 @@ impl ResolvedConnection {
 
 impl Connection {
     /// Creates the client.
-    pub fn client(&self) -> Result<Client, CliError> {
+    pub(crate) fn client(&self) -> Result<Client, CliError> {
         self.resolve()?.client()
     }
 
     /// Creates a client of the same nodes that presents neither a token nor a certificate.
-    pub fn anonymous_client(&self) -> Result<Client, CliError> {
+    pub(crate) fn anonymous_client(&self) -> Result<Client, CliError> {
         self.resolve_with(Some(Credential::None))?.client()
     }
 
     /// The token to authenticate with, if the credential is one.
-    pub fn token(&self) -> Result<Option<Zeroizing<String>>, CliError> {
+    pub(crate) fn token(&self) -> Result<Option<Zeroizing<String>>, CliError> {
         Ok(self.resolve()?.token)
     }
 
     /// The client's settings.
-    pub fn settings(&self) -> Result<Settings, CliError> {
+    pub(crate) fn settings(&self) -> Result<Settings, CliError> {
         Ok(self.resolve()?.settings)
     }
 
     /// The namespace of the context in use. `None` is the root namespace.
-    pub fn namespace(&self) -> Result<Option<String>, CliError> {
+    pub(crate) fn namespace(&self) -> Result<Option<String>, CliError> {
         Ok(self.resolve()?.namespace)
     }
 
     /// The timeout for a request.
-    pub fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.timeout.duration()
     }
 
     /// Applies the order of precedence. Each call reads the contexts file again, and so sees a new login.
-    pub fn resolve(&self) -> Result<ResolvedConnection, CliError> {
+    pub(crate) fn resolve(&self) -> Result<ResolvedConnection, CliError> {
         let connection = self.resolve_with(self.given_credential()?)?;
         connection.source.record_use();
         if connection.source == CredentialSource::Device
@@ -239,18 +239,18 @@ impl Connection {
     }
 
     /// The context that `--context` or its variable names.
-    pub fn context_name(&self) -> Option<&str> {
+    pub(crate) fn context_name(&self) -> Option<&str> {
         self.context.name()
     }
 
     /// The nodes and the CA in the options, and in the variables unless `--context` hides them.
-    pub fn given_cluster(&self) -> GivenCluster {
+    pub(crate) fn given_cluster(&self) -> GivenCluster {
         self.cluster_from(!self.context.hides_variables())
     }
 
     /// The nodes and the CA for a context that does not exist yet, and so hides nothing. An enrolled device supplies what
     /// the options and variables omit.
-    pub fn new_cluster(&self) -> Result<Settings, CliError> {
+    pub(crate) fn new_cluster(&self) -> Result<Settings, CliError> {
         let given_cluster = self.cluster_from(true);
         if let Some(settings) = self.complete_settings(&given_cluster) {
             return Ok(settings);
@@ -262,7 +262,7 @@ impl Connection {
     }
 
     /// The client certificate and its key in the options or variables.
-    pub fn given_certificate(&self) -> Option<(PathBuf, PathBuf)> {
+    pub(crate) fn given_certificate(&self) -> Option<(PathBuf, PathBuf)> {
         let certificate = self.client_cert.as_ref()?;
         let is_visible = certificate.is_from_option || !self.context.hides_variables();
         is_visible
@@ -271,7 +271,7 @@ impl Connection {
     }
 
     /// Whether `--client-cert` is on the command line.
-    pub fn has_certificate_option(&self) -> bool {
+    pub(crate) fn has_certificate_option(&self) -> bool {
         self.client_cert.as_ref().is_some_and(|file| file.is_from_option)
     }
 
@@ -431,7 +431,12 @@ impl Connection {
 
     /// Adds the caller, the action and the secret to a denial from setec's API, which names none of them. Other
     /// errors are unchanged.
-    pub fn explain_denial(&self, error: ClientError, action: &str, secret: Option<&str>) -> ClientError {
+    pub(crate) fn explain_denial(
+        &self,
+        error: ClientError,
+        action: &str,
+        secret: Option<&str>,
+    ) -> ClientError {
         if !matches!(&error, ClientError::Denied(message) if message == SETEC_DENIAL) {
             return error;
         }
@@ -453,7 +458,7 @@ impl Connection {
 
 impl GivenCluster {
     /// The error for addresses that do not belong to the named context.
-    pub fn foreign_addresses_error(&self, name: &str, context: &Context) -> CliError {
+    pub(crate) fn foreign_addresses_error(&self, name: &str, context: &Context) -> CliError {
         let origin = if self.has_addresses_option {
             "--addresses"
         } else {
@@ -479,7 +484,7 @@ impl GivenCluster {
 }
 
 /// Prints a warning if a command without options would not use this context and its credential.
-pub fn warn_if_overridden(name: &str, format: Format) {
+pub(crate) fn warn_if_overridden(name: &str, format: Format) {
     let resolve = || {
         let command = Connection::augment_args(clap::Command::new("conclave"));
         let matches = command.try_get_matches_from(["conclave"]).ok()?;

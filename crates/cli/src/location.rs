@@ -10,13 +10,13 @@ use conclave_client::{Client, ClientError, StoreClient, store::Location, views::
 use std::{borrow::Cow, fmt};
 
 /// How a node's error starts if a version exists but cannot be read.
-pub const VERSION_NOT_AVAILABLE: &str = "the version is not available";
+pub(crate) const VERSION_NOT_AVAILABLE: &str = "the version is not available";
 
 /// The KV mount that holds the secrets.
 ///
 /// Empty values are rejected, so that an unset shell variable does not select the default mount.
 #[derive(Args, Debug, Clone)]
-pub struct LocationArgs {
+pub(crate) struct LocationArgs {
     /// The path of the KV mount. Default: the default mount, secret/
     #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
     mount: Option<String>,
@@ -28,7 +28,7 @@ pub struct LocationArgs {
 
 impl LocationArgs {
     /// The mount that these options name, in the context's namespace unless they name one.
-    pub fn resolve(&self, connection: &Connection) -> Result<Location, CliError> {
+    pub(crate) fn resolve(&self, connection: &Connection) -> Result<Location, CliError> {
         let namespace = match &self.namespace {
             Some(namespace) => Some(namespace.clone()),
             None => connection.namespace()?,
@@ -46,7 +46,7 @@ impl LocationArgs {
 }
 
 /// The secret that a command names, and the client that reaches it.
-pub struct SecretTarget<'a> {
+pub(crate) struct SecretTarget<'a> {
     pub client: Client,
     pub location: Location,
     pub name: &'a str,
@@ -55,7 +55,7 @@ pub struct SecretTarget<'a> {
 }
 
 impl<'a> SecretTarget<'a> {
-    pub fn new(
+    pub(crate) fn new(
         name: &'a str,
         options: &'a LocationArgs,
         connection: &'a Connection,
@@ -69,17 +69,21 @@ impl<'a> SecretTarget<'a> {
         })
     }
 
-    pub fn store(&self) -> StoreClient {
+    pub(crate) fn store(&self) -> StoreClient {
         self.client.store(&self.location)
     }
 
     /// The client for setec's routes, if the secret is in the default mount. Nodes of every version serve them.
-    pub fn setec(&self) -> Option<&Client> {
+    pub(crate) fn setec(&self) -> Option<&Client> {
         self.location.is_default().then_some(&self.client)
     }
 
     /// Adds the caller, the secret and a hint to the error of `action`.
-    pub async fn explain<T>(&self, action: &str, result: Result<T, ClientError>) -> Result<T, CliError> {
+    pub(crate) async fn explain<T>(
+        &self,
+        action: &str,
+        result: Result<T, ClientError>,
+    ) -> Result<T, CliError> {
         let error = match result {
             Ok(value) => return Ok(value),
             // The secret exists, so its name needs no hint.
@@ -98,12 +102,12 @@ impl<'a> SecretTarget<'a> {
     }
 
     /// See [`mount_hint`].
-    pub async fn mount_hint(&self) -> Option<String> {
+    pub(crate) async fn mount_hint(&self) -> Option<String> {
         mount_hint(&self.client, &self.location, self.name).await
     }
 
     /// A command line that applies `subcommand` to this secret, for the user to copy.
-    pub fn command(&self, subcommand: &str) -> String {
+    pub(crate) fn command(&self, subcommand: &str) -> String {
         let separator = if self.name.starts_with('-') { " --" } else { "" };
         let mut options = self.options.to_options();
         if let Some(context) = self.connection.context_name() {
@@ -128,7 +132,7 @@ impl fmt::Display for SecretTarget<'_> {
 }
 
 /// Quotes `text` if a POSIX shell would interpret any of it.
-pub fn shell_word(text: &str) -> Cow<'_, str> {
+pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "/._-:@+,".contains(character);
     if !text.is_empty() && text.chars().all(is_plain) {
         return text.into();
@@ -138,7 +142,7 @@ pub fn shell_word(text: &str) -> Cow<'_, str> {
 
 /// Adds [`mount_hint`] to the error for a secret that was not found. It also adds it to a denial, which is what a caller
 /// gets whose permissions are in the other mount, unless the credential is no longer valid. Other errors are unchanged.
-pub async fn explain_not_found(
+pub(crate) async fn explain_not_found(
     client: &Client,
     location: &Location,
     name: &str,
@@ -170,7 +174,7 @@ pub async fn explain_not_found(
 
 /// If no mount was given and `name`, or a prefix of names, starts with the path of a KV mount: a clause that says how to
 /// address that mount.
-pub async fn mount_hint(client: &Client, location: &Location, name: &str) -> Option<String> {
+pub(crate) async fn mount_hint(client: &Client, location: &Location, name: &str) -> Option<String> {
     if location.mount.is_some() || !name.contains('/') {
         return None;
     }
@@ -179,7 +183,7 @@ pub async fn mount_hint(client: &Client, location: &Location, name: &str) -> Opt
 
 /// The KV mounts that the caller can see in the location's namespace and below it. They are only for hints, so a failed
 /// request counts as no mounts.
-pub async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescription> {
+pub(crate) async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescription> {
     let mounts = client.mounts(location.namespace.as_deref()).await;
     let mut mounts = mounts.unwrap_or_default();
     mounts.retain(|mount| mount.kv_version.is_some());
@@ -187,7 +191,7 @@ pub async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescrip
 }
 
 /// A mount's path from the root namespace, with a trailing slash.
-pub fn full_path(mount: &MountDescription) -> String {
+pub(crate) fn full_path(mount: &MountDescription) -> String {
     match mount.namespace.as_str() {
         "" => mount.path.clone(),
         namespace => format!("{namespace}/{}", mount.path),
@@ -195,7 +199,7 @@ pub fn full_path(mount: &MountDescription) -> String {
 }
 
 /// Whether `location` selects this mount.
-pub fn selects(location: &Location, mount: &MountDescription) -> bool {
+pub(crate) fn selects(location: &Location, mount: &MountDescription) -> bool {
     if location.is_default() {
         mount.is_default
     } else {

@@ -22,7 +22,7 @@ use jiff::{SignedDuration, Timestamp};
 /// Tokens and keys are kept, except single-use and counted credentials and pending logins. The command shows
 /// how many, and the age of the node's data, before it asks for confirmation.
 #[derive(Args, Debug)]
-pub struct Recover {
+pub(crate) struct Recover {
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct Recover {
 }
 
 impl Recover {
-    pub fn run(self, format: Format) -> Result<(), CliError> {
+    pub(crate) fn run(self, format: Format) -> Result<(), CliError> {
         let shares = self.credentials.unseal_keys()?;
         let Some((recovery_node, configured_seal)) = bootstrap::prepare_bootstrap(&self.source, format)?
         else {

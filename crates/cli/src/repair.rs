@@ -34,7 +34,7 @@ use std::{
 ///
 /// If no copy is left, --record-lost brings the secrets back without those audit entries.
 #[derive(Args, Debug)]
-pub struct Repair {
+pub(crate) struct Repair {
     /// Also look in this backup, in this directory or s3://BUCKET/PREFIX of scheduled backups, or in this copy of a data
     /// directory. Can be repeated
     #[arg(long, value_name = "SOURCE")]
@@ -55,7 +55,7 @@ pub struct Repair {
 }
 
 impl Repair {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(crate) async fn run(self, format: Format) -> Result<(), CliError> {
         let revokes = self
             .credentials
             .retention(CredentialRetention::WithOrWithoutExpiry)

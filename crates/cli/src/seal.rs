@@ -4,8 +4,8 @@ mod init;
 mod slots;
 mod unseal;
 
-pub use slots::{KEY_TIMEOUT, fetch_slots, summarize_slots, test_unseal_keys};
-pub use unseal::UnsealProgress;
+pub(crate) use slots::{KEY_TIMEOUT, fetch_slots, summarize_slots, test_unseal_keys};
+pub(crate) use unseal::UnsealProgress;
 
 use super::{
     CliError,

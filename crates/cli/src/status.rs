@@ -333,7 +333,7 @@ pub(super) mod tests {
     use super::*;
 
     /// A sample status response.
-    pub fn status(grants_digest: &str) -> NodeStatus {
+    pub(crate) fn status(grants_digest: &str) -> NodeStatus {
         let json = json!({
             "cluster_id": "c", "cluster_name": "dev", "node_id": 1, "node_name": "node-1", "role": "leader",
             "leader_id": 1, "term": 2, "last_log_index": 3, "committed_index": 3, "applied_index": 3,

@@ -72,7 +72,7 @@ enum GrantsAction {
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
-pub struct NamespaceArgs {
+pub(crate) struct NamespaceArgs {
     /// The namespace, as a path from the root namespace, or "root". Default: that of the context, or the root namespace
     #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
     namespace: Option<String>,
@@ -82,7 +82,7 @@ pub struct NamespaceArgs {
 
 impl NamespaceArgs {
     /// The selected namespace. `None` is the root namespace.
-    pub fn namespace(&self) -> Result<Option<String>, CliError> {
+    pub(crate) fn namespace(&self) -> Result<Option<String>, CliError> {
         let namespace = match &self.namespace {
             Some(namespace) => Some(namespace.clone()),
             None => self.connection.namespace()?,

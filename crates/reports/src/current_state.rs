@@ -21,7 +21,7 @@ pub(crate) struct CurrentSecret {
 
 impl CurrentSecret {
     /// The secret with this ID. `None` if it was destroyed.
-    pub fn by_id(snapshot: &LogSnapshot, id: SecretId) -> Result<Option<Self>, ReportError> {
+    pub(crate) fn by_id(snapshot: &LogSnapshot, id: SecretId) -> Result<Option<Self>, ReportError> {
         let view = snapshot.view();
         let Some(record) = view.secret(&id)? else {
             return Ok(None);
@@ -42,7 +42,7 @@ impl CurrentSecret {
     }
 
     /// The secret that has this name.
-    pub fn by_name(snapshot: &LogSnapshot, name: &FullName) -> Result<Option<Self>, ReportError> {
+    pub(crate) fn by_name(snapshot: &LogSnapshot, name: &FullName) -> Result<Option<Self>, ReportError> {
         let secret = snapshot.view().secret_at(&snapshot.keyring().name_key(name))?;
         match secret {
             Some(id) => Self::by_id(snapshot, id),
@@ -51,13 +51,13 @@ impl CurrentSecret {
     }
 
     /// The active version, if it can be read.
-    pub fn active_version(&self) -> Option<Version> {
+    pub(crate) fn active_version(&self) -> Option<Version> {
         self.active.filter(|_| self.is_active_available)
     }
 
     /// The active version, and then the staged ones: those above it that can be read. One that was rolled back
     /// counts as staged, because some APIs serve it as the latest.
-    pub fn versions_in_use(&self, snapshot: &LogSnapshot) -> Result<Vec<Version>, ReportError> {
+    pub(crate) fn versions_in_use(&self, snapshot: &LogSnapshot) -> Result<Vec<Version>, ReportError> {
         let view = snapshot.view();
         let versions = view.versions_at(&self.id, view.time_ms())?.into_iter();
         let enabled = versions.filter(|version| version.state == VersionState::Enabled);

@@ -24,7 +24,7 @@ pub(super) struct Reply {
 
 impl Reply {
     /// Parses the body. The parser's error is dropped, because it can quote the body.
-    pub fn json<T: DeserializeOwned>(&self) -> Option<T> {
+    pub(crate) fn json<T: DeserializeOwned>(&self) -> Option<T> {
         serde_json::from_slice(&self.body).ok()
     }
 }

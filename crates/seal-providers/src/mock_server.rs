@@ -13,7 +13,7 @@ pub(crate) struct MockServer {
 
 impl MockServer {
     /// Each response is a status and a body. After the last one, the server responds with 500.
-    pub async fn start(responses: &[(u16, &'static str)]) -> Self {
+    pub(crate) async fn start(responses: &[(u16, &'static str)]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests = Arc::new(Mutex::new(Vec::new()));
@@ -34,7 +34,7 @@ impl MockServer {
     }
 
     /// The requests so far, each with its headers and body.
-    pub fn requests(&self) -> Vec<String> {
+    pub(crate) fn requests(&self) -> Vec<String> {
         self.requests.lock().unwrap().clone()
     }
 }

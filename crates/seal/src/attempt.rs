@@ -4,7 +4,7 @@ use super::{loaded_keyring::LoadedKeyring, reason::SealedReason};
 
 /// What the unseal loop has to do after an attempt.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NextAction {
+pub(crate) enum NextAction {
     /// Nothing, until something changes.
     Settled,
     /// Retry: there is no keyring yet, and no quorum was available to create one.
@@ -16,7 +16,7 @@ pub enum NextAction {
 }
 
 /// The node's keys and status after an unseal attempt.
-pub struct AttemptResult {
+pub(crate) struct AttemptResult {
     pub keys: Result<LoadedKeyring, SealedReason>,
     pub warning: Option<String>,
     pub standing: NextAction,
@@ -24,7 +24,10 @@ pub struct AttemptResult {
 
 impl AttemptResult {
     /// `loaded_keyring` is the keys that the node had before the attempt.
-    pub fn of(outcome: Result<LoadedKeyring, UnsealError>, loaded_keyring: Option<LoadedKeyring>) -> Self {
+    pub(crate) fn of(
+        outcome: Result<LoadedKeyring, UnsealError>,
+        loaded_keyring: Option<LoadedKeyring>,
+    ) -> Self {
         let (failure, loaded_keyring) = match (outcome, loaded_keyring) {
             (Ok(new_keyring), _) => {
                 return Self {
@@ -69,7 +72,7 @@ impl AttemptResult {
 }
 
 /// Why an unseal attempt failed, classified by what that means for the keys in memory.
-pub enum UnsealError {
+pub(crate) enum UnsealError {
     /// The keys in memory may be incomplete, so the node must seal.
     Sealed(SealedReason),
     /// The keys in memory are complete, but this node could not decrypt the keyring again after a restart.
@@ -81,7 +84,7 @@ pub enum UnsealError {
 }
 
 impl UnsealError {
-    pub fn reason(&self) -> &SealedReason {
+    pub(crate) fn reason(&self) -> &SealedReason {
         match self {
             Self::Sealed(reason) | Self::HoldsAllKeys(reason) | Self::Lost(reason) | Self::Unread(reason) => {
                 reason

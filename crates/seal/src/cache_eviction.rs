@@ -42,7 +42,7 @@ impl Sealer {
 }
 
 /// Clears the registered caches while the node is sealed. Runs until the sealer is dropped.
-pub async fn run(sealer: Weak<Sealer>) {
+pub(crate) async fn run(sealer: Weak<Sealer>) {
     let Some(mut status) = sealer.upgrade().map(|sealer| sealer.status()) else {
         return;
     };

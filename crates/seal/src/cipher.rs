@@ -54,7 +54,7 @@ pub struct Binding {
 
 /// The context of a lease's encrypted content.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct LeaseBinding {
+pub(crate) struct LeaseBinding {
     /// The lease's ID.
     pub lease: [u8; 16],
     /// The store that the lease belongs to.
@@ -62,10 +62,10 @@ pub struct LeaseBinding {
 }
 
 /// A keyring's random id.
-pub type KeyringId = [u8; 16];
+pub(crate) type KeyringId = [u8; 16];
 
 /// Encrypts with a fresh nonce and value ID.
-pub fn encrypt(
+pub(crate) fn encrypt(
     keyring: &KeyringId,
     key_term: u32,
     key: &Key,
@@ -76,7 +76,7 @@ pub fn encrypt(
 }
 
 /// Like [`encrypt`], for a plaintext that `make` builds from a fresh salt.
-pub fn encrypt_salted(
+pub(crate) fn encrypt_salted(
     keyring: &KeyringId,
     key_term: u32,
     key: &Key,
@@ -118,7 +118,7 @@ fn encrypt_with(
 }
 
 /// Decrypts the output of [`encrypt`], given the same key and binding.
-pub fn decrypt(
+pub(crate) fn decrypt(
     keyring: &KeyringId,
     key: &Key,
     binding: &impl CipherContext,

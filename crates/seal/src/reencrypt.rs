@@ -49,7 +49,7 @@ const COMMAND_BYTES: usize = 256 * 1024;
 /// The maximum number of commands per secret and pass. The rest waits for the next pass.
 const COMMANDS_PER_SECRET_MAX: usize = 64;
 /// Re-encrypts whenever the keyring has a new term, until the sealer is dropped.
-pub async fn run(sealer: Weak<Sealer>) {
+pub(crate) async fn run(sealer: Weak<Sealer>) {
     let Some(notice) = sealer.upgrade().map(|sealer| sealer.reencrypt_trigger.clone()) else {
         return;
     };

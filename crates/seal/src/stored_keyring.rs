@@ -41,10 +41,10 @@ use std::io;
 pub const SYSTEM_NAMESPACE: NameHmac = NameHmac::SYSTEM_NAMESPACE;
 
 /// The keyring's name key.
-pub const KEYRING_NAME_KEY: NameKey = NameKey::KEYRING;
+pub(crate) const KEYRING_NAME_KEY: NameKey = NameKey::KEYRING;
 
 /// The state under the keyring's name key.
-pub struct KeyringLookup {
+pub(crate) struct KeyringLookup {
     /// The highest version number ever used there; `None` if nothing was ever stored.
     pub last_number: Option<Version>,
     /// The current content.
@@ -52,7 +52,7 @@ pub struct KeyringLookup {
 }
 
 /// What is stored under the keyring's name key.
-pub enum KeyringSlot {
+pub(crate) enum KeyringSlot {
     /// No secret.
     Nothing,
     /// A secret that is not a keyring: its value was destroyed, or the API layer did not write it.
@@ -63,14 +63,14 @@ pub enum KeyringSlot {
 
 /// The secret that is stored under the keyring's name key.
 #[derive(Clone, Copy)]
-pub struct SlotOccupant {
+pub(crate) struct SlotOccupant {
     pub secret: SecretId,
     /// The revision of the secret's ciphertexts.
     pub sealed_revision: u64,
 }
 
 /// An encrypted keyring, as read from the state.
-pub struct StoredKeyring {
+pub(crate) struct StoredKeyring {
     /// The secret that contains it.
     pub occupant: SlotOccupant,
     /// The version number, which increases with each write.
@@ -147,7 +147,7 @@ impl Envelope {
 
 impl KeyringLookup {
     /// Reads the local state. An error means local corruption.
-    pub fn read(view: &StateView) -> io::Result<Self> {
+    pub(crate) fn read(view: &StateView) -> io::Result<Self> {
         let secrets = view.name_key_secrets(&KEYRING_NAME_KEY)?.unwrap_or_default();
         let deleted_versions = secrets
             .tombstones
@@ -176,7 +176,7 @@ impl KeyringLookup {
     }
 
     /// The ID of the secret that is stored there.
-    pub fn secret(&self) -> Option<SecretId> {
+    pub(crate) fn secret(&self) -> Option<SecretId> {
         match &self.found {
             KeyringSlot::Nothing => None,
             KeyringSlot::NoKeyring(occupant) => Some(occupant.secret),
@@ -225,38 +225,38 @@ impl StoredKeyring {
     }
 
     /// The ID of the seal key that wraps it.
-    pub fn seal_key_id(&self) -> &str {
+    pub(crate) fn seal_key_id(&self) -> &str {
         &self.envelope.seal_key
     }
 
     /// The ID of the keyring, as the envelope claims it.
-    pub fn keyring_id(&self) -> &KeyringId {
+    pub(crate) fn keyring_id(&self) -> &KeyringId {
         &self.envelope.keyring
     }
 
     /// Returns the lock, or `None` if a key file alone wraps the keyring.
-    pub fn lock(&self) -> Option<KeyringLock> {
+    pub(crate) fn lock(&self) -> Option<KeyringLock> {
         self.envelope.lock()
     }
 
     /// Its seal as a list of slots.
-    pub fn slots(&self) -> SlotList {
+    pub(crate) fn slots(&self) -> SlotList {
         self.envelope.slots()
     }
 
     /// Whether the envelope names the same keyring and generation as `keyring`.
-    pub fn has_same_generation_as(&self, keyring: &Keyring) -> bool {
+    pub(crate) fn has_same_generation_as(&self, keyring: &Keyring) -> bool {
         self.envelope.keyring == *keyring.id() && self.envelope.generation == keyring.generation()
     }
 
     /// Whether the envelope names an earlier generation of `keyring`. Trust this only after
     /// [`Self::verify_writer`].
-    pub fn is_older_than(&self, keyring: &Keyring) -> bool {
+    pub(crate) fn is_older_than(&self, keyring: &Keyring) -> bool {
         self.envelope.keyring == *keyring.id() && self.envelope.generation < keyring.generation()
     }
 
     /// Whether the writer held `keyring` or a later generation of it.
-    pub fn verify_writer(&self, keyring: &Keyring) -> bool {
+    pub(crate) fn verify_writer(&self, keyring: &Keyring) -> bool {
         let message = proof_message(&self.occupant, &self.value, &self.digest);
         let first = self
             .proof
@@ -269,7 +269,7 @@ impl StoredKeyring {
     }
 
     /// Decrypts and verifies the keyring.
-    pub async fn decrypt(&self, provider: &dyn SealProvider) -> Result<Keyring, SealedReason> {
+    pub(crate) async fn decrypt(&self, provider: &dyn SealProvider) -> Result<Keyring, SealedReason> {
         let corruption_reason = |error: &dyn std::fmt::Display| SealedReason::Damaged(error.to_string());
         if provider.id() != self.seal_key_id() {
             return Err(SealedReason::WrongSealKey {
@@ -337,7 +337,7 @@ fn unencrypted_field(bytes: Bytes) -> Ciphertext {
 
 /// Builds the command that stores a keyring if none exists. Pass `data_key_made_ms` unless the newest data
 /// key is new.
-pub async fn create_command(
+pub(crate) async fn create_command(
     keyring: &Keyring,
     data_key_made_ms: Option<u64>,
     provider: &dyn SealProvider,
@@ -363,7 +363,7 @@ pub async fn create_command(
 /// Builds the command that replaces the stored keyring if it is unchanged. `before` is the keyring that
 /// `keyring` derives from, whose holders must be able to verify the write. For `data_key_made_ms`, see
 /// [`create_command`].
-pub async fn replace_command(
+pub(crate) async fn replace_command(
     occupant: &SlotOccupant,
     before: &Keyring,
     keyring: &Keyring,

@@ -43,7 +43,7 @@ const RESTORE_DELAY: Duration = Duration::from_secs(5);
 
 /// Unseals the node and follows every later write of the keyring, until the sealer is dropped. It restarts
 /// after a panic: without this loop, a node would look healthy and then stay sealed after the next rotation.
-pub async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receiver<Change>) {
+pub(crate) async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receiver<Change>) {
     while AssertUnwindSafe(follow_keyring_writes(&sealer, &mut changes))
         .catch_unwind()
         .await

@@ -62,7 +62,7 @@ impl UseTimes {
 
 impl Bucket {
     /// The replacement for a corrupt bucket.
-    pub fn lost(now_ms: u64) -> Self {
+    pub(crate) fn lost(now_ms: u64) -> Self {
         Self {
             dropped_until_ms: now_ms,
             ..Self::default()
@@ -71,7 +71,7 @@ impl Bucket {
 
     /// Adds observations. Returns whether the result must be stored: a time moved to another day, or a caller moved
     /// to another version. So steady polling rewrites a bucket once a day.
-    pub fn merge(&mut self, observations: &[Observation]) -> bool {
+    pub(crate) fn merge(&mut self, observations: &[Observation]) -> bool {
         if observations.is_empty() {
             return false;
         }
@@ -110,7 +110,7 @@ impl Bucket {
     }
 
     /// Drops everything from before `cutoff_ms`. Returns whether there was anything.
-    pub fn expire(&mut self, cutoff_ms: u64) -> bool {
+    pub(crate) fn expire(&mut self, cutoff_ms: u64) -> bool {
         let mut has_changed = self.drop_secrets(cutoff_ms);
         for row in self.secrets.values_mut() {
             let before = (row.uses.len(), row.last_unnamed_ms);
@@ -125,7 +125,7 @@ impl Bucket {
 
     /// Encodes the bucket, after dropping what does not fit: the least recently active callers, and once there are
     /// none, the least recently used secrets. So a flood of callers cannot hide that a secret is used.
-    pub fn encode_within(&mut self, limit_bytes: usize) -> Zeroizing<Vec<u8>> {
+    pub(crate) fn encode_within(&mut self, limit_bytes: usize) -> Zeroizing<Vec<u8>> {
         loop {
             self.drop_unreferenced_callers();
             let encoded = Zeroizing::new(codec::encode(&*self));
@@ -162,7 +162,7 @@ impl Bucket {
     }
 
     /// The recorded callers of a secret.
-    pub fn uses_of(&self, secret: SecretId) -> Vec<VersionUse> {
+    pub(crate) fn uses_of(&self, secret: SecretId) -> Vec<VersionUse> {
         let uses = self.secrets.get(&secret).into_iter().flat_map(|row| &row.uses);
         let nonzero = |time_ms: u64| (time_ms > 0).then_some(time_ms);
         let version_uses = uses.filter_map(|(&(caller, version), times)| {

@@ -78,7 +78,7 @@ enum Lookup {
 }
 
 impl Collector {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self {
             hasher: RandomState::new(),
             shards: std::array::from_fn(|_| Mutex::default()),
@@ -87,7 +87,7 @@ impl Collector {
     }
 
     /// Records an access. `find_secret` is called only for a new entry, and without a lock.
-    pub fn record(&self, access: &Access<'_>, find_secret: &dyn Fn() -> Option<SecretId>) {
+    pub(crate) fn record(&self, access: &Access<'_>, find_secret: &dyn Fn() -> Option<SecretId>) {
         for (caller, limit) in [(Some(access.caller), NAMED_ENTRIES_MAX), (None, ENTRIES_MAX)] {
             let name = caller.map(|caller| caller.principal.as_str());
             let key = self.hasher.hash_one((access.subject, access.version, name));
@@ -119,28 +119,28 @@ impl Collector {
         metric_definitions::count_lost_observation();
     }
 
-    pub fn lost_until_ms(&self) -> u64 {
+    pub(crate) fn lost_until_ms(&self) -> u64 {
         self.lost_until_ms.load(Ordering::Relaxed)
     }
 
-    pub fn is_crowded(&self) -> bool {
+    pub(crate) fn is_crowded(&self) -> bool {
         self.each_shard()
             .any(|shard| shard.entries.len() >= CROWDED_ENTRIES)
     }
 
     /// The observations that are not stored yet, ordered by secret.
-    pub fn pending(&self) -> Vec<Observation> {
+    pub(crate) fn pending(&self) -> Vec<Observation> {
         self.collect(0)
     }
 
     /// Like [`Self::pending`], for a write. The observations stay pending until [`Self::finish_batch`]. Only one
     /// batch may be in progress.
-    pub fn begin_batch(&self) -> Vec<Observation> {
+    pub(crate) fn begin_batch(&self) -> Vec<Observation> {
         self.collect(1)
     }
 
     /// Marks the last batch as stored, and drops the entries that have not been used since the batch before it.
-    pub fn finish_batch(&self) {
+    pub(crate) fn finish_batch(&self) {
         for mut shard in self.each_shard() {
             let is_crowded = shard.entries.len() >= CROWDED_ENTRIES;
             let oldest = if is_crowded {
@@ -157,7 +157,7 @@ impl Collector {
     }
 
     /// Drops the callers, which are plaintext. Which secrets were used is still stored after the node is unsealed.
-    pub fn forget_callers(&self) {
+    pub(crate) fn forget_callers(&self) {
         for mut shard in self.each_shard() {
             for (key, mut entry) in std::mem::take(&mut shard.entries) {
                 entry.observation.identity = None;

@@ -48,7 +48,7 @@ pub(crate) struct NodeReport {
 
 impl Coverage {
     /// The record after this node's report.
-    pub fn updated(previous: Option<Self>, report: &NodeReport) -> Self {
+    pub(crate) fn updated(previous: Option<Self>, report: &NodeReport) -> Self {
         let new = |cause: &str| Self {
             cluster: report.cluster,
             since_ms: report.tracking_since_ms,
@@ -91,7 +91,7 @@ impl Coverage {
     }
 
     /// The record that replaces a corrupt one.
-    pub fn lost(cluster: ClusterId, now_ms: u64) -> Self {
+    pub(crate) fn lost(cluster: ClusterId, now_ms: u64) -> Self {
         Self {
             cluster,
             since_ms: now_ms,
@@ -101,7 +101,7 @@ impl Coverage {
     }
 
     /// The time up to which every node has stored its observations. `None` if a node is overdue.
-    pub fn until_ms(&self, now_ms: u64) -> Option<u64> {
+    pub(crate) fn until_ms(&self, now_ms: u64) -> Option<u64> {
         let nodes = self.nodes.values();
         let until = nodes.map(|node| (!node.is_overdue(now_ms)).then_some(node.until_ms.min(now_ms)));
         // `None` sorts first.
@@ -109,7 +109,7 @@ impl Coverage {
     }
 
     /// Sentences that describe the period.
-    pub fn notices(&self, now_ms: u64) -> Vec<String> {
+    pub(crate) fn notices(&self, now_ms: u64) -> Vec<String> {
         let time = |time_ms: u64| saturating_timestamp(time_ms / 1000 * 1000);
         let (since, cause) = (time(self.since_ms), &self.cause);
         let mut notices = vec![match self.until_ms(now_ms) {

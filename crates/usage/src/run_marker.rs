@@ -18,7 +18,7 @@ pub(crate) struct RunMarker {
 
 impl RunMarker {
     /// Creates the file durably. Call it before the first request. A failure does not stop the node.
-    pub fn create(data_dir: &Path) -> Self {
+    pub(crate) fn create(data_dir: &Path) -> Self {
         let path = data_dir.join(FILE_NAME);
         let create_result = File::create_new(&path)
             .and_then(|file| file.sync_all())
@@ -35,7 +35,7 @@ impl RunMarker {
     }
 
     /// Call it once every observation is stored.
-    pub fn remove(&self) {
+    pub(crate) fn remove(&self) {
         // A file that stays only shortens the covered period.
         let _ = fs::remove_file(&self.path);
     }

@@ -61,7 +61,7 @@ pub(crate) struct Loaded<T> {
 }
 
 impl Storage {
-    pub fn bucket(&self, number: u8) -> Result<Loaded<Bucket>, UsageError> {
+    pub(crate) fn bucket(&self, number: u8) -> Result<Loaded<Bucket>, UsageError> {
         let stored_bucket = self.load(RecordId::Bucket(number))?;
         Ok(stored_bucket.map(|bucket, is_stored| match bucket {
             Some(bucket) => bucket,
@@ -71,7 +71,7 @@ impl Storage {
     }
 
     /// The coverage after this node's report.
-    pub fn coverage(&self, report: &NodeReport) -> Result<Loaded<Coverage>, UsageError> {
+    pub(crate) fn coverage(&self, report: &NodeReport) -> Result<Loaded<Coverage>, UsageError> {
         let stored_coverage = self.load(RecordId::Coverage)?;
         Ok(stored_coverage.map(|coverage: Option<Coverage>, is_stored| {
             let replacement = || is_stored.then(|| Coverage::lost(report.cluster, self.now_ms));
@@ -80,7 +80,7 @@ impl Storage {
     }
 
     /// The step that stores an encoded record, unless another revision has been stored since.
-    pub fn write_step(&self, id: RecordId, revision: Option<u64>, encoded: &[u8]) -> Step {
+    pub(crate) fn write_step(&self, id: RecordId, revision: Option<u64>, encoded: &[u8]) -> Step {
         let lease = id.lease();
         let store = self.keyring.lease_store(LEASE_KIND, &NamespacePath::root());
         let plaintext = Zeroizing::new([&[FORMAT][..], encoded].concat());
@@ -111,7 +111,7 @@ impl Storage {
     }
 
     /// The size of a record's ciphertext; 0 if it is not stored.
-    pub fn size_bytes(&self, id: RecordId) -> Result<usize, UsageError> {
+    pub(crate) fn size_bytes(&self, id: RecordId) -> Result<usize, UsageError> {
         let lease = self.view.lease(id.lease(), self.now_ms)?;
         Ok(lease.map_or(0, |lease| lease.content.ciphertext.len()))
     }

@@ -32,7 +32,7 @@ pub(crate) struct Batch {
 impl Batch {
     /// The steps of one command, for the buckets from `first` on that change. Also returns the first bucket that
     /// was not examined.
-    pub fn steps(&self, storage: &Storage, first: usize) -> Result<(Vec<Step>, usize), UsageError> {
+    pub(crate) fn steps(&self, storage: &Storage, first: usize) -> Result<(Vec<Step>, usize), UsageError> {
         let limit_bytes = self.settings.limit_bytes / BUCKETS;
         let keep_ms = u64::from(self.settings.keep_days) * DAY_MS;
         // Whole days, because a stored time stands for its day.

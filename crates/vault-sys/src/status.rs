@@ -35,7 +35,7 @@ const REPLICATION: &str = "/sys/replication/status";
 const UNSEAL: &str = "/sys/unseal";
 
 /// The router for these routes. It bypasses mount resolution.
-pub fn router() -> Router<Arc<AppState>> {
+pub(crate) fn router() -> Router<Arc<AppState>> {
     Router::new()
         .route(HEALTH, get(health))
         .route(SEAL_STATUS, get(seal::status))

@@ -23,10 +23,10 @@ const MAX_PROMPT_AGGREGATED_ENTRIES: usize = 30;
 type ReadGroup<'a> = (&'a str, Option<&'a str>, usize);
 
 /// The metadata reads of a history, grouped and in order of invocation.
-pub struct MetadataReads<'a>(BTreeMap<ReadGroup<'a>, Vec<&'a Operation>>);
+pub(super) struct MetadataReads<'a>(BTreeMap<ReadGroup<'a>, Vec<&'a Operation>>);
 
 impl<'a> MetadataReads<'a> {
-    pub fn of(history: &'a [Operation]) -> Self {
+    pub(super) fn of(history: &'a [Operation]) -> Self {
         let mut looks: BTreeMap<ReadGroup<'a>, Vec<&Operation>> = BTreeMap::new();
         for operation in history
             .iter()
@@ -42,14 +42,14 @@ impl<'a> MetadataReads<'a> {
 
     /// Whether enough identical reads preceded this one for it to be aggregated. Its entry may then be
     /// shared, late or absent.
-    pub fn may_be_aggregated(&self, operation: &Operation) -> bool {
+    pub(super) fn may_be_aggregated(&self, operation: &Operation) -> bool {
         let equal = self.0.get(&read_group(operation)).map_or(&[][..], Vec::as_slice);
         let came_before = |other: &&Operation| operation.completed_ns.is_none_or(|at| other.invoked_ns < at);
         equal.partition_point(came_before) > MIN_INDIVIDUAL_ENTRIES
     }
 
     /// Reports aggregated entries that count more reads than were made, or that were never written.
-    pub fn check_aggregated_entries(&self, audit: &[AuditEntry]) -> Vec<Finding> {
+    pub(super) fn check_aggregated_entries(&self, audit: &[AuditEntry]) -> Vec<Finding> {
         let mut recorded: BTreeMap<(&str, Option<&str>, &str), (usize, u64)> = BTreeMap::new();
         let mut request_ids = HashSet::new();
         for record in audit.iter().filter(|record| is_metadata_read_entry(record)) {

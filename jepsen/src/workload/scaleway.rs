@@ -19,7 +19,7 @@ use tokio::{
 };
 
 /// The state that the clients of these workloads share.
-pub struct ScalewayState {
+pub(super) struct ScalewayState {
     /// The newest single-access version; 0 if there is none.
     once: watch::Sender<u32>,
     /// The number of successful renames.

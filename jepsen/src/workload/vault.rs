@@ -24,7 +24,7 @@ const RENEWAL_PERCENT: u32 = 20;
 
 /// The tokens that a workload is using.
 #[derive(Default)]
-pub struct TokenPool(Mutex<Vec<u64>>);
+pub(super) struct TokenPool(Mutex<Vec<u64>>);
 
 impl TokenPool {
     /// Picks a random token, or returns `None` if there are fewer than `TOKENS`.

@@ -44,7 +44,7 @@ pub(crate) struct ClusterConfig {
 
 impl OwnIdentity {
     /// Loads the identity, and rejects the disk of another cluster or node. Does blocking I/O.
-    pub fn open(
+    pub(crate) fn open(
         config: ClusterConfig,
         data_dir: &Path,
         engine: Arc<dyn LogEngine>,
@@ -62,12 +62,12 @@ impl OwnIdentity {
     }
 
     /// Returns the current identity.
-    pub fn current(&self) -> Identity {
+    pub(crate) fn current(&self) -> Identity {
         self.current.borrow().clone()
     }
 
     /// The cluster ID and Raft ID, if the node may take part in Raft.
-    pub fn incarnation(&self) -> Option<(ClusterId, RaftId)> {
+    pub(crate) fn incarnation(&self) -> Option<(ClusterId, RaftId)> {
         match &*self.current.borrow() {
             Identity::Empty | Identity::Reverted { .. } | Identity::Disproved { .. } => None,
             Identity::Accepted(formation) | Identity::Member(formation) => {
@@ -77,7 +77,7 @@ impl OwnIdentity {
     }
 
     /// Subscribes to changes of the identity.
-    pub fn watch(&self) -> watch::Receiver<Identity> {
+    pub(crate) fn watch(&self) -> watch::Receiver<Identity> {
         self.current.subscribe()
     }
 
@@ -85,7 +85,7 @@ impl OwnIdentity {
     ///
     /// # Errors
     /// An I/O error, or the node has stopped.
-    pub async fn advance(&self, next: Identity) -> io::Result<()> {
+    pub(crate) async fn advance(&self, next: Identity) -> io::Result<()> {
         let store = self.locked_store().clone();
         let store =
             store.ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))?;
@@ -96,7 +96,7 @@ impl OwnIdentity {
     }
 
     /// Releases the log.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.locked_store().take();
     }
 

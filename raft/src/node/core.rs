@@ -95,7 +95,7 @@ pub(crate) struct Resources {
 }
 
 impl Core {
-    pub fn new(
+    pub(crate) fn new(
         options: RaftOptions,
         identity: OwnIdentity,
         resources: Resources,
@@ -125,13 +125,13 @@ impl Core {
     }
 
     /// The effective election timeout: as configured, or derived from the round-trip times.
-    pub fn election_timeout(&self) -> Duration {
+    pub(crate) fn election_timeout(&self) -> Duration {
         let set = self.options.election_timeout;
         set.unwrap_or_else(|| self.pace.stretch(NEAR_ELECTION_TIMEOUT))
     }
 
     /// Whether the cluster was bootstrapped as a development cluster.
-    pub fn dev(&self) -> bool {
+    pub(crate) fn dev(&self) -> bool {
         self.identity
             .current()
             .formation()
@@ -139,7 +139,7 @@ impl Core {
     }
 
     /// Returns the openraft handle, if Raft is running.
-    pub fn running(&self) -> Option<Raft> {
+    pub(crate) fn running(&self) -> Option<Raft> {
         self.raft.borrow().clone()
     }
 
@@ -147,7 +147,7 @@ impl Core {
     ///
     /// # Errors
     /// The node has halted, withdrawn or begun to stop in the meantime. The caller must shut openraft down.
-    pub fn set_running(&self, raft: &Raft) -> io::Result<()> {
+    pub(crate) fn set_running(&self, raft: &Raft) -> io::Result<()> {
         self.raft.send_replace(Some(raft.clone()));
         // Check only after publishing: code that halts or stops the node sets its flag first, and then looks
         // for the handle.
@@ -161,7 +161,7 @@ impl Core {
     /// Withdraws from Raft immediately: openraft stops, and no vote, append or snapshot is answered. The
     /// caller then marks the directory, which takes a while, and halts the node. Returns false if it had
     /// already withdrawn.
-    pub fn withdraw(&self) -> bool {
+    pub(crate) fn withdraw(&self) -> bool {
         if self.withdrawn.swap(true, Ordering::SeqCst) {
             return false;
         }
@@ -170,7 +170,7 @@ impl Core {
     }
 
     /// Whether the node has withdrawn from Raft. The caller of [`Self::withdraw`] halts it.
-    pub fn is_withdrawn(&self) -> bool {
+    pub(crate) fn is_withdrawn(&self) -> bool {
         self.withdrawn.load(Ordering::SeqCst)
     }
 
@@ -178,7 +178,7 @@ impl Core {
     ///
     /// # Errors
     /// The node has stopped.
-    pub fn resources(&self) -> io::Result<Resources> {
+    pub(crate) fn resources(&self) -> io::Result<Resources> {
         self.lock_resources()
             .clone()
             .ok_or_else(|| io::Error::new(io::ErrorKind::NotConnected, "the node has stopped"))
@@ -186,13 +186,13 @@ impl Core {
 
     /// Releases the peer service and the storage. The log is closed when the last handle to the returned
     /// engine is dropped.
-    pub fn close(&self) -> Option<Arc<dyn LogEngine>> {
+    pub(crate) fn close(&self) -> Option<Arc<dyn LogEngine>> {
         self.identity.close();
         self.lock_resources().take().map(|resources| resources.engine)
     }
 
     /// Stops standing for election, because the node is about to shut down.
-    pub fn prepare_to_leave(&self) {
+    pub(crate) fn prepare_to_leave(&self) {
         self.is_leaving.store(true, Ordering::Release);
         if let Some(raft) = self.running() {
             raft.runtime_config().elect(false);
@@ -200,7 +200,7 @@ impl Core {
     }
 
     /// Unpublishes and returns the openraft handle, so that no new calls reach it while it shuts down.
-    pub fn retire_raft(&self) -> Option<Raft> {
+    pub(crate) fn retire_raft(&self) -> Option<Raft> {
         self.status.send_modify(|status| {
             status.role = Role::Learner;
             status.leader = None;
@@ -209,30 +209,34 @@ impl Core {
     }
 
     /// Waits until the openraft handle is unpublished.
-    pub async fn wait_retired(&self) {
+    pub(crate) async fn wait_retired(&self) {
         // The sender lives as long as `self`.
         let _ = self.raft.subscribe().wait_for(Option::is_none).await;
     }
 
     /// Marks the node as stopping. From now on, a task that ends does not halt it.
-    pub fn mark_stopping(&self) {
+    pub(crate) fn mark_stopping(&self) {
         self.is_stopping.store(true, Ordering::Release);
     }
 
     /// Whether Raft may be shutting down.
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         self.is_stopping.load(Ordering::Acquire)
     }
 
     /// Runs a background task. A panic halts the node, which would otherwise keep running without the task.
-    pub async fn supervise(self: Arc<Self>, description: &'static str, task: impl Future<Output = ()>) {
+    pub(crate) async fn supervise(
+        self: Arc<Self>,
+        description: &'static str,
+        task: impl Future<Output = ()>,
+    ) {
         if AssertUnwindSafe(task).catch_unwind().await.is_err() {
             self.halt(format!("the task that {description} panicked"));
         }
     }
 
     /// Halts the node permanently. Only the first reason is recorded.
-    pub fn halt(&self, reason: String) {
+    pub(crate) fn halt(&self, reason: String) {
         if self.is_stopping() {
             return;
         }
@@ -250,7 +254,7 @@ impl Core {
     }
 
     /// Looks up a member in the Raft membership, falling back to the members known at formation.
-    pub fn member(&self, raft_id: RaftId) -> Option<NodeRecord> {
+    pub(crate) fn member(&self, raft_id: RaftId) -> Option<NodeRecord> {
         if let Some(member) = self.status.borrow().members.get(&raft_id) {
             return Some(member.record.clone());
         }
@@ -259,22 +263,22 @@ impl Core {
     }
 
     /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
-    pub fn peer_is_below_reserve(&self, peer: RaftId) -> Option<bool> {
+    pub(crate) fn peer_is_below_reserve(&self, peer: RaftId) -> Option<bool> {
         self.peer_space.is_below_reserve(peer)
     }
 
     /// When a member last responded to a heartbeat, even if that was after Raft's timeout.
-    pub fn last_heard(&self, peer: RaftId) -> Option<Instant> {
+    pub(crate) fn last_heard(&self, peer: RaftId) -> Option<Instant> {
         self.peer_space.last_heard(peer)
     }
 
     /// Whether a voter reported within `max_age` that its disk has space.
-    pub fn peer_has_space(&self, peer: RaftId, max_age: Duration) -> bool {
+    pub(crate) fn peer_has_space(&self, peer: RaftId, max_age: Duration) -> bool {
         self.peer_space.has_space(peer, max_age, Instant::now())
     }
 
     /// Whether ordinary proposals are accepted, and not just those that free space.
-    pub fn takes_ordinary_entries(&self) -> bool {
+    pub(crate) fn takes_ordinary_entries(&self) -> bool {
         let has_space = self.space.level() == SpaceLevel::Enough;
         let status = self.status.borrow();
         let (true, Role::Leader, Some(local_id)) = (has_space, status.role, status.raft_id) else {
@@ -292,7 +296,7 @@ impl Core {
     }
 
     /// Whether there is enough disk space for this proposal.
-    pub fn admits_proposal(&self, payload: &Bytes) -> bool {
+    pub(crate) fn admits_proposal(&self, payload: &Bytes) -> bool {
         if self.takes_ordinary_entries() {
             return true;
         }

@@ -51,7 +51,7 @@ pub(super) const RESERVES: Reserves = Reserves {
 
 impl LoneNode {
     /// Starts the node as the only member of a bootstrapped cluster.
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = Arc::new(SimulatedDisk::default());
         let store = IdentityStore::new(disk.open().expect("a simulated disk"), OnFatal::new(|_| {}));
@@ -79,7 +79,7 @@ impl LoneNode {
     }
 
     /// Reads the identity from the disk.
-    pub fn stored_identity(&self) -> Identity {
+    pub(crate) fn stored_identity(&self) -> Identity {
         let engine = Arc::new(self.disk.engine());
         IdentityStore::new(engine, OnFatal::new(|_| {}))
             .load()
@@ -159,7 +159,7 @@ pub(crate) struct State {
 
 impl State {
     /// Waits until `count` verifications have started.
-    pub async fn wait_for_verifications(&self, count: u32) {
+    pub(crate) async fn wait_for_verifications(&self, count: u32) {
         while self.verifications.load(Ordering::SeqCst) < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }

@@ -58,7 +58,7 @@ struct RoundTripSamples {
 
 impl PeerRoundTrips {
     /// The median round-trip time to each member that responds.
-    pub fn round_trips(&self) -> BTreeMap<RaftId, Duration> {
+    pub(crate) fn round_trips(&self) -> BTreeMap<RaftId, Duration> {
         let peers = self.lock();
         peers
             .iter()

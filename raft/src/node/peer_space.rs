@@ -50,7 +50,7 @@ enum Disk {
 }
 
 impl PeerSpace {
-    pub fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             reports: Mutex::new(DiskReports {
                 term: 0,
@@ -61,7 +61,7 @@ impl PeerSpace {
     }
 
     /// Records a peer's report. Returns true if its disk state changed.
-    pub fn record_report(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
+    pub(super) fn record_report(&self, peer: RaftId, below_reserve: bool, now: Instant) -> bool {
         let report = DiskReport {
             below_reserve,
             received_at: now,
@@ -71,17 +71,17 @@ impl PeerSpace {
     }
 
     /// Whether a member last reported its disk as below the reserve; `None` if it never reported.
-    pub fn is_below_reserve(&self, peer: RaftId) -> Option<bool> {
+    pub(super) fn is_below_reserve(&self, peer: RaftId) -> Option<bool> {
         self.lock().by_peer.get(&peer).map(|report| report.below_reserve)
     }
 
     /// When a member last answered a heartbeat.
-    pub fn last_heard(&self, peer: RaftId) -> Option<Instant> {
+    pub(super) fn last_heard(&self, peer: RaftId) -> Option<Instant> {
         self.lock().by_peer.get(&peer).map(|report| report.received_at)
     }
 
     /// Whether a voter reported within `max_age` that its disk has space.
-    pub fn has_space(&self, peer: RaftId, max_age: Duration, now: Instant) -> bool {
+    pub(super) fn has_space(&self, peer: RaftId, max_age: Duration, now: Instant) -> bool {
         let report = self.lock().by_peer.get(&peer).copied();
         report.is_some_and(|report| {
             !report.below_reserve && now.saturating_duration_since(report.received_at) <= max_age
@@ -90,7 +90,12 @@ impl PeerSpace {
 
     /// Whether enough disks have space to commit ordinary entries. A voter that has been silent for longer
     /// than `silence` counts as having none. That period restarts with each term.
-    pub fn majorities_have_space(&self, leader: &LeaderState<'_>, silence: Duration, now: Instant) -> bool {
+    pub(super) fn majorities_have_space(
+        &self,
+        leader: &LeaderState<'_>,
+        silence: Duration,
+        now: Instant,
+    ) -> bool {
         let mut reports = self.lock();
         if reports.term != leader.term {
             reports.term = leader.term;

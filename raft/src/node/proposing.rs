@@ -27,7 +27,7 @@ pub(crate) struct QueuedProposal {
 
 impl QueuedProposal {
     /// Creates a proposal and the future of its outcome, which openraft completes directly.
-    pub fn new(
+    pub(super) fn new(
         term: u64,
         payload: Bytes,
     ) -> (

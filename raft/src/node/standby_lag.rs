@@ -36,7 +36,7 @@ struct Commit {
 
 impl StandbyLags {
     /// Records a new status.
-    pub fn observe(&self, status: &RaftStatus, now: Instant) {
+    pub(crate) fn observe(&self, status: &RaftStatus, now: Instant) {
         let is_tracked = |member: &Member| status.role == Role::Leader && member.record.is_standby();
         let mut backlogs = self.lock();
         backlogs.retain(|raft_id, _| status.members.get(raft_id).is_some_and(is_tracked));
@@ -50,7 +50,7 @@ impl StandbyLags {
     }
 
     /// Each standby's lag.
-    pub fn at(&self, now: Instant) -> BTreeMap<RaftId, Duration> {
+    pub(crate) fn at(&self, now: Instant) -> BTreeMap<RaftId, Duration> {
         let backlogs = self.lock();
         backlogs
             .iter()

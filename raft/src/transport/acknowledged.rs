@@ -23,7 +23,7 @@ use std::{
 
 /// The log end and term on a node's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct DurableState {
+pub(crate) struct DurableState {
     /// The last entry of its log, purged ones included.
     pub log: Option<LogPosition>,
     /// The term of its vote.
@@ -32,7 +32,7 @@ pub struct DurableState {
 
 /// What one peer is known to have had on its disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct AcknowledgedState {
+pub(crate) struct AcknowledgedState {
     /// The highest acknowledged position that was committed; no leader ever overwrites it.
     pub committed: Option<LogPosition>,
     /// The highest acknowledged position, and the term of the leader that it was acknowledged to.
@@ -60,7 +60,7 @@ const TERM_GAP_MAX: u64 = 100_000;
 impl AcknowledgedState {
     /// Whether these terms are plausible for a disk that has `durable`. A peer with corrupt memory must not
     /// make other nodes set their data aside.
-    pub fn is_plausible(&self, durable: &DurableState) -> bool {
+    pub(crate) fn is_plausible(&self, durable: &DurableState) -> bool {
         let positions = [self.committed, self.log.map(|(position, _)| position)];
         let terms = positions
             .into_iter()
@@ -73,7 +73,7 @@ impl AcknowledgedState {
     }
 
     /// Whether a disk that holds `durable` has forgotten something that it acknowledged.
-    pub fn is_lost_by(&self, durable: &DurableState) -> bool {
+    pub(crate) fn is_lost_by(&self, durable: &DurableState) -> bool {
         let lost_committed = self.committed > durable.log;
         let lost_uncommitted = self
             .log
@@ -84,14 +84,14 @@ impl AcknowledgedState {
 
 /// What every peer acknowledged to this process. It is keyed by Raft ID, so a new incarnation starts empty.
 #[derive(Default)]
-pub struct Acknowledgements {
+pub(crate) struct Acknowledgements {
     peers: Mutex<HashMap<RaftId, AcknowledgedState>>,
 }
 
 impl Acknowledgements {
     /// Records that a peer acknowledged `position` to the leader of `term`, whose commit position was
     /// `committed`.
-    pub fn record_append(
+    pub(crate) fn record_append(
         &self,
         peer: RaftId,
         term: u64,
@@ -113,13 +113,13 @@ impl Acknowledgements {
     }
 
     /// Records that a peer granted or requested a vote in `term`.
-    pub fn record_vote(&self, peer: RaftId, term: u64) {
+    pub(crate) fn record_vote(&self, peer: RaftId, term: u64) {
         self.update(peer, |state| state.term = state.term.max(term));
     }
 
     /// Copies the current records. Take the copy before the peer reads its disk state, so that it cannot be
     /// newer than the peer's report.
-    pub fn snapshot(&self) -> HashMap<RaftId, AcknowledgedState> {
+    pub(crate) fn snapshot(&self) -> HashMap<RaftId, AcknowledgedState> {
         self.peers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

@@ -22,7 +22,7 @@ pub(super) struct AppendPacer {
 
 impl AppendPacer {
     /// Creates a pacer for a stream that has yielded nothing yet.
-    pub fn new(log_end: watch::Receiver<u64>) -> Self {
+    pub(super) fn new(log_end: watch::Receiver<u64>) -> Self {
         Self {
             log_end,
             stream_end: 0,
@@ -30,12 +30,12 @@ impl AppendPacer {
     }
 
     /// Records an append that the stream yielded.
-    pub fn record_append(&mut self, append: &AppendEntriesRequest<LogTypes>) {
+    pub(super) fn record_append(&mut self, append: &AppendEntriesRequest<LogTypes>) {
         self.stream_end = end(append);
     }
 
     /// Waits until the stream should be polled.
-    pub async fn wait_until_due(&mut self, is_all_answered: bool) {
+    pub(super) async fn wait_until_due(&mut self, is_all_answered: bool) {
         if !is_all_answered {
             let stream_end = self.stream_end;
             // If the log is closed, openraft is stopping, and polling the stream reports that.

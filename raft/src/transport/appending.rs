@@ -87,7 +87,7 @@ struct InFlightAppend {
 }
 
 impl Appender {
-    pub fn new(transport: Arc<Transport>, target: Target, log_end: watch::Receiver<u64>) -> Self {
+    pub(crate) fn new(transport: Arc<Transport>, target: Target, log_end: watch::Receiver<u64>) -> Self {
         Self {
             transport,
             target,
@@ -98,7 +98,7 @@ impl Appender {
     }
 
     /// Sends a stream of requests; yields their outcomes in order and ends with the first failure.
-    pub async fn stream<'s, S>(
+    pub(crate) async fn stream<'s, S>(
         &'s mut self,
         mut input: S,
     ) -> Result<BoxStream<'s, Outcome>, RPCError<LogTypes>>

@@ -23,21 +23,21 @@ pub(crate) struct ChunkSizer {
 
 impl ChunkSizer {
     /// Starts at the minimum, which every usable link carries in time.
-    pub fn minimum(most_bytes: usize) -> Self {
+    pub(crate) fn minimum(most_bytes: usize) -> Self {
         Self::of(MIN_BYTES, most_bytes)
     }
 
     /// Starts at `bytes`.
-    pub fn of(bytes: usize, most_bytes: usize) -> Self {
+    pub(crate) fn of(bytes: usize, most_bytes: usize) -> Self {
         Self { bytes, most_bytes }
     }
 
-    pub fn bytes(&self) -> usize {
+    pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Adjusts the size after `bytes` were acknowledged in `latency`.
-    pub fn on_response(&mut self, bytes: usize, latency: Duration) {
+    pub(crate) fn on_response(&mut self, bytes: usize, latency: Duration) {
         // A small transfer measures latency, not bandwidth.
         if bytes * 2 < self.bytes {
             return;
@@ -50,7 +50,7 @@ impl ChunkSizer {
     }
 
     /// Shrinks the size after a timeout.
-    pub fn on_timeout(&mut self) {
+    pub(crate) fn on_timeout(&mut self) {
         self.bytes = (self.bytes / SHRINK_FACTOR).max(MIN_BYTES);
     }
 }

@@ -18,15 +18,21 @@ use openraft::{
 pub(crate) struct Endpoint(pub Raft);
 
 impl Endpoint {
-    pub async fn vote(&self, request: VoteRequest<LogTypes>) -> Result<VoteResponse<LogTypes>, String> {
+    pub(crate) async fn vote(
+        &self,
+        request: VoteRequest<LogTypes>,
+    ) -> Result<VoteResponse<LogTypes>, String> {
         self.0.vote(request).await.map_err(|error| error.to_string())
     }
 
-    pub async fn pre_vote(&self, request: VoteRequest<LogTypes>) -> Result<VoteResponse<LogTypes>, String> {
+    pub(crate) async fn pre_vote(
+        &self,
+        request: VoteRequest<LogTypes>,
+    ) -> Result<VoteResponse<LogTypes>, String> {
         self.0.pre_vote(request).await.map_err(|error| error.to_string())
     }
 
-    pub async fn transfer(
+    pub(crate) async fn transfer(
         &self,
         request: TransferLeaderRequest<LogTypes>,
     ) -> Result<TransferLeaderResponse<LogTypes>, String> {
@@ -34,7 +40,10 @@ impl Endpoint {
         response.map_err(|error| error.to_string())
     }
 
-    pub async fn heartbeat(&self, request: AppendEntriesRequest<LogTypes>) -> Result<AppendOutcome, String> {
+    pub(crate) async fn heartbeat(
+        &self,
+        request: AppendEntriesRequest<LogTypes>,
+    ) -> Result<AppendOutcome, String> {
         let previous = request.prev_log_id;
         let response = self.0.append_entries(request).await;
         Ok(match response.map_err(|error| error.to_string())? {
@@ -49,7 +58,7 @@ impl Endpoint {
         })
     }
 
-    pub fn append(
+    pub(crate) fn append(
         &self,
         requests: BoxStream<'static, AppendEntriesRequest<LogTypes>>,
     ) -> BoxStream<'static, Result<StreamAppendResult<LogTypes>, String>> {
@@ -60,7 +69,12 @@ impl Endpoint {
     }
 
     /// Installs a received snapshot, and returns this node's vote afterwards.
-    pub async fn install(&self, vote: Vote, meta: SnapshotMeta, data: SnapshotData) -> Result<Vote, String> {
+    pub(crate) async fn install(
+        &self,
+        vote: Vote,
+        meta: SnapshotMeta,
+        data: SnapshotData,
+    ) -> Result<Vote, String> {
         let snapshot = Snapshot { meta, snapshot: data };
         let response = self.0.install_full_snapshot(vote, snapshot).await;
         response

@@ -18,9 +18,9 @@ use tokio::{
 };
 
 /// The maximum size of a head.
-pub const HEAD_LIMIT_BYTES: usize = 4 * 1024 * 1024;
+pub(crate) const HEAD_LIMIT_BYTES: usize = 4 * 1024 * 1024;
 /// The maximum size of a body: the largest entry, plus room for the entries that share its frame.
-pub const BODY_LIMIT_BYTES: usize = 40 * 1024 * 1024;
+pub(crate) const BODY_LIMIT_BYTES: usize = 40 * 1024 * 1024;
 
 /// The timeout from a frame's first byte to its last. It is longer than the writer's.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,14 +31,14 @@ const BUFFER_BYTES: usize = 64 * 1024;
 const INITIAL_ALLOCATION_BYTES: usize = 1025 * 1024;
 
 /// Reads frames.
-pub struct FrameReader<R> {
+pub(crate) struct FrameReader<R> {
     stream: BufReader<R>,
     deadline: Duration,
     buffers: BufferPool,
 }
 
 impl<R: AsyncRead + Unpin> FrameReader<R> {
-    pub fn new(stream: R) -> Self {
+    pub(crate) fn new(stream: R) -> Self {
         Self {
             stream: BufReader::with_capacity(BUFFER_BYTES, stream),
             deadline: READ_TIMEOUT,
@@ -48,7 +48,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Reuses the memory of earlier frames from now on. Use it only on a connection that closes after one
     /// transfer, because the buffers stay allocated.
-    pub fn reuse_buffers(&mut self) {
+    pub(crate) fn reuse_buffers(&mut self) {
         self.buffers = BufferPool::for_chunks();
     }
 
@@ -57,7 +57,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     /// # Errors
     /// `UnexpectedEof` if the connection closed, `InvalidData` for a malformed frame, and `TimedOut` for one
     /// that began but did not end.
-    pub async fn read<H: DeserializeOwned>(&mut self) -> io::Result<(H, Bytes)> {
+    pub(crate) async fn read<H: DeserializeOwned>(&mut self) -> io::Result<(H, Bytes)> {
         if self.stream.fill_buf().await?.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
@@ -74,7 +74,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     ///
     /// # Errors
     /// As [`Self::read`], and `ConnectionAborted`.
-    pub async fn read_while_valid<H: DeserializeOwned>(
+    pub(crate) async fn read_while_valid<H: DeserializeOwned>(
         &mut self,
         validity: &CertificateValidity,
     ) -> io::Result<(H, Bytes)> {
@@ -117,13 +117,13 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 }
 
 /// Writes frames.
-pub struct FrameWriter<W> {
+pub(crate) struct FrameWriter<W> {
     stream: BufWriter<W>,
     timeout: Duration,
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    pub fn new(stream: W) -> Self {
+    pub(crate) fn new(stream: W) -> Self {
         Self {
             stream: BufWriter::with_capacity(BUFFER_BYTES, stream),
             timeout: WRITE_TIMEOUT,
@@ -131,7 +131,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     /// Lets the peer stop reading for at least `pause` before a write times out.
-    pub fn allow_pause(&mut self, pause: Duration) {
+    pub(crate) fn allow_pause(&mut self, pause: Duration) {
         self.timeout = pause.max(WRITE_TIMEOUT);
     }
 
@@ -139,7 +139,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     ///
     /// # Errors
     /// `InvalidInput` if the frame is too large (nothing is written), `TimedOut`, or an I/O error.
-    pub async fn write<H: Serialize>(&mut self, head: &H, body: &[Bytes]) -> io::Result<()> {
+    pub(crate) async fn write<H: Serialize>(&mut self, head: &H, body: &[Bytes]) -> io::Result<()> {
         let head = codec::encode(head);
         let body_bytes = body.iter().map(Bytes::len).sum::<usize>();
         if head.len() > HEAD_LIMIT_BYTES || body_bytes > BODY_LIMIT_BYTES {
@@ -168,7 +168,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     ///
     /// # Errors
     /// `TimedOut`, or an I/O error.
-    pub async fn flush(&mut self) -> io::Result<()> {
+    pub(crate) async fn flush(&mut self) -> io::Result<()> {
         timeout(self.timeout, self.stream.flush()).await?
     }
 }

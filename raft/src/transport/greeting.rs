@@ -78,7 +78,11 @@ pub(crate) enum Rejection {
 
 impl Greeting {
     /// Builds this node's greeting.
-    pub fn of(host: &dyn Host, lane: Option<Lane>, expected_id: Option<RaftId>) -> std::io::Result<Self> {
+    pub(crate) fn of(
+        host: &dyn Host,
+        lane: Option<Lane>,
+        expected_id: Option<RaftId>,
+    ) -> std::io::Result<Self> {
         Ok(Self {
             protocol: PROTOCOL_VERSION,
             lane,
@@ -91,7 +95,7 @@ impl Greeting {
     }
 
     /// Validates a peer's greeting, and returns its identity.
-    pub fn check(
+    pub(crate) fn check(
         &self,
         local_greeting: &Self,
         certified_name: &str,

@@ -17,7 +17,7 @@ use std::{collections::BTreeMap, io};
 
 /// A request on a multiplexed connection.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct LinkRequest {
+pub(crate) struct LinkRequest {
     /// Chosen by the requester, and repeated in the response.
     pub id: u64,
     pub question: RequestMessage,
@@ -25,7 +25,7 @@ pub struct LinkRequest {
 
 /// An answer on a multiplexed connection.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct LinkResponse {
+pub(crate) struct LinkResponse {
     /// The request's id.
     pub id: u64,
     pub reply: ResponseMessage,
@@ -33,7 +33,7 @@ pub struct LinkResponse {
 
 /// The content of a request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum RequestMessage {
+pub(crate) enum RequestMessage {
     /// RequestVote (Raft paper, section 5.2).
     Vote(Ballot),
     /// Pre-vote (Raft dissertation, section 9.6).
@@ -50,7 +50,7 @@ pub enum RequestMessage {
 
 /// The response to a [`RequestMessage`]. The variant order is part of the format: only append.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum ResponseMessage {
+pub(crate) enum ResponseMessage {
     /// To a vote or pre-vote.
     Vote(BallotReply),
     /// To a heartbeat.
@@ -72,7 +72,7 @@ pub enum ResponseMessage {
 
 /// Why a node rejects a request. The variant order is part of the format: only append.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-pub enum RequestRejection {
+pub(crate) enum RequestRejection {
     /// Its data directory has no Raft id yet.
     #[error("the node is not part of a cluster yet")]
     Unformed,
@@ -137,7 +137,7 @@ pub struct BallotReply {
 
 /// A request to take over leadership.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Transfer {
+pub(crate) struct Transfer {
     /// The vote of the current leader.
     pub from: VoteRecord,
     /// The Raft ID of the next leader.
@@ -163,7 +163,7 @@ pub enum TransferRejection {
 
 /// An AppendEntries request. Its entries' payloads are concatenated in the frame's body.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Append {
+pub(crate) struct Append {
     /// The leader's vote.
     pub vote: VoteRecord,
     /// The entry before the first of these.
@@ -178,14 +178,14 @@ pub struct Append {
 
 /// One entry of an [`Append`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct EntryHead {
+pub(crate) struct EntryHead {
     pub position: LogPosition,
     pub kind: EntryKind,
 }
 
 /// What an entry carries, with the length of its part of the body.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-pub enum EntryKind {
+pub(crate) enum EntryKind {
     /// Nothing.
     Blank,
     /// A proposal, as it was proposed.
@@ -208,7 +208,7 @@ pub enum AppendOutcome {
 /// A frame on an append connection. A session is one replication stream of openraft. A new session supersedes
 /// the earlier ones.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct AppendFrame {
+pub(crate) struct AppendFrame {
     /// The session number, which increases within a connection.
     pub session: u64,
     pub append: Append,
@@ -216,7 +216,7 @@ pub struct AppendFrame {
 
 /// The answer to one [`AppendFrame`], in order within its session.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct AppendFrameResponse {
+pub(crate) struct AppendFrameResponse {
     /// The session.
     pub session: u64,
     /// The result. Anything but a match ends the session.
@@ -225,7 +225,7 @@ pub struct AppendFrameResponse {
 
 /// A frame on a snapshot connection, from the sender.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum SnapshotFrame {
+pub(crate) enum SnapshotFrame {
     /// Announces a snapshot.
     Begin {
         /// The leader's vote.
@@ -251,7 +251,7 @@ pub enum SnapshotFrame {
 
 /// The answer to each [`SnapshotFrame`].
 #[derive(Debug, Serialize, Deserialize)]
-pub enum SnapshotFrameResponse {
+pub(crate) enum SnapshotFrameResponse {
     /// Send the next frame.
     Continue,
     /// Verification or installation is still running. This resets the sender's timeout.
@@ -342,7 +342,7 @@ impl From<AppendOutcome> for StreamAppendResult<LogTypes> {
 
 impl Append {
     /// Converts a request to its wire form and body. Proposal payloads are shared, not copied.
-    pub fn of(request: AppendEntriesRequest<LogTypes>) -> (Self, Vec<Bytes>) {
+    pub(crate) fn of(request: AppendEntriesRequest<LogTypes>) -> (Self, Vec<Bytes>) {
         let mut body = Vec::new();
         let entries = request.entries.into_iter().map(|entry| {
             let kind = match entry.payload {
@@ -378,7 +378,7 @@ impl Append {
     ///
     /// # Errors
     /// `InvalidData` if the body does not match the entries, or the entries are not consecutive.
-    pub fn into_request(self, mut body: Bytes) -> io::Result<AppendEntriesRequest<LogTypes>> {
+    pub(crate) fn into_request(self, mut body: Bytes) -> io::Result<AppendEntriesRequest<LogTypes>> {
         let malformed_error = |reason: &str| io::Error::new(io::ErrorKind::InvalidData, reason.to_owned());
         // `None` after index `u64::MAX`, which nothing can follow.
         let mut next = self
@@ -425,7 +425,7 @@ impl Append {
 }
 
 /// Builds openraft's `Unreachable` error, after which it backs off before retrying.
-pub fn unreachable(reason: impl ToString) -> RPCError<LogTypes> {
+pub(crate) fn unreachable(reason: impl ToString) -> RPCError<LogTypes> {
     RPCError::Unreachable(openraft::errors::Unreachable::from_string(reason))
 }
 

@@ -101,7 +101,7 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    pub fn new(network: Arc<dyn Network>, host: Arc<dyn Host>) -> Arc<Self> {
+    pub(crate) fn new(network: Arc<dyn Network>, host: Arc<dyn Host>) -> Arc<Self> {
         Arc::new(Self {
             network,
             host,
@@ -118,7 +118,7 @@ impl Transport {
     }
 
     /// Returns the multiplexed link to a node, creating it on first use.
-    pub fn link(self: &Arc<Self>, target: &Target, lane: Lane) -> Link {
+    pub(crate) fn link(self: &Arc<Self>, target: &Target, lane: Lane) -> Link {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links
             .entry((target.clone(), lane))
@@ -134,13 +134,13 @@ impl Transport {
     }
 
     /// Closes connections to incarnations that are no longer wanted.
-    pub fn retain(&self, is_needed: impl Fn(&Target) -> bool) {
+    pub(crate) fn retain(&self, is_needed: impl Fn(&Target) -> bool) {
         let mut links = self.links.lock().unwrap_or_else(PoisonError::into_inner);
         links.retain(|(target, _), _| is_needed(target));
     }
 
     /// Runs a task until it ends or the transport stops.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop_token = self.stop_token.clone();
         let task = Runtime::inherited(async move {
             stop_token.run_until_cancelled_owned(task).await;
@@ -152,7 +152,7 @@ impl Transport {
     }
 
     /// Closes every connection and waits until nothing runs any more.
-    pub async fn stop(&self) {
+    pub(crate) async fn stop(&self) {
         self.stop_token.cancel();
         self.links.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.tasks.close();
@@ -160,7 +160,7 @@ impl Transport {
     }
 
     /// Closes every connection without waiting.
-    pub fn close_connections(&self) {
+    pub(crate) fn close_connections(&self) {
         self.stop_token.cancel();
     }
 }

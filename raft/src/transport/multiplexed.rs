@@ -61,7 +61,7 @@ impl std::fmt::Display for LinkError {
 
 impl Link {
     /// Creates a link, which connects on the first request.
-    pub fn start(transport: &Arc<Transport>, target: Target, lane: Lane) -> Self {
+    pub(crate) fn start(transport: &Arc<Transport>, target: Target, lane: Lane) -> Self {
         let (queue, questions) = mpsc::channel(PENDING_REQUESTS_MAX);
         let link = Self {
             queue,
@@ -78,7 +78,7 @@ impl Link {
     }
 
     /// Sends a request, and waits for the response until the deadline.
-    pub async fn request(
+    pub(crate) async fn request(
         &self,
         question: RequestMessage,
         body: Bytes,

@@ -27,7 +27,7 @@ pub(crate) enum Subject {
 
 impl PeerProblems {
     /// Records a problem, and returns whether it differs from the previous one.
-    pub fn record_if_changed(&self, peer: &str, subject: Subject, reason: &str) -> bool {
+    pub(crate) fn record_if_changed(&self, peer: &str, subject: Subject, reason: &str) -> bool {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         let last = problems.entry((peer.to_owned(), subject)).or_default();
         if last == reason {
@@ -38,7 +38,7 @@ impl PeerProblems {
     }
 
     /// Clears the problem, and returns whether there was one.
-    pub fn resolve(&self, peer: &str, subject: Subject) -> bool {
+    pub(crate) fn resolve(&self, peer: &str, subject: Subject) -> bool {
         let mut problems = self.problems.lock().unwrap_or_else(PoisonError::into_inner);
         problems.remove(&(peer.to_owned(), subject)).is_some()
     }

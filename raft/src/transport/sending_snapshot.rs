@@ -291,17 +291,17 @@ pub(crate) struct SnapshotDigest {
 }
 
 impl SnapshotDigest {
-    pub fn begin_file(&mut self, name: &str, size_bytes: u64) {
+    pub(crate) fn begin_file(&mut self, name: &str, size_bytes: u64) {
         self.hasher.update(&(name.len() as u64).to_be_bytes());
         self.hasher.update(name.as_bytes());
         self.hasher.update(&size_bytes.to_be_bytes());
     }
 
-    pub fn update(&mut self, bytes: &[u8]) {
+    pub(crate) fn update(&mut self, bytes: &[u8]) {
         self.hasher.update(bytes);
     }
 
-    pub fn finish(self) -> [u8; 32] {
+    pub(crate) fn finish(self) -> [u8; 32] {
         self.hasher.finalize().into()
     }
 }

@@ -27,7 +27,7 @@ pub(crate) struct TransferGuard {
 
 impl SnapshotTransfers {
     /// Registers a transfer. There is at most one per receiver.
-    pub fn begin(&self, receiver: Option<RaftId>, total_bytes: u64) -> TransferGuard {
+    pub(crate) fn begin(&self, receiver: Option<RaftId>, total_bytes: u64) -> TransferGuard {
         if let Some(receiver) = receiver {
             let progress = SnapshotProgress {
                 sent_bytes: 0,
@@ -42,7 +42,7 @@ impl SnapshotTransfers {
     }
 
     /// Returns all transfers in progress, by receiver.
-    pub fn running(&self) -> BTreeMap<RaftId, SnapshotProgress> {
+    pub(crate) fn running(&self) -> BTreeMap<RaftId, SnapshotProgress> {
         self.change(|transfers| transfers.clone())
     }
 
@@ -53,7 +53,7 @@ impl SnapshotTransfers {
 
 impl TransferGuard {
     /// Adds acknowledged bytes.
-    pub fn add_sent_bytes(&self, bytes: u64) {
+    pub(crate) fn add_sent_bytes(&self, bytes: u64) {
         self.transfers.change(|transfers| {
             if let Some(progress) = self.receiver.and_then(|receiver| transfers.get_mut(&receiver)) {
                 progress.sent_bytes += bytes;

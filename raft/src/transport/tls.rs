@@ -269,17 +269,17 @@ pub(crate) struct TlsConfigs {
 
 impl TlsConfigs {
     /// Accepts connections of nodes.
-    pub fn acceptor(&self) -> TlsAcceptor {
+    pub(crate) fn acceptor(&self) -> TlsAcceptor {
         TlsAcceptor::from(Arc::clone(&self.server))
     }
 
     /// Connects to nodes. The caller compares the name that the certificate proves.
-    pub fn connector(&self) -> TlsConnector {
+    pub(crate) fn connector(&self) -> TlsConnector {
         TlsConnector::from(Arc::clone(&self.client))
     }
 
     /// When this node's own certificate expires.
-    pub fn expires(&self) -> SystemTime {
+    pub(crate) fn expires(&self) -> SystemTime {
         self.expires
     }
 
@@ -287,7 +287,7 @@ impl TlsConfigs {
     ///
     /// # Errors
     /// The peer's certificate names no node.
-    pub fn track_validity(
+    pub(crate) fn track_validity(
         &self,
         chain: Option<&[CertificateDer<'_>]>,
         peer: &str,

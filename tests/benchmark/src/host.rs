@@ -4,7 +4,7 @@ use crate::{BenchmarkError, options::Setup};
 use std::{fmt, fs, path::Path, process::Command};
 
 /// Returns labelled facts about the host and the programs' versions.
-pub fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, BenchmarkError> {
+pub(crate) fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, BenchmarkError> {
     let conclave = setup.conclave()?;
     let mut facts = vec![
         ("processor", cpu_description()),
@@ -39,7 +39,7 @@ pub fn facts(setup: &Setup) -> Result<Vec<(&'static str, String)>, BenchmarkErro
 ///
 /// # Errors
 /// Fails if `--version` does, or prints no number.
-pub fn version(program: &Path) -> Result<String, BenchmarkError> {
+pub(crate) fn version(program: &Path) -> Result<String, BenchmarkError> {
     let line = first_output_line(program, &["--version"])?;
     let number = version_number(&line).ok_or_else(|| format!("no version number in {line:?}"))?;
     Ok(number.to_owned())
@@ -51,7 +51,7 @@ fn version_number(line: &str) -> Option<&str> {
 }
 
 /// The time, commit and command of a run.
-pub struct Provenance {
+pub(crate) struct Provenance {
     /// When the run started, as `2026-12-22 18:44 UTC`.
     pub began: String,
     commit: String,
@@ -70,7 +70,7 @@ impl fmt::Display for Provenance {
 }
 
 /// Describes the run that starts now.
-pub fn provenance() -> Result<Provenance, BenchmarkError> {
+pub(crate) fn provenance() -> Result<Provenance, BenchmarkError> {
     let began = first_output_line(Path::new("date"), &["-u", "+%Y-%m-%d %H:%M UTC"])?;
     let commit = first_output_line(
         Path::new("git"),

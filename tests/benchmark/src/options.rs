@@ -5,21 +5,21 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use std::path::PathBuf;
 
 /// The conditions under which the targets apply.
-pub const TARGET_CLIENTS: u32 = 64;
+pub(crate) const TARGET_CLIENTS: u32 = 64;
 const TARGET_SECRETS: u32 = 20_000;
 const TARGET_SECONDS: u32 = 60;
-pub const TARGET_MANY_SECRETS: u32 = 1_000_000;
+pub(crate) const TARGET_MANY_SECRETS: u32 = 1_000_000;
 
 /// Compares Conclave with etcd, Vault and a bare HTTP handler, and writes docs/dev/benchmark-report.md.
 #[derive(Parser, Debug)]
 #[command(name = "conclave-benchmark")]
-pub struct Command {
+pub(crate) struct Command {
     #[command(subcommand)]
     pub task: Task,
 }
 
 #[derive(Subcommand, Debug)]
-pub enum Task {
+pub(crate) enum Task {
     /// Run all benchmarks except the hour of mixed load, or only the named ones.
     Run(Options),
     /// Run a long mixed load and track memory, files and latency over time.
@@ -35,7 +35,7 @@ pub enum Task {
 
 /// The benchmarks. Each has its own tables in the report.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum Part {
+pub(crate) enum Part {
     /// Durable puts in the steady state, compared with etcd's and Vault's.
     Put,
     /// Audited gets in the steady state, compared with etcd's linearizable reads and Vault's reads.
@@ -72,7 +72,7 @@ pub enum Part {
 }
 
 #[derive(Args, Clone, Debug)]
-pub struct Options {
+pub(crate) struct Options {
     /// Run only these benchmarks, as in: --only put,get
     #[arg(long, value_delimiter = ',')]
     pub only: Vec<Part>,
@@ -113,7 +113,7 @@ pub struct Options {
 }
 
 #[derive(Args, Clone, Debug)]
-pub struct Hour {
+pub(crate) struct Hour {
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub minutes: u32,
     /// Operations per second: 10% puts, 20% gets and 70% polls.
@@ -124,7 +124,7 @@ pub struct Hour {
 }
 
 #[derive(Args, Clone, Debug)]
-pub struct Compare {
+pub(crate) struct Compare {
     /// The `conclave` binary before a change.
     pub before: PathBuf,
     /// The `conclave` binary after it.
@@ -156,7 +156,7 @@ pub struct Compare {
 }
 
 #[derive(Args, Clone, Debug)]
-pub struct Training {
+pub(crate) struct Training {
     /// The instrumented `conclave` binary.
     pub program: PathBuf,
     /// The parent of the cluster's directory. Data from earlier runs is deleted.
@@ -166,7 +166,7 @@ pub struct Training {
 
 /// The workloads on which two binaries can be compared.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
-pub enum ComparedWorkload {
+pub(crate) enum ComparedWorkload {
     /// Gets with a certificate at the leader.
     Get,
     /// Gets with a certificate at all nodes.
@@ -183,7 +183,7 @@ pub enum ComparedWorkload {
 
 /// The options that all benchmarks in the report share.
 #[derive(Args, Clone, Debug)]
-pub struct Setup {
+pub(crate) struct Setup {
     /// The number of clients, each with one connection and one request at a time.
     #[arg(long, default_value_t = TARGET_CLIENTS, value_parser = clap::value_parser!(u32).range(2..=500))]
     pub clients: u32,
@@ -219,12 +219,12 @@ pub struct Setup {
 
 impl Options {
     /// Whether a benchmark is selected.
-    pub fn is_selected(&self, part: Part) -> bool {
+    pub(crate) fn is_selected(&self, part: Part) -> bool {
         self.only.is_empty() || self.only.contains(&part)
     }
 
     /// Returns why the targets do not apply to a run with these options, if they do not.
-    pub fn caveat(&self) -> Option<&'static str> {
+    pub(crate) fn caveat(&self) -> Option<&'static str> {
         if self.steady_seconds < TARGET_SECONDS {
             Some("short rounds")
         } else if (self.setup.clients, self.setup.in_use) != (TARGET_CLIENTS, TARGET_SECRETS) {
@@ -237,7 +237,7 @@ impl Options {
 
 impl Setup {
     /// Returns the path of the `conclave` binary.
-    pub fn conclave(&self) -> std::io::Result<PathBuf> {
+    pub(crate) fn conclave(&self) -> std::io::Result<PathBuf> {
         match &self.conclave {
             Some(path) => Ok(path.clone()),
             None => Ok(std::env::current_exe()?.with_file_name("conclave")),

@@ -10,16 +10,16 @@ use crate::{
 use std::{fmt::Write, fs, ops::Range, path::Path};
 
 /// The report file, and the run that updates it.
-pub struct Report<'s> {
+pub(crate) struct Report<'s> {
     path: &'s Path,
     provenance: Provenance,
 }
 
 /// The marker name of the summary.
-pub const SUMMARY: &str = "summary";
+pub(crate) const SUMMARY: &str = "summary";
 
 /// The results of one benchmark.
-pub struct Section {
+pub(crate) struct Section {
     /// The section's marker name.
     pub name: &'static str,
     pub tables: Vec<Table>,
@@ -28,7 +28,7 @@ pub struct Section {
 }
 
 /// A Markdown table with remarks.
-pub struct Table {
+pub(crate) struct Table {
     pub headings: Vec<&'static str>,
     pub rows: Vec<Vec<String>>,
     /// The list items below the table, such as targets and whether they were met.
@@ -37,7 +37,7 @@ pub struct Table {
 
 impl Table {
     /// Creates an empty table.
-    pub fn new(headings: &[&'static str]) -> Self {
+    pub(crate) fn new(headings: &[&'static str]) -> Self {
         Self {
             headings: headings.to_vec(),
             rows: Vec::new(),
@@ -46,29 +46,29 @@ impl Table {
     }
 
     /// Adds a row.
-    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
         assert_eq!(N, self.headings.len(), "each heading has a cell");
         self.rows.push(cells.to_vec());
     }
 
     /// Adds a remark below the table.
-    pub fn remark(&mut self, remark: impl Into<String>) {
+    pub(crate) fn remark(&mut self, remark: impl Into<String>) {
         self.remarks.push(remark.into());
     }
 
     /// Adds a target and whether it was met.
-    pub fn verdict(&mut self, target: &str, measurement: impl std::fmt::Display, met: bool) {
+    pub(crate) fn verdict(&mut self, target: &str, measurement: impl std::fmt::Display, met: bool) {
         let verdict = if met { "met" } else { "missed" };
         self.remark(format!("Target: {target}. Found: {measurement}. **{verdict}**"));
     }
 
     /// Prints the table to the terminal only. It is for breakdowns that are not part of the report.
-    pub fn show(&self) {
+    pub(crate) fn show(&self) {
         println!("\n{}", self.text());
     }
 
     /// Formats the table as Markdown, followed by an empty line.
-    pub fn text(&self) -> String {
+    pub(crate) fn text(&self) -> String {
         let line = |cells: &[&str]| format!("| {} |\n", cells.join(" | "));
         let mut text = line(&self.headings) + &line(&vec!["---"; self.headings.len()]);
         for row in &self.rows {
@@ -87,7 +87,7 @@ impl Table {
 
 impl Section {
     /// Creates a section without summary lines.
-    pub fn new(name: &'static str, tables: Vec<Table>) -> Self {
+    pub(crate) fn new(name: &'static str, tables: Vec<Table>) -> Self {
         Self {
             name,
             tables,
@@ -106,7 +106,7 @@ impl<'s> Report<'s> {
     ///
     /// # Errors
     /// Fails if a program's version cannot be read, or as [`Self::write`] does.
-    pub fn begin(setup: &'s Setup) -> Result<Self, BenchmarkError> {
+    pub(crate) fn begin(setup: &'s Setup) -> Result<Self, BenchmarkError> {
         fs::create_dir_all(&setup.folder)?;
         let mut table = Table::new(&["what", "which"]);
         for (name, fact) in host::facts(setup)? {
@@ -124,7 +124,7 @@ impl<'s> Report<'s> {
     ///
     /// # Errors
     /// Fails if the file cannot be read or written, or lacks the section's markers.
-    pub fn write(&self, section: &Section) -> Result<(), BenchmarkError> {
+    pub(crate) fn write(&self, section: &Section) -> Result<(), BenchmarkError> {
         let text = section.text(&self.provenance);
         println!("\n## {}\n{text}", section.name);
         let path = self.path;
@@ -142,7 +142,7 @@ impl<'s> Report<'s> {
     ///
     /// # Errors
     /// Fails if the file cannot be read, or has no summary.
-    pub fn show_summary(&self) -> Result<(), BenchmarkError> {
+    pub(crate) fn show_summary(&self) -> Result<(), BenchmarkError> {
         let document = fs::read_to_string(self.path)?;
         let range = section_range(&document, SUMMARY).ok_or("the report has no summary")?;
         println!("\n## {SUMMARY}\n{}", &document[range]);

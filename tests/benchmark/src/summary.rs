@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// One line of the summary.
-pub struct SummaryLine {
+pub(crate) struct SummaryLine {
     about: SummarySubject,
     current: Figure,
     baseline: Option<Figure>,
@@ -18,7 +18,7 @@ pub struct SummaryLine {
 }
 
 /// One build's result for one target.
-pub struct Figure {
+pub(crate) struct Figure {
     pub value: Spread,
     /// The measurements that the value was derived from.
     pub detail: String,
@@ -28,7 +28,7 @@ pub struct Figure {
 
 /// The subject of a target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum SummarySubject {
+pub(crate) enum SummarySubject {
     GetsAtLeader,
     GetsAtAll,
     PutsAtLeader,
@@ -76,7 +76,7 @@ const HEADINGS: [&str; 8] = [
 
 impl Figure {
     /// A value that was measured once.
-    pub fn single(value: f64, detail: String) -> Self {
+    pub(crate) fn single(value: f64, detail: String) -> Self {
         Self {
             value: Spread::of([value]),
             detail,
@@ -85,7 +85,7 @@ impl Figure {
     }
 
     /// The rate of `one` divided by that of `other`.
-    pub fn rate_ratio(one: &Rounds, other: &Rounds) -> Self {
+    pub(crate) fn rate_ratio(one: &Rounds, other: &Rounds) -> Self {
         Self {
             value: one.rate_ratio(other),
             detail: format!("{} against {}", one.format_summary(), other.format_summary()),
@@ -95,7 +95,7 @@ impl Figure {
 
     /// The time of an operation of `one` divided by that of `other`. In a closed loop, latency is inversely
     /// proportional to throughput.
-    pub fn time_ratio(one: &Rounds, other: &Rounds) -> Self {
+    pub(crate) fn time_ratio(one: &Rounds, other: &Rounds) -> Self {
         Self {
             value: other.rate_ratio(one),
             ..Self::rate_ratio(one, other)
@@ -105,7 +105,7 @@ impl Figure {
 
 impl SummaryLine {
     /// Creates a line. With a caveat, it shows the figures without judging them.
-    pub fn new(
+    pub(crate) fn new(
         about: SummarySubject,
         current: Figure,
         baseline: Option<Figure>,
@@ -143,7 +143,7 @@ impl SummaryLine {
 }
 
 /// Returns the summary with these lines replacing the old ones on the same subjects.
-pub fn update_summary(summary: &str, lines: &[SummaryLine]) -> String {
+pub(crate) fn update_summary(summary: &str, lines: &[SummaryLine]) -> String {
     let optional = |figure: Option<&Figure>| figure.map_or_else(|| "–".to_owned(), |it| it.value.to_string());
     let mut table = Table::new(&HEADINGS);
     for (about, what, must, goal) in TARGETS {

@@ -2,7 +2,7 @@
 
 mod browser;
 mod collectors;
-pub mod server;
+pub(crate) mod server;
 mod siem;
 mod siem_receivers;
 mod state_file;

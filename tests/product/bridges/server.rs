@@ -15,13 +15,13 @@ use tokio::{net::TcpListener, task::JoinSet};
 use tokio_rustls::TlsAcceptor;
 
 /// A listening port, bound before the cluster starts so that its number can go into the configuration.
-pub struct Port {
+pub(crate) struct Port {
     listener: BlockingListener,
     requires_client_certificate: bool,
 }
 
 impl Port {
-    pub fn bind() -> Self {
+    pub(crate) fn bind() -> Self {
         let listener = BlockingListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         listener.set_nonblocking(true).expect("a socket");
         Self {
@@ -31,19 +31,19 @@ impl Port {
     }
 
     /// Accepts only clients with a certificate from the cluster's client CA.
-    pub fn requiring_client_certificate(self) -> Self {
+    pub(crate) fn requiring_client_certificate(self) -> Self {
         Self {
             requires_client_certificate: true,
             ..self
         }
     }
 
-    pub fn number(&self) -> u16 {
+    pub(crate) fn number(&self) -> u16 {
         self.listener.local_addr().expect("a bound listener").port()
     }
 
     /// Serves requests until dropped. If the handler returns `None`, the connection is closed.
-    pub fn serve<Answering>(
+    pub(crate) fn serve<Answering>(
         self,
         cluster: &TestCluster,
         handler: impl Fn(Request<Bytes>) -> Answering + Clone + Send + 'static,

@@ -25,14 +25,14 @@ use tokio::{
 };
 
 /// The arguments and files of an `audit follow --webhook` command.
-pub struct Forwarder<'c> {
+pub(super) struct Forwarder<'c> {
     cluster: &'c TestCluster,
     arguments: Vec<String>,
 }
 
 impl<'c> Forwarder<'c> {
     /// The receiver's certificate must come from the cluster's CA.
-    pub fn new(cluster: &'c TestCluster, format: &str, url: &str, authorization: &str) -> Self {
+    pub(super) fn new(cluster: &'c TestCluster, format: &str, url: &str, authorization: &str) -> Self {
         let mut forwarder = Self {
             cluster,
             arguments: Vec::new(),
@@ -48,7 +48,7 @@ impl<'c> Forwarder<'c> {
         forwarder
     }
 
-    pub fn with_client_certificate(mut self) -> Self {
+    pub(super) fn with_client_certificate(mut self) -> Self {
         let identity = self.cluster.identity("cn:forwarder");
         self.arguments.extend([
             format!("--webhook-client-cert={}", identity.certificate.display()),
@@ -57,7 +57,7 @@ impl<'c> Forwarder<'c> {
         self
     }
 
-    pub fn start(&self, options: &[&str]) -> Child {
+    pub(super) fn start(&self, options: &[&str]) -> Child {
         let mut arguments = vec!["audit", "follow"];
         arguments.extend(self.arguments.iter().map(String::as_str));
         arguments.extend(options);
@@ -65,14 +65,14 @@ impl<'c> Forwarder<'c> {
     }
 
     /// Delivers everything that was logged so far, and requires the command to succeed.
-    pub async fn run_to_now(&self, options: &[&str]) {
+    pub(super) async fn run_to_now(&self, options: &[&str]) {
         let until = format!("--until={}", Timestamp::now() + Duration::from_millis(500));
         let process = self.start(&[&["--after=0", until.as_str()], options].concat());
         assert_eq!(exit_code(process).await, Some(0));
     }
 
     /// Delivers everything that was logged so far, and returns the command's output.
-    pub async fn output_to_now(&self) -> Output {
+    pub(super) async fn output_to_now(&self) -> Output {
         let mut command = self.cluster.command();
         command.args(["audit", "follow", "--after=0", "--until=now"]);
         command.args(&self.arguments);
@@ -82,11 +82,11 @@ impl<'c> Forwarder<'c> {
     }
 
     /// The stored position.
-    pub fn cursor(&self) -> Option<u64> {
+    pub(super) fn cursor(&self) -> Option<u64> {
         fs::read_to_string(self.path("cursor")).ok()?.trim().parse().ok()
     }
 
-    pub fn delete_cursor(&self) {
+    pub(super) fn delete_cursor(&self) {
         fs::remove_file(self.path("cursor")).expect("the cursor exists");
     }
 
@@ -103,13 +103,13 @@ impl<'c> Forwarder<'c> {
 }
 
 /// An event's ID.
-pub fn id(event: &Value) -> u64 {
+pub(super) fn id(event: &Value) -> u64 {
     let id = event["id"].as_str().and_then(|id| id.parse().ok());
     id.unwrap_or_else(|| panic!("not an audit event: {event}"))
 }
 
 /// Requires the events to be the start of the log, in order and without gaps, and to include this many puts.
-pub fn assert_complete<'e>(events: impl IntoIterator<Item = &'e Value>, puts: usize) {
+pub(super) fn assert_complete<'e>(events: impl IntoIterator<Item = &'e Value>, puts: usize) {
     let events: Vec<&Value> = events.into_iter().collect();
     let ids: Vec<u64> = events.iter().map(|event| id(event)).collect();
     assert_eq!(ids, (1..=ids.len() as u64).collect::<Vec<_>>());
@@ -120,7 +120,7 @@ pub fn assert_complete<'e>(events: impl IntoIterator<Item = &'e Value>, puts: us
 }
 
 /// Parses JSON values that are separated by whitespace.
-pub fn json_values(body: &[u8]) -> Vec<Value> {
+pub(super) fn json_values(body: &[u8]) -> Vec<Value> {
     let values = serde_json::Deserializer::from_slice(body).into_iter();
     values.map(|value| value.expect("JSON")).collect()
 }
@@ -171,7 +171,7 @@ impl<State: Default + Send + 'static> Receiver<State> {
     }
 }
 
-pub fn response(status: u16, body: &Value) -> Response<Full<Bytes>> {
+pub(super) fn response(status: u16, body: &Value) -> Response<Full<Bytes>> {
     let response = Response::builder().status(status);
     response.body(body.to_string().into()).expect("a response")
 }

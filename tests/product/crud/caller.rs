@@ -17,13 +17,13 @@ use std::{
 
 /// A CRUD API client with an optional bearer token. It calls the nodes round-robin.
 #[derive(Clone)]
-pub struct Crud {
+pub(crate) struct Crud {
     http: Setec,
     token: Option<String>,
 }
 
 /// A mock OIDC provider, which stops when dropped.
-pub struct Provider {
+pub(crate) struct Provider {
     stand_in: MockProviderServer,
     pub signer: Arc<Signer>,
     authority: tempfile::NamedTempFile,
@@ -31,7 +31,7 @@ pub struct Provider {
 
 impl Crud {
     /// A client with no token and no certificate.
-    pub fn anonymous(cluster: &TestCluster) -> Self {
+    pub(crate) fn anonymous(cluster: &TestCluster) -> Self {
         Self {
             http: Setec::new(cluster, None),
             token: None,
@@ -39,7 +39,7 @@ impl Crud {
     }
 
     /// A copy that presents this token.
-    pub fn with(&self, token: &str) -> Self {
+    pub(crate) fn with(&self, token: &str) -> Self {
         Self {
             token: Some(token.to_owned()),
             ..self.clone()
@@ -47,7 +47,7 @@ impl Crud {
     }
 
     /// A copy that calls only this node.
-    pub fn at(&self, node: usize) -> Self {
+    pub(crate) fn at(&self, node: usize) -> Self {
         Self {
             http: self.http.at(node),
             ..self.clone()
@@ -55,7 +55,7 @@ impl Crud {
     }
 
     /// Builds a request below `/api/secrets` with these query parameters.
-    pub fn request(&self, method: Method, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
+    pub(crate) fn request(&self, method: Method, path: &str, query: &[(&str, &str)]) -> RequestBuilder {
         let mut query = form_urlencoded::Serializer::new(String::new())
             .extend_pairs(query)
             .finish();
@@ -71,32 +71,32 @@ impl Crud {
         }
     }
 
-    pub async fn get(&self, path: &str, query: &[(&str, &str)]) -> TestResponse {
+    pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> TestResponse {
         send(self.request(Method::GET, path, query)).await
     }
 
-    pub async fn delete(&self, query: &[(&str, &str)]) -> TestResponse {
+    pub(crate) async fn delete(&self, query: &[(&str, &str)]) -> TestResponse {
         send(self.request(Method::DELETE, "", query)).await
     }
 
-    pub async fn post(&self, path: &str, body: Value) -> TestResponse {
+    pub(crate) async fn post(&self, path: &str, body: Value) -> TestResponse {
         send(self.request(Method::POST, path, &[]).body(body.to_string())).await
     }
 
     /// Writes a value to a URI.
-    pub async fn write(&self, uri: &str, value: Value) -> TestResponse {
+    pub(crate) async fn write(&self, uri: &str, value: Value) -> TestResponse {
         self.post("", json!({ "uri": uri, "value": value })).await
     }
 
     /// Reads the value at a URI.
-    pub async fn read(&self, uri: &str) -> TestResponse {
+    pub(crate) async fn read(&self, uri: &str) -> TestResponse {
         self.get("/value", &[("uri", uri)]).await
     }
 }
 
 /// Asserts an error with this status and code, in the CRUD API's format.
 #[track_caller]
-pub fn assert_error(response: &TestResponse, status: u16, code: &str) {
+pub(crate) fn assert_error(response: &TestResponse, status: u16, code: &str) {
     assert_eq!(response.status, status, "{}", response.text());
     assert_eq!(response.header("content-type"), "application/json");
     let error = &response.json()["error"];
@@ -110,7 +110,7 @@ pub fn assert_error(response: &TestResponse, status: u16, code: &str) {
 }
 
 /// The audit entries of successful writes that `audit list` shows with these options.
-pub fn audited_writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
+pub(crate) fn audited_writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
     let listed = cluster.succeed(&[&["--json", "audit", "list"], options].concat());
     let records = listed
         .lines()
@@ -120,7 +120,7 @@ pub fn audited_writes(cluster: &TestCluster, options: &[&str]) -> Vec<Value> {
 }
 
 impl Provider {
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let signer = Arc::new(Signer::new("one"));
         let (keys, url) = (
             json!({"keys": [signer.jwk()]}).to_string(),
@@ -152,17 +152,17 @@ impl Provider {
     }
 
     /// The provider's URL, which is also its issuer.
-    pub fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         &self.stand_in.url
     }
 
     /// The file of the CA that signed its TLS certificate.
-    pub fn ca_file(&self) -> &Path {
+    pub(crate) fn ca_file(&self) -> &Path {
         self.authority.path()
     }
 
     /// The claims of a token for this subject and scope.
-    pub fn claims(&self, subject: &str, scope: &str) -> Value {
+    pub(crate) fn claims(&self, subject: &str, scope: &str) -> Value {
         let now_s = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .expect("a time after 1970")
@@ -174,7 +174,7 @@ impl Provider {
     }
 
     /// Issues a token with all scopes.
-    pub fn token(&self, subject: &str) -> String {
+    pub(crate) fn token(&self, subject: &str) -> String {
         let all = "secrets.read secrets.write secrets.rotate secrets.delete secrets.destroy secrets.read_metadata \
                    secrets.set_owner";
         self.signer.sign(&self.claims(subject, all))

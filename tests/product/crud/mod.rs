@@ -1,7 +1,7 @@
 //! The CRUD API on real nodes, with a mock identity provider and a mock policy decision point.
 
 mod bad_input;
-pub mod caller;
+pub(crate) mod caller;
 mod clients;
 mod conformance;
 mod decision_point;

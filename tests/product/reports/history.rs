@@ -14,11 +14,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// The secrets. Only the first two are polled, and only the last two are destroyed.
-pub const NAMES: [&str; 4] = ["s0", "s1", "s2", "s3"];
-pub const POLLER: &str = "cn:poller";
+pub(super) const NAMES: [&str; 4] = ["s0", "s1", "s2", "s3"];
+pub(super) const POLLER: &str = "cn:poller";
 
 /// One node, its callers, and what the audit log does not record about their requests.
-pub struct History {
+pub(super) struct History {
     pub cluster: TestCluster,
     pub root: Vault,
     /// The callers with certificates, by principal.
@@ -38,7 +38,7 @@ pub struct History {
 }
 
 /// A token of `ada`'s, or one that descends from hers.
-pub struct Token {
+pub(super) struct Token {
     pub client: Vault,
     pub accessor: String,
     /// The position of its creator; `None` for a login.
@@ -46,7 +46,7 @@ pub struct Token {
 }
 
 impl History {
-    pub async fn generate(seed: u64, requests: usize) -> Self {
+    pub(super) async fn generate(seed: u64, requests: usize) -> Self {
         let cluster = TestCluster::builder()
             .nodes(1)
             .setting("usage.write_every_ms", "1000")
@@ -86,12 +86,12 @@ impl History {
     }
 
     /// A secret's Vault metadata, if it exists.
-    pub async fn metadata(&self, name: &str) -> Option<Value> {
+    pub(super) async fn metadata(&self, name: &str) -> Option<Value> {
         body(self.root.get(&format!("secret/metadata/{name}")).await).map(|body| body["data"].clone())
     }
 
     /// A secret's active version, if that can be read.
-    pub async fn active_version(&self, name: &str) -> Option<u32> {
+    pub(super) async fn active_version(&self, name: &str) -> Option<u32> {
         let info = body(self.administrator.json("info", json!({ "Name": name })).await)?;
         let active = number(&info["ActiveVersion"])?;
         let version = &self.metadata(name).await?["versions"][active.to_string()];
@@ -99,7 +99,7 @@ impl History {
     }
 
     /// A secret's versions above the active one that can be read.
-    pub async fn staged_versions(&self, name: &str) -> Vec<u32> {
+    pub(super) async fn staged_versions(&self, name: &str) -> Vec<u32> {
         let info = body(self.administrator.json("info", json!({ "Name": name })).await);
         let active = info.and_then(|info| number(&info["ActiveVersion"]));
         let metadata = self.metadata(name).await.unwrap_or_default();

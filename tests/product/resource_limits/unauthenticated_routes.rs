@@ -1,11 +1,11 @@
 //! The routes that callers can use without a credential. The benchmark's `flood` part uses this list too.
 
 /// The auth methods that [`ROUTES`] needs, each mounted under the name of its type.
-pub const AUTH_METHODS: [&str; 5] = ["approle", "cert", "jwt", "kubernetes", "userpass"];
+pub(super) const AUTH_METHODS: [&str; 5] = ["approle", "cert", "jwt", "kubernetes", "userpass"];
 
 /// Method and path. The last four need a credential, and represent the cost of rejecting a caller who has
 /// none.
-pub const ROUTES: [(&str, &str); 26] = [
+pub(super) const ROUTES: [(&str, &str); 26] = [
     ("POST", "/v1/auth/approle/login"),
     ("POST", "/v1/auth/cert/login"),
     ("POST", "/v1/auth/jwt/login"),
@@ -35,7 +35,7 @@ pub const ROUTES: [(&str, &str); 26] = [
 ];
 
 /// Returns a JSON object with wrong credentials for every login, padded with this many more fields.
-pub fn wrong_credentials(extra_fields: usize) -> String {
+pub(super) fn wrong_credentials(extra_fields: usize) -> String {
     let padding: Vec<String> = (0..extra_fields)
         .map(|number| format!(r#","{number:x}":0"#))
         .collect();

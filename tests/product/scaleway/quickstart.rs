@@ -85,7 +85,7 @@ async fn the_quickstart_works_or_says_what_to_change() {
 
 /// Asserts an error about one argument, whose help message contains `words`.
 #[track_caller]
-pub fn assert_argument_error(response: &TestResponse, argument: &str, reason: &str, words: &str) {
+pub(super) fn assert_argument_error(response: &TestResponse, argument: &str, reason: &str, words: &str) {
     assert_eq!(response.status, 400, "{}", response.text());
     assert_eq!(response.header("content-type"), JSON);
     let error = response.json();

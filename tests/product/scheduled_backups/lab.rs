@@ -11,7 +11,7 @@ use std::{
 use tempfile::TempDir;
 
 /// A node that is stopped between calls.
-pub struct Lab {
+pub(super) struct Lab {
     pub cluster: TestCluster,
     /// The audit keys that `--latest` is given.
     pub keys: String,
@@ -20,7 +20,7 @@ pub struct Lab {
 }
 
 /// The data directory of a stopped node.
-pub struct Disk {
+pub(super) struct Disk {
     files: PathBuf,
     /// The empty directory that holds the Raft log while the node runs. The snapshots of a volume share it, because they
     /// have the same inodes.
@@ -31,7 +31,7 @@ pub struct Disk {
 
 impl Lab {
     /// Returns the original's disk, which has written a backup.
-    pub async fn start() -> (Self, Disk) {
+    pub(super) async fn start() -> (Self, Disk) {
         let directory = tempfile::tempdir().expect("a directory");
         let builder = TestCluster::builder()
             .nodes(1)
@@ -61,7 +61,11 @@ impl Lab {
     }
 
     /// Starts the node on a disk, calls `action`, waits until retention has run after a new backup, and kills the node.
-    pub async fn run_with<T>(&mut self, disk: &mut Disk, action: impl AsyncFnOnce(&TestCluster) -> T) -> T {
+    pub(super) async fn run_with<T>(
+        &mut self,
+        disk: &mut Disk,
+        action: impl AsyncFnOnce(&TestCluster) -> T,
+    ) -> T {
         let before: BTreeSet<String> = self.backups().into_iter().collect();
         self.attach(disk);
         self.cluster.restart(0).await;
@@ -79,12 +83,12 @@ impl Lab {
         result
     }
 
-    pub async fn run(&mut self, disk: &mut Disk) {
+    pub(super) async fn run(&mut self, disk: &mut Disk) {
         self.run_with(disk, async |_| {}).await;
     }
 
     /// A copy that the file system cannot tell from the original.
-    pub fn snapshot(&mut self, disk: &Disk) -> Disk {
+    pub(super) fn snapshot(&mut self, disk: &Disk) -> Disk {
         let files = self.new_path();
         copy(&disk.files, &files);
         let permissions = fs::metadata(&disk.files).expect("a directory").permissions();
@@ -97,7 +101,7 @@ impl Lab {
     }
 
     /// A copy as `cp -a` makes it.
-    pub fn copy(&mut self, disk: &Disk) -> Disk {
+    pub(super) fn copy(&mut self, disk: &Disk) -> Disk {
         let mut copy = self.snapshot(disk);
         copy.volume = self.new_path();
         fs::create_dir(&copy.volume).expect("a directory");
@@ -105,7 +109,7 @@ impl Lab {
     }
 
     /// Restores a backup to a new disk, runs it, and returns it with its audit keys.
-    pub async fn rehearse(&mut self, backup: &str) -> (Disk, String) {
+    pub(super) async fn rehearse(&mut self, backup: &str) -> (Disk, String) {
         let config = text(&self.cluster.node(0).config);
         self.cluster.succeed(&["restore", backup, "--config", config]);
         let mut disk = Disk {
@@ -121,19 +125,19 @@ impl Lab {
     }
 
     /// The locations of all backups, by cluster and index.
-    pub fn backups(&self) -> Vec<String> {
+    pub(super) fn backups(&self) -> Vec<String> {
         let listed = json_of(&self.cluster, &["backup", "list", &self.address()]);
         let location =
             |backup: &serde_json::Value| backup["location"].as_str().expect("a location").to_owned();
         listed.iter().map(location).collect()
     }
 
-    pub fn address(&self) -> String {
+    pub(super) fn address(&self) -> String {
         text(&self.directory.path().join("backups")).to_owned()
     }
 
     /// Runs `backup verify --latest --json`.
-    pub fn verify_latest(&self, options: &[&str]) -> Output {
+    pub(super) fn verify_latest(&self, options: &[&str]) -> Output {
         let arguments = [
             "--json",
             "backup",
@@ -147,7 +151,7 @@ impl Lab {
     }
 
     /// The location that `--latest` gives, or all that it printed if it stops.
-    pub fn latest(&self, options: &[&str]) -> Result<String, String> {
+    pub(super) fn latest(&self, options: &[&str]) -> Result<String, String> {
         let output = self.verify_latest(options);
         match output.status.code() {
             Some(0) => Ok(json_lines(&output)[0]["location"]
@@ -162,7 +166,7 @@ impl Lab {
     }
 
     /// Deletes the backups that a disk's history did not write, as the runbook says.
-    pub fn remove_all_but(&self, disk: &Disk) {
+    pub(super) fn remove_all_but(&self, disk: &Disk) {
         for backup in self
             .backups()
             .iter()
@@ -194,12 +198,12 @@ impl Lab {
 }
 
 impl Disk {
-    pub fn newest(&self) -> String {
+    pub(super) fn newest(&self) -> String {
         self.backups.last().expect("a backup").clone()
     }
 }
 
-pub fn exists(location: &str) -> bool {
+pub(super) fn exists(location: &str) -> bool {
     Path::new(location).exists()
 }
 

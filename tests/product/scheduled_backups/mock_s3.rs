@@ -16,14 +16,14 @@ use std::{
 use tokio::{net::TcpListener, task::JoinHandle};
 
 /// The service, with the one bucket `bucket`. It needs a multi-threaded runtime to respond while a test runs the CLI.
-pub struct MockS3 {
+pub(super) struct MockS3 {
     pub endpoint: String,
     state: Arc<Mutex<MockState>>,
     server: JoinHandle<()>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Fault {
+pub(super) enum Fault {
     #[default]
     None,
     MissingBucket,
@@ -42,7 +42,7 @@ pub enum Fault {
 }
 
 #[derive(Default)]
-pub struct MockState {
+pub(super) struct MockState {
     pub fault: Fault,
     pub objects: BTreeMap<String, Bytes>,
     /// The parts of unfinished multipart uploads, by key.
@@ -59,7 +59,7 @@ pub struct MockState {
 type Reply = Response<Full<Bytes>>;
 
 impl MockS3 {
-    pub async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
         let state = Arc::<Mutex<MockState>>::default();
@@ -78,16 +78,16 @@ impl MockS3 {
         }
     }
 
-    pub fn state(&self) -> MutexGuard<'_, MockState> {
+    pub(super) fn state(&self) -> MutexGuard<'_, MockState> {
         self.state.lock().expect("a lock")
     }
 
-    pub fn fail(&self, fault: Fault) {
+    pub(super) fn fail(&self, fault: Fault) {
         self.state().fault = fault;
     }
 
     /// The keys that end in `extension`.
-    pub fn keys(&self, extension: &str) -> Vec<String> {
+    pub(super) fn keys(&self, extension: &str) -> Vec<String> {
         let state = self.state();
         state
             .objects

@@ -12,7 +12,7 @@ use std::{
 use tempfile::TempDir;
 
 /// A running server with the one bucket `bucket`. Dropping it kills the process.
-pub struct SeaweedFs {
+pub(super) struct SeaweedFs {
     pub endpoint: String,
     _process: tokio::process::Child,
     pub directory: TempDir,
@@ -20,7 +20,7 @@ pub struct SeaweedFs {
 
 impl SeaweedFs {
     /// `None` if it cannot be installed.
-    pub async fn start() -> Option<Self> {
+    pub(super) async fn start() -> Option<Self> {
         let installed = Command::new(repository().join("scripts/install-seaweedfs")).output();
         let installed = installed.expect("the script runs");
         if !installed.status.success() {

@@ -12,7 +12,7 @@ use std::{
 };
 
 /// A running server with one key, and one user who may only encrypt and decrypt. Dropping it kills the process.
-pub struct Moto {
+pub(super) struct Moto {
     pub endpoint: String,
     pub key_arn: String,
     /// The user's keys, in the format of `~/.aws/credentials`.
@@ -25,7 +25,7 @@ pub struct Moto {
 
 impl Moto {
     /// `program` is what `scripts/install-moto` prints.
-    pub async fn start(program: &str, directory: &Path, http: reqwest::Client) -> Self {
+    pub(super) async fn start(program: &str, directory: &Path, http: reqwest::Client) -> Self {
         let address = unique_address();
         let process = tokio::process::Command::new(program)
             .args([
@@ -66,14 +66,14 @@ impl Moto {
 
     /// Deletes the key. moto keeps decrypting with a key that is scheduled for deletion, so this deletes everything and
     /// creates the user again.
-    pub async fn delete_key(&mut self) {
+    pub(super) async fn delete_key(&mut self) {
         self.control("reset-auth", "inf").await;
         self.control("reset", "").await;
         self.create_user().await;
     }
 
     /// Writes the credentials file, with the user's secret key or with another one.
-    pub fn write_credentials(&self, wrong_secret: Option<&str>) {
+    pub(super) fn write_credentials(&self, wrong_secret: Option<&str>) {
         let secret = wrong_secret.unwrap_or(&self.secret_access_key);
         let id = &self.access_key_id;
         let text = format!("[default]\naws_access_key_id = {id}\naws_secret_access_key = {secret}\n");
@@ -134,7 +134,7 @@ impl Moto {
 }
 
 /// Writes a file with mode 0600.
-pub fn write_private(path: &Path, text: &str) {
+pub(super) fn write_private(path: &Path, text: &str) {
     let file = OpenOptions::new()
         .write(true)
         .create(true)

@@ -156,7 +156,7 @@ fn forget_key_file(cluster: &TestCluster, node: usize) {
 }
 
 /// Waits until a node is sealed for a reason that contains `part`.
-pub async fn wait_until_sealed(cluster: &TestCluster, node: usize, part: &str) {
+pub(crate) async fn wait_until_sealed(cluster: &TestCluster, node: usize, part: &str) {
     eventually("the node says why it is sealed", TIMEOUT, async || {
         let reason = cluster.status(node).await.ok_or("no status")?.sealed_reason;
         let matches = reason.as_ref().is_some_and(|reason| reason.contains(part));
@@ -166,7 +166,7 @@ pub async fn wait_until_sealed(cluster: &TestCluster, node: usize, part: &str) {
 }
 
 /// A path in the cluster's temporary directory.
-pub fn file(cluster: &TestCluster, name: &str) -> String {
+pub(crate) fn file(cluster: &TestCluster, name: &str) -> String {
     cluster.path().join(name).display().to_string()
 }
 

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 /// A way to add a version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Writer {
+pub(super) enum Writer {
     SetecPut,
     SetecCreateVersion,
     NativeCreateVersion,
@@ -29,7 +29,7 @@ pub enum Writer {
 
 /// A way to delete or destroy version 1 of a secret, alone or with the secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Deleter {
+pub(super) enum Deleter {
     Setec,
     SetecVersion,
     VaultDelete,
@@ -44,7 +44,7 @@ pub enum Deleter {
 }
 
 /// One node, and a fully permitted caller of each API.
-pub struct Apis {
+pub(super) struct Apis {
     _cluster: TestCluster,
     pub setec: Setec,
     pub vault: Vault,
@@ -53,7 +53,7 @@ pub struct Apis {
 }
 
 impl Writer {
-    pub const ALL: [Self; 10] = [
+    pub(super) const ALL: [Self; 10] = [
         Self::SetecPut,
         Self::SetecCreateVersion,
         Self::NativeCreateVersion,
@@ -67,7 +67,7 @@ impl Writer {
     ];
 
     /// Whether it obeys a mount's rules only with `apply_to_setec`.
-    pub fn needs_opt_in(self) -> bool {
+    pub(super) fn needs_opt_in(self) -> bool {
         matches!(
             self,
             Self::SetecPut | Self::SetecCreateVersion | Self::NativeCreateVersion
@@ -76,7 +76,7 @@ impl Writer {
 }
 
 impl Deleter {
-    pub const ALL: [Self; 11] = [
+    pub(super) const ALL: [Self; 11] = [
         Self::Setec,
         Self::SetecVersion,
         Self::VaultDelete,
@@ -91,7 +91,7 @@ impl Deleter {
     ];
 
     /// Whether it promises that the value cannot be recovered.
-    pub fn destroys(self) -> bool {
+    pub(super) fn destroys(self) -> bool {
         matches!(
             self,
             Self::Setec
@@ -105,12 +105,12 @@ impl Deleter {
 }
 
 impl Apis {
-    pub async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         Self::of(TestCluster::builder().nodes(1).start().await).await
     }
 
     /// With a policy decision point that decides each request by `permits`. It runs until it is dropped.
-    pub async fn start_with_decision_point(permits: fn(&Value) -> bool) -> (Self, MockProviderServer) {
+    pub(super) async fn start_with_decision_point(permits: fn(&Value) -> bool) -> (Self, MockProviderServer) {
         let point = MockProviderServer::start(move |question: ProviderRequest| {
             let request: Value = serde_json::from_str(&question.body).expect("JSON");
             let reply = Reply::of(json!({ "decision": permits(&request) }));
@@ -136,12 +136,12 @@ impl Apis {
     }
 
     /// Creates a secret with version 1. It is imported, because an import adds versions only to its own copies.
-    pub async fn create(&self, name: &str) {
+    pub(super) async fn create(&self, name: &str) {
         assert!(self.write(Writer::Import, name, 1).await, "{name}");
     }
 
     /// Adds the secret's next version, which is `number`. Returns false if a rule rejects the write.
-    pub async fn write(&self, writer: Writer, name: &str, number: u32) -> bool {
+    pub(super) async fn write(&self, writer: Writer, name: &str, number: u32) -> bool {
         let value = json!({ "n": number });
         let data_path = format!("secret/data/{name}");
         let response = match writer {
@@ -186,7 +186,7 @@ impl Apis {
     }
 
     /// Deletes version 1 or the whole secret. Returns false if that is rejected.
-    pub async fn delete(&self, deleter: Deleter, name: &str) -> bool {
+    pub(super) async fn delete(&self, deleter: Deleter, name: &str) -> bool {
         let (uri, first) = (uri(name), json!({ "versions": [1] }));
         let response = match deleter {
             Deleter::Setec => self.setec.json("delete", json!({ "Name": name })).await,
@@ -223,7 +223,7 @@ impl Apis {
     }
 
     /// Calls the native API as the administrator.
-    pub async fn native(&self, route: &str, body: Value) -> TestResponse {
+    pub(super) async fn native(&self, route: &str, body: Value) -> TestResponse {
         let request = self
             .setec
             .bare_request(Method::POST, &format!("/conclave/v1/{route}"));
@@ -236,25 +236,25 @@ impl Apis {
     }
 
     /// The path of a secret in Scaleway's API.
-    pub async fn scaleway_path(&self, name: &str) -> String {
+    pub(super) async fn scaleway_path(&self, name: &str) -> String {
         let list = format!("secrets?project_id={}&name={name}", self.scaleway.project_id);
         let listed = self.scaleway.get(&list).await.expect(200).json();
         format!("secrets/{}", id(&listed["secrets"][0]))
     }
 
     /// A secret's metadata in Vault's API.
-    pub async fn metadata(&self, name: &str) -> Value {
+    pub(super) async fn metadata(&self, name: &str) -> Value {
         let response = self.vault.get(&format!("secret/metadata/{name}")).await;
         response.expect(200).json()["data"].clone()
     }
 
     /// Sets a secret's rules through Vault's API.
-    pub async fn set_rules(&self, name: &str, rules: Value) {
+    pub(super) async fn set_rules(&self, name: &str, rules: Value) {
         let response = self.vault.post(&format!("secret/metadata/{name}"), rules).await;
         response.expect(204);
     }
 
-    pub async fn is_readable(&self, name: &str, version: u32) -> bool {
+    pub(super) async fn is_readable(&self, name: &str, version: u32) -> bool {
         succeeded(
             &self
                 .vault
@@ -263,7 +263,7 @@ impl Apis {
         )
     }
 
-    pub async fn wait_until_expired(&self, name: &str, version: u32) {
+    pub(super) async fn wait_until_expired(&self, name: &str, version: u32) {
         eventually("the version expires", TIMEOUT, async || {
             match self.is_readable(name, version).await {
                 true => Err("it is still readable".to_owned()),
@@ -277,7 +277,7 @@ impl Apis {
 const COPY_SOURCE: &str = "copy-source";
 
 /// A secret's URI in the CRUD API.
-pub fn uri(name: &str) -> String {
+pub(super) fn uri(name: &str) -> String {
     format!("openbao+kv2://secret/{name}")
 }
 

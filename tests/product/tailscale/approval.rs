@@ -7,7 +7,7 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 /// Requires a cluster with `tailnet.device_approval` in which `tag:ci` may read `app/a`.
-pub async fn approval_is_granted_and_withdrawn(cluster: &TestCluster, tailnet: &Tailnet) {
+pub(super) async fn approval_is_granted_and_withdrawn(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let machine = TestDevice::new("waits");
     let waiting = tailnet.join(secret(&key), &machine).await.expect(202).json();

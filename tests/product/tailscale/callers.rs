@@ -13,9 +13,9 @@ use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 /// The actions that the test cluster grants to [`TAG`].
-pub const GRANTED: &[&str] = &["get", "info", "put", "activate"];
-pub const TAG: &str = "tag:reader";
-pub const NAMES: &str = "app/*";
+pub(super) const GRANTED: &[&str] = &["get", "info", "put", "activate"];
+pub(super) const TAG: &str = "tag:reader";
+pub(super) const NAMES: &str = "app/*";
 const VALUE: &str = r#"{"a":"b"}"#;
 
 /// A request for a secret's value in one API.

@@ -10,7 +10,7 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 
 /// The tailnet in the examples, which the cluster is configured with.
-pub const TAILNET: &str = "example.com";
+pub(super) const TAILNET: &str = "example.com";
 /// From 2021-12-09T23:22:39Z to 2022-03-09T23:22:39Z.
 const NINETY_DAYS_S: i64 = 90 * 24 * 60 * 60;
 
@@ -161,13 +161,13 @@ async fn check_newer_fields(tailnet: &Tailnet) {
 }
 
 /// Creates an OAuth client with these scopes and tags.
-pub async fn client(tailnet: &Tailnet, scopes: Value, tags: Value) -> Value {
+pub(super) async fn client(tailnet: &Tailnet, scopes: Value, tags: Value) -> Value {
     let body = json!({ "keyType": "client", "scopes": scopes, "tags": tags });
     tailnet.post("tailnet/-/keys", body).await.expect(200).json()
 }
 
 /// The IDs in a list response.
-pub fn listed_ids(response: &TestResponse) -> Vec<String> {
+pub(super) fn listed_ids(response: &TestResponse) -> Vec<String> {
     assert_eq!(response.status, 200, "{}", response.text());
     assert!(!response.text().contains("tskey-"), "{}", response.text());
     let listed = response.json();

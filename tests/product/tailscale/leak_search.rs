@@ -10,7 +10,7 @@ use conclave_testkit::{
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Stops the cluster's nodes and runs the search.
-pub async fn assert_no_secret_leaked(cluster: &mut TestCluster, tailnet: &Tailnet) {
+pub(super) async fn assert_no_secret_leaked(cluster: &mut TestCluster, tailnet: &Tailnet) {
     let minted = tailnet.issued_secrets().all();
     // Search for the secret part alone, because a node may store the parts separately.
     let secrets: Vec<&str> = minted.iter().map(|secret| after_id(secret)).collect();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::process::Output;
 
 /// A principal with only the `operate` permission.
-pub const OPERATOR: &str = "uri:operator";
+pub(super) const OPERATOR: &str = "uri:operator";
 
 #[tokio::test]
 async fn only_operators_create_api_keys() {

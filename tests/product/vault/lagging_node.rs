@@ -9,7 +9,7 @@ const PROPOSALS: &str = "conclave_proposals_total";
 const SCRAPES_MAX: usize = 25;
 
 /// A cluster in which one follower can be made to lag.
-pub struct LaggingCluster {
+pub(super) struct LaggingCluster {
     pub cluster: TestCluster,
     /// A root client of the leader.
     pub root: Vault,
@@ -17,7 +17,7 @@ pub struct LaggingCluster {
 }
 
 impl LaggingCluster {
-    pub async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let builder = TestCluster::builder().nodes(3).with_network();
         let cluster = builder
             .setting("limits.request_timeout_ms", "30000")
@@ -32,13 +32,13 @@ impl LaggingCluster {
     }
 
     /// A client of the follower, with the token of `client`.
-    pub fn at_follower(&self, client: &Vault) -> Vault {
+    pub(super) fn at_follower(&self, client: &Vault) -> Vault {
         Vault::with_token(&self.cluster, client.token()).at(self.follower)
     }
 
     /// Partitions the follower and posts `change` to `path` as root. Then starts `request`, which must go to
     /// the follower, and heals the partition once the follower has built a command from its stale state.
-    pub async fn after_post(
+    pub(super) async fn after_post(
         &self,
         path: &str,
         change: Value,

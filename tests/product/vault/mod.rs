@@ -16,7 +16,7 @@ mod namespaces;
 mod operator_routes;
 mod optimistic_puts;
 mod other_apis;
-pub mod pgp_holder;
+pub(crate) mod pgp_holder;
 mod policies;
 mod requests;
 mod retention;

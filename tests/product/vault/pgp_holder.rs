@@ -15,7 +15,7 @@ use std::{
 };
 use tempfile::TempDir;
 
-pub struct PgpHolder {
+pub(crate) struct PgpHolder {
     /// The public key, in base64 with line breaks as tools export it.
     pub exported: String,
     pub fingerprint: String,
@@ -29,7 +29,7 @@ enum PrivateKey {
 }
 
 impl PgpHolder {
-    pub fn new(name: &str) -> Self {
+    pub(crate) fn new(name: &str) -> Self {
         let part = SubkeyParamsBuilder::default()
             .key_type(KeyType::X25519)
             .can_encrypt(EncryptionCaps::All)
@@ -52,7 +52,7 @@ impl PgpHolder {
     }
 
     /// A holder with GnuPG's default key type. Returns `None` if GnuPG is not installed.
-    pub fn with_gpg(name: &str) -> Option<Self> {
+    pub(crate) fn with_gpg(name: &str) -> Option<Self> {
         let home = tempfile::tempdir().expect("a directory");
         Command::new("gpg").arg("--version").output().ok()?;
         gpg(&home, &["--quick-gen-key", name, "default", "default"]);
@@ -68,7 +68,7 @@ impl PgpHolder {
     }
 
     /// Decrypts a base64 message from a node.
-    pub fn decrypt(&self, encrypted: &str) -> String {
+    pub(crate) fn decrypt(&self, encrypted: &str) -> String {
         let encrypted = STANDARD.decode(encrypted).expect("base64");
         let text = match &self.private {
             PrivateKey::Here(key) => {

@@ -8,6 +8,6 @@ mod effects;
 mod native_routes;
 mod openapi;
 mod second_spellings;
-pub mod server;
+pub(crate) mod server;
 mod settings;
 mod templates;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// One mount of each type that a new server lacks.
-pub const MOUNTS: [(&str, &str); 6] = [
+pub(super) const MOUNTS: [(&str, &str); 6] = [
     ("sys/mounts/kv1", "kv"),
     ("sys/auth/approle", "approle"),
     ("sys/auth/cert", "cert"),
@@ -24,8 +24,8 @@ const WILDCARD_ROUTES: [(&str, &str); 4] = [
     ("/sys/tools/random/{}/{}", "/sys/tools/random/{}"),
 ];
 
-pub const DOCUMENT: &str = "sys/internal/specs/openapi";
-pub const CLASS: &str = "x-conclave-class";
+pub(super) const DOCUMENT: &str = "sys/internal/specs/openapi";
+pub(super) const CLASS: &str = "x-conclave-class";
 
 #[tokio::test]
 #[ignore = "it needs a real Vault server: make references"]
@@ -101,36 +101,36 @@ async fn every_rejected_field_is_rejected() {
     assert!(named >= 10, "only {named} errors named their field");
 }
 
-pub async fn mount_every_type(root: &Vault) {
+pub(super) async fn mount_every_type(root: &Vault) {
     for (path, kind) in MOUNTS {
         root.post(path, json!({ "type": kind })).await.expect(204);
     }
 }
 
-pub async fn document(root: &Vault) -> Value {
+pub(super) async fn document(root: &Vault) -> Value {
     mount_every_type(root).await;
     root.get(DOCUMENT).await.expect(200).json()
 }
 
-pub fn paths(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
+pub(super) fn paths(document: &Value) -> impl Iterator<Item = (&String, &Value)> {
     document["paths"].as_object().expect("paths").iter()
 }
 
 /// A path without the names of its parameters and without a trailing slash.
-pub fn pattern(path: &str) -> String {
+pub(super) fn pattern(path: &str) -> String {
     let segments = path.trim_end_matches('/').split('/');
     let segments = segments.map(|segment| if segment.starts_with('{') { "{}" } else { segment });
     segments.collect::<Vec<_>>().join("/")
 }
 
-pub struct DocumentedField<'a> {
+pub(super) struct DocumentedField<'a> {
     pub name: &'a str,
     pub schema: &'a Value,
     is_in_query: bool,
 }
 
 /// The body fields and query parameters of all operations on a path. `list` selects an operation and is left out.
-pub fn fields<'a>(document: &'a Value, item: &'a Value) -> Vec<DocumentedField<'a>> {
+pub(super) fn fields<'a>(document: &'a Value, item: &'a Value) -> Vec<DocumentedField<'a>> {
     let mut fields = Vec::new();
     for operation in [item, &item["get"], &item["post"], &item["patch"], &item["delete"]] {
         for parameter in operation["parameters"].as_array().into_iter().flatten() {

@@ -12,10 +12,10 @@ use serde_json::{Value, json};
 use std::process::{Command, Stdio};
 
 /// The server's root token.
-pub const ROOT_TOKEN: &str = "root";
+pub(crate) const ROOT_TOKEN: &str = "root";
 
 /// A running server. Dropping it kills the process.
-pub struct RealServer {
+pub(crate) struct RealServer {
     /// Its URL, without a trailing slash.
     pub address: String,
     http: reqwest::Client,
@@ -24,12 +24,12 @@ pub struct RealServer {
 
 impl RealServer {
     /// Starts the binary that `scripts/install-vault-server` provides.
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         Self::start_with(&[]).await
     }
 
     /// Like [`Self::start`], with more options for `vault server`.
-    pub async fn start_with(options: &[&str]) -> Self {
+    pub(crate) async fn start_with(options: &[&str]) -> Self {
         let installed =
             Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
         let program = assert_succeeded("installing Vault", &installed.expect("the script runs"));
@@ -62,13 +62,13 @@ impl RealServer {
     }
 
     /// A request to a path below `/v1/`.
-    pub fn without_token(&self, method: &str, path: &str) -> RequestBuilder {
+    pub(crate) fn without_token(&self, method: &str, path: &str) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         self.http.request(method, format!("{}/v1/{path}", self.address))
     }
 
     /// Sends a request with the root token, which must succeed. A `null` body is not sent.
-    pub async fn call(&self, method: &str, path: &str, body: Value) -> Value {
+    pub(crate) async fn call(&self, method: &str, path: &str, body: Value) -> Value {
         let mut request = self
             .without_token(method, path)
             .header("X-Vault-Token", ROOT_TOKEN);
@@ -87,7 +87,7 @@ impl RealServer {
 }
 
 /// A request with a token to either server. A `null` body is not sent.
-pub async fn send_as(request: RequestBuilder, token: &str, body: &Value) -> TestResponse {
+pub(crate) async fn send_as(request: RequestBuilder, token: &str, body: &Value) -> TestResponse {
     let request = request.header("X-Vault-Token", token);
     send(match body {
         Value::Null => request,
@@ -97,7 +97,7 @@ pub async fn send_as(request: RequestBuilder, token: &str, body: &Value) -> Test
 }
 
 /// Creates a token with this policy at both servers. Returns Vault's and Conclave's.
-pub async fn tokens_with_policy(real: &RealServer, root: &Vault, policy: &str) -> (String, Vault) {
+pub(crate) async fn tokens_with_policy(real: &RealServer, root: &Vault, policy: &str) -> (String, Vault) {
     real.call("PUT", "sys/policies/acl/compared", json!({"policy": policy}))
         .await;
     root.write_policy("compared", policy).await;

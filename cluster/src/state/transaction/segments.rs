@@ -17,7 +17,7 @@ use conclave_audit_files::{AuditFile, FileKind};
 use std::{io, sync::Arc};
 
 /// The audit segments after a run's changes.
-pub struct SegmentChanges {
+pub(crate) struct SegmentChanges {
     pub set: SegmentSet,
     /// The files that the state no longer names.
     pub retired: Vec<Arc<AuditFile>>,
@@ -37,13 +37,13 @@ impl SegmentChanges {
 
 impl Transaction<'_> {
     /// Begins the segments at a leaf and a Raft index, and starts the import of the chain heads.
-    pub fn begin_segments(&mut self, first_leaf: u64, first_index: u64, due_ms: u64) {
+    pub(crate) fn begin_segments(&mut self, first_leaf: u64, first_index: u64, due_ms: u64) {
         self.segments.set.begin(first_leaf, first_index, due_ms);
         self.record_file_change();
     }
 
     /// Writes the current entry's block and appends it to the open segment.
-    pub fn put_block(&mut self, block: Block) {
+    pub(crate) fn put_block(&mut self, block: Block) {
         let key = block.summary().index.to_be_bytes();
         let term = DigestTerm::of(Table::AuditBlock, &key, block.bytes());
         // The key is new and its term is needed now, so the row skips the entry's buffer.
@@ -60,13 +60,13 @@ impl Transaction<'_> {
     }
 
     /// Closes the open segment and starts writing its file. The previous segment must have been adopted.
-    pub fn close_segment(&mut self, due_ms: u64) {
+    pub(crate) fn close_segment(&mut self, due_ms: u64) {
         self.segments.set.close_open(due_ms);
         self.record_file_change();
     }
 
     /// Waits for the closed segment's file, and replaces the segment's block rows with the file's record.
-    pub fn adopt_segment(&mut self) -> io::Result<()> {
+    pub(crate) fn adopt_segment(&mut self) -> io::Result<()> {
         let file = self.files.jobs.wait(&self.segments.set, FileKind::Segment)?.file;
         let segment = self.segments.set.closed().expect("its job was pending").clone();
         let record = SegmentRecord {
@@ -87,14 +87,14 @@ impl Transaction<'_> {
     }
 
     /// Starts writing the next heads file, up to the end of an adopted segment. No such job may be pending.
-    pub fn start_heads_job(&mut self, job: PendingJob) {
+    pub(crate) fn start_heads_job(&mut self, job: PendingJob) {
         let old_job = self.segments.set.meta_mut().heads_job.replace(job);
         assert!(old_job.is_none(), "the previous job is adopted first");
         self.record_file_change();
     }
 
     /// Waits for the pending heads file, and makes it the current one.
-    pub fn adopt_heads(&mut self) -> io::Result<()> {
+    pub(crate) fn adopt_heads(&mut self) -> io::Result<()> {
         let table = self.files.jobs.wait(&self.segments.set, FileKind::Heads)?;
         let old_file = self.segments.set.adopt_heads(&self.files.directory, table)?;
         self.segments.retired.extend(old_file);
@@ -108,14 +108,14 @@ impl Transaction<'_> {
     }
 
     /// Like [`Self::start_heads_job`], for the pruned file.
-    pub fn start_pruned_job(&mut self, job: PendingJob) {
+    pub(crate) fn start_pruned_job(&mut self, job: PendingJob) {
         let old_job = self.segments.set.meta_mut().pruned_job.replace(job);
         assert!(old_job.is_none(), "the previous job is adopted first");
         self.record_file_change();
     }
 
     /// Like [`Self::adopt_heads`], for the pruned file.
-    pub fn adopt_pruned(&mut self) -> io::Result<()> {
+    pub(crate) fn adopt_pruned(&mut self) -> io::Result<()> {
         let table = self.files.jobs.wait(&self.segments.set, FileKind::Pruned)?;
         let old_file = self.segments.set.adopt_pruned(&self.files.directory, table)?;
         self.segments.retired.extend(old_file);
@@ -124,7 +124,7 @@ impl Transaction<'_> {
     }
 
     /// Drops the oldest adopted segment, which the heads file and the pruned file must cover.
-    pub fn drop_oldest_segment(&mut self) {
+    pub(crate) fn drop_oldest_segment(&mut self) {
         let segment = self.segments.set.drop_oldest();
         self.delete(Table::AuditSegment, &segment.extent().end_leaf.to_be_bytes());
         self.segments.retired.extend(segment.file().cloned());
@@ -132,23 +132,23 @@ impl Transaction<'_> {
     }
 
     /// Changes fields of the description that describe no segment, file or job.
-    pub fn update_segments_meta(&mut self, change: impl FnOnce(&mut SegmentsMeta)) {
+    pub(crate) fn update_segments_meta(&mut self, change: impl FnOnce(&mut SegmentsMeta)) {
         change(self.segments.set.meta_mut());
         self.write_segments_meta();
     }
 
     /// The chain heads. Code that adds an audit entry to a block must update them.
-    pub fn chain_heads(&mut self) -> &mut ChainHeads {
+    pub(crate) fn chain_heads(&mut self) -> &mut ChainHeads {
         &mut self.recent.chain_heads
     }
 
     /// A name key's chain head. Until the first heads file is adopted, it ignores legacy entries.
-    pub fn chain_head(&self, path: NameKeyPath) -> io::Result<Option<ChainHead>> {
+    pub(crate) fn chain_head(&self, path: NameKeyPath) -> io::Result<Option<ChainHead>> {
         self.recent.chain_heads.get(path)
     }
 
     /// Whether the run must end after the current entry, because it started a job or changed the files.
-    pub fn affects_files(&self) -> bool {
+    pub(crate) fn affects_files(&self) -> bool {
         self.segments.affects_files
     }
 

@@ -10,12 +10,12 @@ use conclave_raft::codec;
 impl Transaction<'_> {
     /// Asks for a new version's terms to be cached, because a later put will delete it. This is only a hint,
     /// so it needs no rollback.
-    pub fn cache_terms_of(&mut self, version_key: Vec<u8>) {
+    pub(crate) fn cache_terms_of(&mut self, version_key: Vec<u8>) {
         self.versions_to_cache.push(version_key);
     }
 
     /// Whether a version is known to have a value without reading its row. May return false for one that has.
-    pub fn is_known_to_have_value(&self, version_key: &[u8]) -> bool {
+    pub(crate) fn is_known_to_have_value(&self, version_key: &[u8]) -> bool {
         !self.entry.0[Table::Version.position()].contains_key(version_key)
             && self.cached_terms(version_key).is_some()
     }

@@ -89,7 +89,7 @@ impl Entry {
 
 /// The time of a secret's soft delete, otherwise of the last change of its metadata or name, otherwise of its
 /// creation.
-pub fn updated_ms(created_ms: u64, metadata: Option<&ListingMetadata>) -> u64 {
+pub(super) fn updated_ms(created_ms: u64, metadata: Option<&ListingMetadata>) -> u64 {
     let deleted_ms = metadata.and_then(|metadata| Some(metadata.deletion?.since_ms));
     deleted_ms.unwrap_or_else(|| metadata.map_or(0, |metadata| metadata.changed_ms).max(created_ms))
 }

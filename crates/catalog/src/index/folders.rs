@@ -8,7 +8,7 @@ const STEPS_BEFORE_SEEK: usize = 16;
 impl PathView<'_> {
     /// Returns, in byte order, the direct subfolders of `folder` that contain a matching secret at any depth.
     /// `folder` is empty or ends in `/`.
-    pub fn folders(self, folder: &str, mut is_match: impl FnMut(EntryRef<'_>) -> bool) -> Vec<String> {
+    pub(super) fn folders(self, folder: &str, mut is_match: impl FnMut(EntryRef<'_>) -> bool) -> Vec<String> {
         let mut folders: Vec<String> = Vec::new();
         let mut from = successor(folder);
         'all: loop {
@@ -41,7 +41,7 @@ impl PathView<'_> {
     }
 
     /// Returns the tags of the secrets that the caller may see, in byte order.
-    pub fn visible_tags(self, visibility: &mut Visibility<'_>) -> Vec<String> {
+    pub(super) fn visible_tags(self, visibility: &mut Visibility<'_>) -> Vec<String> {
         let tags = self.tags();
         let visible_tags =
             tags.filter(|(_, entries)| entries.entries().any(|entry| visibility.is_visible(entry)));

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, sync::Arc};
 /// All indexed secrets. There can be millions, so this uses sorted sets: they grow in small steps, while a
 /// hash table would be copied into one twice as large.
 #[derive(Default)]
-pub struct Names {
+pub(super) struct Names {
     table: EntryTable,
     stores: BTreeMap<Arc<StorePath>, Store>,
     by_secret: SortedSet<BySecret>,
@@ -38,7 +38,7 @@ impl Order for BySecret {
 
 impl Names {
     /// Builds the index of the secrets in a table.
-    pub fn of(table: EntryTable) -> Self {
+    pub(super) fn of(table: EntryTable) -> Self {
         let mut store_entries: BTreeMap<Arc<StorePath>, [Vec<EntryRef<'_>>; 2]> = BTreeMap::new();
         for entry in table.entries() {
             let lists = store_entries.entry(entry.store().clone()).or_default();
@@ -58,7 +58,7 @@ impl Names {
     }
 
     /// Inserts or replaces a secret's entry. Another secret that had the same name is removed.
-    pub fn insert(&mut self, entry: Entry) {
+    pub(super) fn insert(&mut self, entry: Entry) {
         if self
             .get(entry.secret)
             .is_some_and(|existing| existing.is_same_as(&entry))
@@ -79,7 +79,7 @@ impl Names {
     }
 
     /// Removes a secret, if it is indexed.
-    pub fn remove(&mut self, secret: SecretId) {
+    pub(super) fn remove(&mut self, secret: SecretId) {
         let Some(slot) = self.get(secret).map(EntryRef::slot) else {
             return;
         };
@@ -96,24 +96,24 @@ impl Names {
     }
 
     /// The undeleted secrets of a store. `None` if the store has no secrets at all.
-    pub fn present(&self, path: &StorePath) -> Option<StoreView<'_>> {
+    pub(super) fn present(&self, path: &StorePath) -> Option<StoreView<'_>> {
         self.store(path, false)
     }
 
     /// Either the undeleted or the soft-deleted secrets of a store. `None` if it has no secrets at all.
-    pub fn store(&self, path: &StorePath, is_deleted: bool) -> Option<StoreView<'_>> {
+    pub(super) fn store(&self, path: &StorePath, is_deleted: bool) -> Option<StoreView<'_>> {
         let store = self.stores.get(path)?;
         let index = if is_deleted { &store.deleted } else { &store.live };
         Some(index.view(&self.table))
     }
 
     /// Caches the versions that a query has read for a secret.
-    pub fn cache_versions(&self, hit: &FoundEntry) {
+    pub(super) fn cache_versions(&self, hit: &FoundEntry) {
         self.table.cache_versions(hit);
     }
 
     /// Interns a store path, so that entries share one allocation.
-    pub fn shared(&self, path: StorePath) -> Arc<StorePath> {
+    pub(super) fn shared(&self, path: StorePath) -> Arc<StorePath> {
         match self.stores.get_key_value(&path) {
             Some((path, _)) => path.clone(),
             None => Arc::new(path),
@@ -121,7 +121,7 @@ impl Names {
     }
 
     /// Returns the number of secrets.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.by_secret.len()
     }
 

@@ -21,7 +21,7 @@ pub enum OrderBy {
 }
 
 /// The secondary indexes of one [store index](super::store_index).
-pub struct PathIndexes {
+pub(super) struct PathIndexes {
     by_base_name: SortedSet<ByBaseName>,
     by_folder: SortedSet<ByFolder>,
     by_creation: SortedSet<ByCreation>,
@@ -31,14 +31,14 @@ pub struct PathIndexes {
 
 /// [`PathIndexes`] with their table, for queries.
 #[derive(Clone, Copy)]
-pub struct PathView<'t> {
+pub(super) struct PathView<'t> {
     indexes: &'t PathIndexes,
     table: &'t EntryTable,
 }
 
 /// An indexed attribute of a secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Attribute {
+pub(super) enum Attribute {
     /// The secret's versions expire by default.
     Ephemeral,
     /// The secret has this type.
@@ -48,11 +48,11 @@ pub enum Attribute {
 }
 
 /// An iterator over secrets in a sort order.
-pub type Entries<'t> = Box<dyn DoubleEndedIterator<Item = EntryRef<'t>> + 't>;
+pub(super) type Entries<'t> = Box<dyn DoubleEndedIterator<Item = EntryRef<'t>> + 't>;
 
 impl Attribute {
     /// Whether the secret has this attribute.
-    pub fn applies_to(&self, entry: EntryRef<'_>) -> bool {
+    pub(super) fn applies_to(&self, entry: EntryRef<'_>) -> bool {
         entry.metadata().is_some_and(|metadata| match self {
             Self::Ephemeral => metadata.is_ephemeral(),
             Self::Kind(kind) => metadata.kind == *kind,
@@ -73,7 +73,7 @@ impl Attribute {
 
 impl PathIndexes {
     /// Indexes the entries whose names are paths.
-    pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
+    pub(super) fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
         let paths: Vec<EntryRef<'t>> = entries.into_iter().filter(|entry| is_path(*entry)).collect();
         let mut by_attribute: BTreeMap<Attribute, Vec<EntryRef<'t>>> = BTreeMap::new();
         for &entry in &paths {
@@ -92,7 +92,7 @@ impl PathIndexes {
     }
 
     /// Adds a secret, if its name is a path.
-    pub fn insert(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn insert(&mut self, entry: EntryRef<'_>) {
         if !is_path(entry) {
             return;
         }
@@ -106,7 +106,7 @@ impl PathIndexes {
     }
 
     /// Removes a secret.
-    pub fn remove(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn remove(&mut self, entry: EntryRef<'_>) {
         self.by_base_name.remove(entry);
         self.by_folder.remove(entry);
         self.by_creation.remove(entry);
@@ -122,29 +122,29 @@ impl PathIndexes {
     }
 
     /// Pairs the indexes with the table that their secrets are in.
-    pub fn view<'t>(&'t self, table: &'t EntryTable) -> PathView<'t> {
+    pub(super) fn view<'t>(&'t self, table: &'t EntryTable) -> PathView<'t> {
         PathView { indexes: self, table }
     }
 }
 
 impl<'t> PathView<'t> {
     /// All secrets, sorted by the last segment of the name.
-    pub fn by_last(self) -> SortedView<'t, ByBaseName> {
+    pub(super) fn by_last(self) -> SortedView<'t, ByBaseName> {
         self.indexes.by_base_name.view(self.table)
     }
 
     /// All secrets, sorted by folder.
-    pub fn by_folder(self) -> SortedView<'t, ByFolder> {
+    pub(super) fn by_folder(self) -> SortedView<'t, ByFolder> {
         self.indexes.by_folder.view(self.table)
     }
 
     /// Returns the secrets that have an attribute.
-    pub fn with_attribute(self, mark: &Attribute) -> Option<SortedView<'t, ByBaseName>> {
+    pub(super) fn with_attribute(self, mark: &Attribute) -> Option<SortedView<'t, ByBaseName>> {
         Some(self.indexes.by_attribute.get(mark)?.view(self.table))
     }
 
     /// All tags, in byte order, each with its secrets.
-    pub fn tags(self) -> impl Iterator<Item = (&'t str, SortedView<'t, ByBaseName>)> {
+    pub(super) fn tags(self) -> impl Iterator<Item = (&'t str, SortedView<'t, ByBaseName>)> {
         let Self { indexes, table } = self;
         let first = Attribute::Tag(Box::default());
         indexes
@@ -157,7 +157,7 @@ impl<'t> PathView<'t> {
     }
 
     /// Iterates over all secrets in the given order.
-    pub fn ordered(self, order: OrderBy) -> Entries<'t> {
+    pub(super) fn ordered(self, order: OrderBy) -> Entries<'t> {
         match order {
             OrderBy::Name => Box::new(self.by_last().entries()),
             OrderBy::Made => Box::new(self.indexes.by_creation.view(self.table).entries()),
@@ -167,7 +167,7 @@ impl<'t> PathView<'t> {
 }
 
 /// Compares two secrets in the given order.
-pub fn compare(order: OrderBy, a: EntryRef<'_>, b: EntryRef<'_>) -> std::cmp::Ordering {
+pub(super) fn compare(order: OrderBy, a: EntryRef<'_>, b: EntryRef<'_>) -> std::cmp::Ordering {
     match order {
         OrderBy::Name => ByBaseName::key(a).cmp(&ByBaseName::key(b)),
         OrderBy::Made => ByCreation::key(a).cmp(&ByCreation::key(b)),

@@ -19,7 +19,7 @@ pub enum Depth {
 /// The state of a scan over names, in byte order.
 ///
 /// Its cost is proportional to the entries returned plus the names filtered out.
-pub struct PrefixScan<'f> {
+pub(super) struct PrefixScan<'f> {
     /// The prefix of all scanned names.
     prefix: &'f str,
     /// The part that is stripped from each result.
@@ -35,7 +35,7 @@ pub struct PrefixScan<'f> {
 
 impl<'f> PrefixScan<'f> {
     /// Starts a scan of `folder`, which is empty or ends in `/`, after the entry `after`.
-    pub fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
+    pub(super) fn new(folder: &'f str, depth: Depth, after: &str) -> Self {
         let from = match after.split_once('/') {
             // The cursor is in a subfolder that was already returned, so skip all of it.
             Some((subfolder, _)) if depth == Depth::Folder => after_folder(&format!("{folder}{subfolder}/")),
@@ -53,7 +53,7 @@ impl<'f> PrefixScan<'f> {
     }
 
     /// Starts a scan of all names with this prefix, after the name `after`.
-    pub fn with_prefix(prefix: &'f str, after: &str) -> Self {
+    pub(super) fn with_prefix(prefix: &'f str, after: &str) -> Self {
         Self {
             prefix,
             folder: "",
@@ -65,7 +65,7 @@ impl<'f> PrefixScan<'f> {
     }
 
     /// Skips the names in subfolders of the prefix. Each subfolder costs one lookup, whatever its size.
-    pub fn without_subfolders(self) -> Self {
+    pub(super) fn without_subfolders(self) -> Self {
         Self {
             skips_subfolders: true,
             ..self
@@ -74,7 +74,7 @@ impl<'f> PrefixScan<'f> {
 
     /// Continues until there are `entries_max` results or `names_max` names were scanned. Returns whether
     /// more may remain.
-    pub fn advance(
+    pub(super) fn advance(
         &mut self,
         store_view: StoreView<'_>,
         entries_max: usize,

@@ -58,7 +58,7 @@ pub struct Pagination {
 }
 
 /// The names in a store that a caller may see.
-pub struct Visibility<'s> {
+pub(super) struct Visibility<'s> {
     /// A summary that avoids checking each name if the caller sees everything or one folder.
     pub reach: SecretCoverage,
     /// Checks a single name.
@@ -75,7 +75,7 @@ enum IndexedCondition {
 
 impl<'t> PathView<'t> {
     /// Returns a page of the matching secrets and the total number of matches.
-    pub fn select(
+    pub(super) fn select(
         self,
         selection: &Selection,
         visibility: &mut Visibility<'_>,
@@ -175,7 +175,7 @@ impl Selection {
 
 impl Visibility<'_> {
     /// Whether each name must be checked individually.
-    pub fn is_partial(&self) -> bool {
+    pub(super) fn is_partial(&self) -> bool {
         matches!(self.reach, SecretCoverage::Some)
     }
 
@@ -187,7 +187,7 @@ impl Visibility<'_> {
     }
 
     /// Whether the caller may see a secret.
-    pub fn is_visible(&mut self, entry: EntryRef<'_>) -> bool {
+    pub(super) fn is_visible(&mut self, entry: EntryRef<'_>) -> bool {
         match &self.reach {
             SecretCoverage::All => true,
             SecretCoverage::Below(folder) => entry.name().starts_with(folder),

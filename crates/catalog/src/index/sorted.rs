@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 const GROWTH_SLOTS: usize = 16;
 
 /// A set of the secrets of one [`EntryTable`], in the sort order `O`.
-pub struct SortedSet<O> {
+pub(super) struct SortedSet<O> {
     /// No chunk is empty.
     chunks: Vec<Vec<Slot>>,
     len: usize,
@@ -20,7 +20,7 @@ pub struct SortedSet<O> {
 }
 
 /// A [`SortedSet`] with its table, for queries.
-pub struct SortedView<'t, O> {
+pub(super) struct SortedView<'t, O> {
     set: &'t SortedSet<O>,
     table: &'t EntryTable,
 }
@@ -33,7 +33,7 @@ struct Position {
 }
 
 /// A sort order.
-pub trait Order {
+pub(super) trait Order {
     /// A chunk of the set is split in half when it reaches this length.
     const CHUNK_SLOTS_MAX: usize = 512;
 
@@ -42,19 +42,19 @@ pub trait Order {
 }
 
 /// Sorts by full name.
-pub struct ByName;
+pub(super) struct ByName;
 /// Sorts by the last segment of the name, then by folder.
-pub struct ByBaseName;
+pub(super) struct ByBaseName;
 /// Sorts by folder, then by the last segment of the name.
-pub struct ByFolder;
+pub(super) struct ByFolder;
 /// Sorts by creation time.
-pub struct ByCreation;
+pub(super) struct ByCreation;
 /// Sorts by the time of the last change.
-pub struct ByUpdated;
+pub(super) struct ByUpdated;
 
 /// A sort key: a time, two strings, and the secret's ID to break ties.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Key<'a> {
+pub(super) struct Key<'a> {
     time_ms: u64,
     first: &'a str,
     second: &'a str,
@@ -73,7 +73,7 @@ impl<'a> Key<'a> {
     }
 
     /// Returns a key that consists only of a secret's ID.
-    pub const fn of_secret(secret: SecretId) -> Self {
+    pub(super) const fn of_secret(secret: SecretId) -> Self {
         Self {
             secret,
             ..Key::text("")
@@ -132,7 +132,7 @@ impl Order for ByUpdated {
 
 impl<O: Order> SortedSet<O> {
     /// Builds a set from these entries.
-    pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
+    pub(super) fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
         let keyed_slots = entries.into_iter().map(|entry| (O::key(entry), entry.slot()));
         // Each key is computed once, instead of for each comparison.
         let mut keyed_slots: Vec<(Key<'t>, Slot)> = keyed_slots.collect();
@@ -149,7 +149,7 @@ impl<O: Order> SortedSet<O> {
     }
 
     /// Adds a secret, unless it is present.
-    pub fn insert(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn insert(&mut self, entry: EntryRef<'_>) {
         let mut position = self.position(entry.table(), O::key(entry));
         if self.slot_at(position) == Some(entry.slot()) {
             return;
@@ -175,7 +175,7 @@ impl<O: Order> SortedSet<O> {
     }
 
     /// Removes a secret, if it is present.
-    pub fn remove(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn remove(&mut self, entry: EntryRef<'_>) {
         let position = self.position(entry.table(), O::key(entry));
         if self.slot_at(position) != Some(entry.slot()) {
             return;
@@ -191,17 +191,17 @@ impl<O: Order> SortedSet<O> {
     }
 
     /// Returns the number of secrets.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.len
     }
 
     /// Whether the set is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.len == 0
     }
 
     /// Pairs the set with the table that its secrets are in.
-    pub fn view<'t>(&'t self, table: &'t EntryTable) -> SortedView<'t, O> {
+    pub(super) fn view<'t>(&'t self, table: &'t EntryTable) -> SortedView<'t, O> {
         SortedView { set: self, table }
     }
 
@@ -225,34 +225,37 @@ impl<O: Order> SortedSet<O> {
 
 impl<'t, O: Order> SortedView<'t, O> {
     /// Returns the number of secrets.
-    pub fn count(&self) -> usize {
+    pub(super) fn count(&self) -> usize {
         self.set.len()
     }
 
     /// Returns the secret with this key.
-    pub fn get(&self, key: Key<'_>) -> Option<EntryRef<'t>> {
+    pub(super) fn get(&self, key: Key<'_>) -> Option<EntryRef<'t>> {
         let slot = self.set.slot_at(self.set.position(self.table, key))?;
         let entry = self.table.get(slot);
         (O::key(entry) == key).then_some(entry)
     }
 
     /// Iterates over all secrets in order.
-    pub fn entries(&self) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
+    pub(super) fn entries(&self) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
         self.range(Position { chunk: 0, offset: 0 }, self.end())
     }
 
     /// Iterates over the secrets whose first key string is at least `first`.
-    pub fn starting_at(&self, first: &str) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
+    pub(super) fn starting_at(
+        &self,
+        first: &str,
+    ) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
         self.range(self.position_of(first), self.end())
     }
 
     /// Iterates over the secrets whose first key string equals `first`.
-    pub fn equal_to(&self, first: &str) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
+    pub(super) fn equal_to(&self, first: &str) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
         self.range(self.position_of(first), self.position_of(&successor(first)))
     }
 
     /// Iterates over the secrets whose first key string starts with `folder`, which is empty or ends in `/`.
-    pub fn below(&self, folder: &str) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
+    pub(super) fn below(&self, folder: &str) -> impl DoubleEndedIterator<Item = EntryRef<'t>> + use<'t, O> {
         let until =
             folder_upper_bound(folder).map_or(self.end(), |upper_bound| self.position_of(&upper_bound));
         self.range(self.position_of(folder), until)
@@ -293,13 +296,13 @@ impl<'t, O: Order> SortedView<'t, O> {
 
 /// Returns the smallest string that is greater than `text`. Names contain no control characters, so none
 /// equals it.
-pub fn successor(text: &str) -> String {
+pub(super) fn successor(text: &str) -> String {
     format!("{text}\0")
 }
 
 /// Returns the smallest string that is greater than every name in `folder`, which is empty or ends in `/`.
 /// Returns `None` for the empty folder.
-pub fn folder_upper_bound(folder: &str) -> Option<String> {
+pub(super) fn folder_upper_bound(folder: &str) -> Option<String> {
     // `0` is the next byte after `/`.
     folder.strip_suffix('/').map(|folder| format!("{folder}0"))
 }

@@ -34,7 +34,7 @@ const LOG_TARGET: &str = "conclave::index::state";
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The indexed names, and the queue of changes that are not yet reflected in them.
-pub struct State {
+pub(super) struct State {
     changes: broadcast::Receiver<Change>,
     /// All names that could be decrypted.
     pub names: Names,
@@ -49,7 +49,7 @@ impl State {
     const REBUILD_BATCH: usize = 1024;
 
     /// Creates an empty index that is built on first use.
-    pub fn new(cluster: &Cluster) -> Self {
+    pub(super) fn new(cluster: &Cluster) -> Self {
         Self {
             changes: cluster.changes(),
             names: Names::default(),
@@ -59,22 +59,22 @@ impl State {
     }
 
     /// Whether all names in all stores could be decrypted.
-    pub fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.undecryptable.is_empty()
     }
 
     /// Whether the last update completed.
-    pub fn is_loaded(&self) -> bool {
+    pub(super) fn is_loaded(&self) -> bool {
         self.keyring.is_some()
     }
 
     /// Forces a rebuild at the next update.
-    pub fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         self.keyring = None;
     }
 
     /// Drops all decrypted data.
-    pub fn clear(&mut self) {
+    pub(super) fn clear(&mut self) {
         self.keyring = None;
         self.names = Names::default();
         self.undecryptable.clear();
@@ -82,7 +82,7 @@ impl State {
 
     /// Whether the index is up to date. The node reports a change before it reports the entry as applied, so
     /// the queue covers everything that the caller waited for.
-    pub fn is_current(&self, keyring: &Keyring) -> bool {
+    pub(super) fn is_current(&self, keyring: &Keyring) -> bool {
         self.changes.is_empty()
             && self
                 .keyring
@@ -91,7 +91,7 @@ impl State {
     }
 
     /// Applies the queued changes, or rebuilds the index.
-    pub fn catch_up(&mut self, cluster: &Cluster, sealer: &Sealer) -> Result<(), IndexError> {
+    pub(super) fn catch_up(&mut self, cluster: &Cluster, sealer: &Sealer) -> Result<(), IndexError> {
         let keyring = sealer.keyring()?;
         let mut changed_secrets = BTreeSet::new();
         let index_keyring = self.keyring.as_ref();
@@ -164,7 +164,7 @@ impl State {
 }
 
 /// Updates the index in the background, so that listings have little to catch up on.
-pub async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Change>) {
+pub(super) async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Receiver<Change>) {
     loop {
         match changes.recv().await {
             Ok(Change::Replaced) => {

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 
 /// Either the undeleted or the soft-deleted secrets of a store.
 #[derive(Default)]
-pub struct StoreIndex {
+pub(super) struct StoreIndex {
     by_name: SortedSet<ByName>,
     /// Built on first use. Most stores never need these indexes, which take most of the name index's time.
     paths: OnceLock<PathIndexes>,
@@ -17,14 +17,14 @@ pub struct StoreIndex {
 
 /// A [`StoreIndex`] with its table, for queries.
 #[derive(Clone, Copy)]
-pub struct StoreView<'t> {
+pub(super) struct StoreView<'t> {
     index: &'t StoreIndex,
     table: &'t EntryTable,
 }
 
 impl StoreIndex {
     /// Builds the index from these entries.
-    pub fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
+    pub(super) fn of<'t>(entries: impl IntoIterator<Item = EntryRef<'t>>) -> Self {
         Self {
             by_name: SortedSet::of(entries),
             paths: OnceLock::new(),
@@ -32,7 +32,7 @@ impl StoreIndex {
     }
 
     /// Adds a secret.
-    pub fn insert(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn insert(&mut self, entry: EntryRef<'_>) {
         self.by_name.insert(entry);
         if let Some(paths) = self.paths.get_mut() {
             paths.insert(entry);
@@ -40,7 +40,7 @@ impl StoreIndex {
     }
 
     /// Removes a secret.
-    pub fn remove(&mut self, entry: EntryRef<'_>) {
+    pub(super) fn remove(&mut self, entry: EntryRef<'_>) {
         self.by_name.remove(entry);
         if let Some(paths) = self.paths.get_mut() {
             paths.remove(entry);
@@ -48,24 +48,24 @@ impl StoreIndex {
     }
 
     /// Whether the index is empty.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.by_name.is_empty()
     }
 
     /// Pairs the index with the table that its secrets are in.
-    pub fn view<'t>(&'t self, table: &'t EntryTable) -> StoreView<'t> {
+    pub(super) fn view<'t>(&'t self, table: &'t EntryTable) -> StoreView<'t> {
         StoreView { index: self, table }
     }
 }
 
 impl<'t> StoreView<'t> {
     /// All secrets, sorted by name.
-    pub fn by_name(self) -> SortedView<'t, ByName> {
+    pub(super) fn by_name(self) -> SortedView<'t, ByName> {
         self.index.by_name.view(self.table)
     }
 
     /// Returns the secondary indexes. The first call blocks while they are built.
-    pub fn paths(self) -> PathView<'t> {
+    pub(super) fn paths(self) -> PathView<'t> {
         let paths = self
             .index
             .paths
@@ -74,7 +74,7 @@ impl<'t> StoreView<'t> {
     }
 
     /// Returns the number of names that are not paths.
-    pub fn non_path_count(self) -> usize {
+    pub(super) fn non_path_count(self) -> usize {
         self.by_name().count() - self.paths().by_last().count()
     }
 }

@@ -26,7 +26,7 @@ use tokio::{runtime::Handle, task::spawn_blocking};
 /// Appends all new entries with their proofs, and tells the cluster, which may then prune them (`conclave
 /// audit limit --at-limit prune-archived`). Check the archive with `conclave audit verify DIR`.
 #[derive(Args, Debug)]
-pub struct Archive {
+pub(super) struct Archive {
     /// The archive directory, or s3://BUCKET/PREFIX. Its bundles name callers and secrets but contain no values.
     /// All but the newest may be moved elsewhere
     #[arg(value_name = "DIR")]
@@ -54,7 +54,7 @@ struct ClusterAuditSource {
 }
 
 impl Archive {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let storage = self.storage.open(&self.folder)?;
         if !storage.is_bucket() {
             fs::create_dir_all(&self.folder)?;

@@ -17,7 +17,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Count recent audit entries by principal and action, highest count first
 #[derive(Args, Debug)]
-pub struct Callers {
+pub(super) struct Callers {
     #[command(flatten)]
     selection: SelectionArgs,
     /// Count at most this many entries; 0 means all
@@ -39,7 +39,7 @@ struct CallerCount {
 }
 
 impl Callers {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let mut request = AuditSearchRequest::new(self.selection.selection()?);
         request.newest_first = true;
         let mut pages = Pages::new(self.connection.client()?, request);

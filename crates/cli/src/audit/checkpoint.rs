@@ -14,7 +14,7 @@ use conclave_proto::messages::{AuditCheckpoint, AuditCheckpointRequest};
 /// Prints the log's key, then each node's, for `conclave audit verify --key`. Fetch them while you trust the
 /// cluster, and store them where its operators cannot change them.
 #[derive(Args, Debug)]
-pub struct Key {
+pub(super) struct Key {
     #[command(flatten)]
     connection: Connection,
 }
@@ -23,13 +23,13 @@ pub struct Key {
 ///
 /// Store it outside the cluster to prove later that no earlier entry was changed or removed.
 #[derive(Args, Debug)]
-pub struct Checkpoint {
+pub(super) struct Checkpoint {
     #[command(flatten)]
     connection: Connection,
 }
 
 impl Key {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let keys = self.connection.client()?.audit_key().await?;
         if format == Format::Text && !keys.former.is_empty() {
             // Not on standard output: an attacker who has a former key could sign a forged backup or history
@@ -46,7 +46,7 @@ impl Key {
 }
 
 impl Checkpoint {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let checkpoint = client
             .audit_checkpoint(&AuditCheckpointRequest::default())

@@ -12,7 +12,7 @@ pub(super) const DEFAULT_MOUNT_NOTE: &str =
     "Only the secret/ mount is selected; use --mount, --namespace or --all-mounts for others.";
 
 /// Prints the period, the notices and, last, what is missing. With `--json`, prints `{"coverage": …}`.
-pub fn print_coverage(format: Format, selection: &AuditSelection, coverage: &AuditCoverage) {
+pub(crate) fn print_coverage(format: Format, selection: &AuditSelection, coverage: &AuditCoverage) {
     let mut coverage = coverage.clone();
     if selection.implies_default_mount() {
         coverage.add_notice(DEFAULT_MOUNT_NOTE.to_owned());
@@ -24,14 +24,14 @@ pub fn print_coverage(format: Format, selection: &AuditSelection, coverage: &Aud
 }
 
 /// Says that `--secret` means the default mount, if it does.
-pub fn print_default_mount_note(format: Format, selection: &AuditSelection) {
+pub(crate) fn print_default_mount_note(format: Format, selection: &AuditSelection) {
     if selection.implies_default_mount() {
         print_notice(format, DEFAULT_MOUNT_NOTE);
     }
 }
 
 /// Prints a sentence. With `--json`, prints `{"notice": …}`.
-pub fn print_notice(format: Format, notice: &str) {
+pub(crate) fn print_notice(format: Format, notice: &str) {
     match format {
         Format::Json => format.print_stderr(&json!({"notice": notice}).to_string()),
         Format::Text => format.print_stderr(notice),

@@ -20,7 +20,7 @@ use conclave_proto::{audit_search::AuditSearchEntry, events::PrunedEvent};
 /// Prints a table, CSV, one CloudEvent per line (--json) or Vault's audit format (--format vault), or posts
 /// the entries to a webhook (--webhook). If a node fails, the stream resumes on another one without gaps.
 #[derive(Args, Debug)]
-pub struct Follow {
+pub(super) struct Follow {
     #[command(flatten)]
     selection: SelectionArgs,
     /// Also show internal bookkeeping entries in the table. All other formats always have them
@@ -44,7 +44,7 @@ enum StreamFormat {
 }
 
 impl Follow {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         if format == Format::Json && matches!(self.format, Some(StreamFormat::Table | StreamFormat::Csv)) {
             return Err(CliError::Usage(
                 "--format table and csv cannot be combined with --json".to_owned(),

@@ -9,7 +9,7 @@ use conclave_proto::messages::AuditLimit;
 ///
 /// Without options, shows the current settings.
 #[derive(Args, Debug)]
-pub struct Limit {
+pub(super) struct Limit {
     /// The size limit, including database keys, such as 10GiB; at least 16KiB
     #[arg(long = "max-size", alias = "bytes", value_name = "SIZE", value_parser = units::bytes(0..=u64::MAX))]
     bytes: Option<u64>,
@@ -28,7 +28,7 @@ pub struct Limit {
 }
 
 impl Limit {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let request = AuditLimit {
             limit_bytes: self.bytes,

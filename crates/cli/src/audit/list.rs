@@ -17,7 +17,7 @@ use conclave_proto::audit_search::AuditSearchRequest;
 /// prints one object per line. If there are more entries than --limit, the last line is {"next": …}, for
 /// --cursor.
 #[derive(Args, Debug)]
-pub struct List {
+pub(super) struct List {
     #[command(flatten)]
     selection: SelectionArgs,
     /// The KV mount of --secret, by the `store` field of its entries. Prefer --mount
@@ -46,7 +46,7 @@ pub struct List {
 const DEFAULT_LIMIT: usize = 100;
 
 impl List {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let row_format = self.rows.resolve(format)?;
         let mut request = AuditSearchRequest::new(self.selection.selection()?);
         (request.cursor, request.newest_first) = (self.cursor, !self.oldest_first);

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// The directory holds only hashes and the newest checkpoint, so any web server can publish it. Later runs
 /// fetch what is new, and fail if the log does not extend the mirrored one.
 #[derive(Args, Debug)]
-pub struct Mirror {
+pub(super) struct Mirror {
     /// The mirror directory. It is created if necessary
     folder: PathBuf,
     /// The output of `conclave audit key`. A quorum of these nodes must have signed the checkpoint
@@ -22,7 +22,7 @@ pub struct Mirror {
 }
 
 impl Mirror {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let client = self.connection.client()?;
         let fetch = async |path: String| Ok::<_, CliError>(client.audit_log(&path).await?);
         let summary = audit::Mirror::new(self.folder.clone())

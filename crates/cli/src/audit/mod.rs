@@ -23,7 +23,7 @@
 mod archive;
 mod callers;
 mod checkpoint;
-pub mod coverage;
+pub(crate) mod coverage;
 mod entry_row;
 mod export;
 mod fault_text;
@@ -32,10 +32,10 @@ mod limit;
 mod list;
 mod mirror;
 mod pages;
-pub mod rows;
-pub mod selection;
+pub(crate) mod rows;
+pub(crate) mod selection;
 mod show;
-pub mod time;
+pub(crate) mod time;
 mod verify;
 
 use super::{CliError, output::Format};

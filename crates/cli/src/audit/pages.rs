@@ -23,7 +23,7 @@ pub(super) struct Pages {
 pub(super) const PAGE_ENTRIES: usize = 1_000;
 
 impl Pages {
-    pub fn new(client: Client, request: AuditSearchRequest) -> Self {
+    pub(super) fn new(client: Client, request: AuditSearchRequest) -> Self {
         Self {
             client,
             request,
@@ -34,7 +34,7 @@ impl Pages {
     }
 
     /// Selects a mount by the `store` field of its entries, which older nodes understand too.
-    pub fn in_store(mut self, store: Option<String>) -> Self {
+    pub(super) fn in_store(mut self, store: Option<String>) -> Self {
         if store.is_some() {
             self.request.selection.mount.clone_from(&store);
         }
@@ -42,7 +42,7 @@ impl Pages {
     }
 
     /// The next page of at most `limit` entries, which may be empty. `None` after the last, or if `limit` is 0.
-    pub async fn next(&mut self, limit: usize) -> Result<Option<Vec<AuditSearchEntry>>, CliError> {
+    pub(super) async fn next(&mut self, limit: usize) -> Result<Option<Vec<AuditSearchEntry>>, CliError> {
         if self.is_over || limit == 0 {
             return Ok(None);
         }
@@ -60,12 +60,12 @@ impl Pages {
     }
 
     /// The cursor for the remaining entries, if there may be any.
-    pub fn remaining_cursor(&self) -> Option<&str> {
+    pub(super) fn remaining_cursor(&self) -> Option<&str> {
         self.request.cursor.as_deref()
     }
 
     /// Prints what the pages so far cover.
-    pub fn print_coverage(&self, format: Format) {
+    pub(super) fn print_coverage(&self, format: Format) {
         let selection = &self.request.selection;
         match &self.coverage {
             Some(coverage) => print_coverage(format, selection, coverage),

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// The `--format` option.
 #[derive(Args, Debug)]
-pub struct RowFormatArgs {
+pub(crate) struct RowFormatArgs {
     /// Print a table (the default), or CSV that is safe to open in a spreadsheet
     #[arg(long, value_enum)]
     format: Option<TextFormat>,
@@ -24,7 +24,7 @@ enum TextFormat {
 
 /// How rows are written to standard output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RowFormat {
+pub(crate) enum RowFormat {
     Table,
     Csv,
     Json,
@@ -32,7 +32,7 @@ pub enum RowFormat {
 
 impl RowFormatArgs {
     /// Combines `--format` with the global `--json`.
-    pub fn resolve(&self, global: Format) -> Result<RowFormat, CliError> {
+    pub(crate) fn resolve(&self, global: Format) -> Result<RowFormat, CliError> {
         match (global, self.format) {
             (Format::Json, None) => Ok(RowFormat::Json),
             (Format::Json, Some(_)) => Err(CliError::Usage(
@@ -48,7 +48,7 @@ impl RowFormatArgs {
 const TABLE_ROWS_MAX: usize = 1_000;
 
 /// Writes rows in bounded memory. An empty cell is shown as `-` in a table.
-pub struct RowWriter {
+pub(crate) struct RowWriter {
     format: RowFormat,
     headings: &'static [&'static str],
     pending: Vec<Vec<String>>,
@@ -57,7 +57,7 @@ pub struct RowWriter {
 
 impl RowWriter {
     /// Writes nothing yet, so that a failed request leaves standard output empty.
-    pub fn new(format: RowFormat, headings: &'static [&'static str]) -> Self {
+    pub(crate) fn new(format: RowFormat, headings: &'static [&'static str]) -> Self {
         Self {
             format,
             headings,
@@ -67,7 +67,7 @@ impl RowWriter {
     }
 
     /// Writes `json` or `cells`, depending on the format. Returns false if standard output is closed.
-    pub fn write(
+    pub(crate) fn write(
         &mut self,
         json: &impl Serialize,
         cells: impl FnOnce() -> Vec<String>,
@@ -85,7 +85,7 @@ impl RowWriter {
     }
 
     /// Writes the remaining rows, or only the headings if there were no rows.
-    pub fn finish(mut self) -> Result<(), CliError> {
+    pub(crate) fn finish(mut self) -> Result<(), CliError> {
         if self.format != RowFormat::Json && !(self.has_headings && self.pending.is_empty()) {
             self.flush()?;
         }
@@ -107,7 +107,7 @@ impl RowWriter {
 }
 
 /// Prepares a cell for a table: marks an empty one, and replaces line breaks, which could imitate a row.
-pub fn table_cell(text: &str) -> String {
+pub(crate) fn table_cell(text: &str) -> String {
     match text {
         "" => "-".to_owned(),
         text => displayed_cell(text).replace('\n', "\u{fffd}"),
@@ -133,7 +133,7 @@ fn lay_out(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String
 }
 
 /// Formats one row of a CSV file.
-pub fn csv_line(cells: &[impl AsRef<str>]) -> String {
+pub(crate) fn csv_line(cells: &[impl AsRef<str>]) -> String {
     let cells: Vec<String> = cells.iter().map(|cell| csv_cell(cell.as_ref())).collect();
     cells.join(",")
 }

@@ -7,7 +7,7 @@ use conclave_proto::audit_search::AuditSelection;
 
 /// All filters.
 #[derive(Args, Debug)]
-pub struct SelectionArgs {
+pub(crate) struct SelectionArgs {
     /// Only this secret, by its name in the mount; * matches anything. Without --mount, --namespace or
     /// --all-mounts, it is in the secret/ mount
     #[arg(long, value_name = "NAME")]
@@ -22,7 +22,7 @@ pub struct SelectionArgs {
 
 /// The options that select mounts.
 #[derive(Args, Debug)]
-pub struct MountArgs {
+pub(crate) struct MountArgs {
     /// Only this KV mount, by path (team/), pattern or accessor. Deleted mounts count too
     #[arg(long, value_name = "PATH", conflicts_with = "all_mounts")]
     mount: Option<String>,
@@ -36,7 +36,7 @@ pub struct MountArgs {
 
 /// The options that select callers, actions and results.
 #[derive(Args, Debug)]
-pub struct EntryFilterArgs {
+pub(crate) struct EntryFilterArgs {
     /// Only this identity, with the tokens that it created: user:NAME, role:NAME, entity:NAME, entity:ID,
     /// device:NAME, key:NAME or tag:NAME. Also accepts a principal or a token's accessor
     #[arg(long)]
@@ -72,7 +72,7 @@ pub struct EntryFilterArgs {
 
 impl SelectionArgs {
     /// The selection, for a command that accepts one `--secret`.
-    pub fn selection(&self) -> Result<AuditSelection, CliError> {
+    pub(crate) fn selection(&self) -> Result<AuditSelection, CliError> {
         if self.secret.len() > 1 {
             return Err(CliError::Usage(
                 "--secret can be given only once here; a pattern such as 'prod/*' selects several secrets"
@@ -83,7 +83,7 @@ impl SelectionArgs {
     }
 
     /// One selection per `--secret`, or one without a secret. They differ in nothing else.
-    pub fn selections(&self) -> Result<Vec<AuditSelection>, CliError> {
+    pub(crate) fn selections(&self) -> Result<Vec<AuditSelection>, CliError> {
         if self.secret.is_empty() {
             return Ok(vec![self.selection_of(None)?]);
         }
@@ -107,7 +107,7 @@ impl SelectionArgs {
 
 impl MountArgs {
     /// Copies the options into `selection`.
-    pub fn apply(&self, selection: &mut AuditSelection) {
+    pub(crate) fn apply(&self, selection: &mut AuditSelection) {
         selection.mount.clone_from(&self.mount);
         selection.namespace.clone_from(&self.namespace);
         selection.all_mounts = self.all_mounts;
@@ -116,7 +116,7 @@ impl MountArgs {
 
 impl EntryFilterArgs {
     /// Copies the options into `selection`.
-    pub fn apply(&self, selection: &mut AuditSelection) {
+    pub(crate) fn apply(&self, selection: &mut AuditSelection) {
         selection.identity.clone_from(&self.identity);
         selection.auth_mount.clone_from(&self.auth_mount);
         selection.principal.clone_from(&self.principal);

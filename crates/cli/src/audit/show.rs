@@ -29,7 +29,7 @@ use std::{fmt::Display, path::PathBuf};
 /// Works offline, and verifies nothing: use `conclave audit verify` for that. An export of several secrets is
 /// printed secret by secret, each in the order of the log.
 #[derive(Args, Debug)]
-pub struct Show {
+pub(super) struct Show {
     /// A file from `conclave audit export`, or an archive: a directory or s3://BUCKET/PREFIX
     bundle: PathBuf,
     /// Also show internal bookkeeping entries in the table. CSV and JSON always have them
@@ -57,7 +57,7 @@ struct BundlePrinter {
 }
 
 impl Show {
-    pub fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) fn run(self, format: Format) -> Result<(), CliError> {
         let row_format = self.rows.resolve(format)?;
         let storage = self.storage.open(&self.bundle)?;
         let files = if is_directory(&storage, &["bundle"])? {

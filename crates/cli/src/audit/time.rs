@@ -5,7 +5,7 @@ use jiff::{Span, Timestamp, Zoned, civil};
 
 /// A time range.
 #[derive(Args, Debug)]
-pub struct Period {
+pub(crate) struct Period {
     /// Start at this time: 2026-01-31T12:00:00Z, a local time ("2026-01-31 12:00", 12:00), today, yesterday
     /// (both at midnight), or an age (90m, 12h, "2 days ago")
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
@@ -17,12 +17,12 @@ pub struct Period {
 
 impl Period {
     /// The start, in Unix milliseconds.
-    pub fn since_ms(&self) -> Option<u64> {
+    pub(crate) fn since_ms(&self) -> Option<u64> {
         self.since.map(to_unix_ms)
     }
 
     /// The exclusive end, in Unix milliseconds.
-    pub fn until_ms(&self) -> Option<u64> {
+    pub(crate) fn until_ms(&self) -> Option<u64> {
         self.until.map(to_unix_ms)
     }
 }

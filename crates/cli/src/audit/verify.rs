@@ -27,7 +27,7 @@ use std::{fmt::Display, ops::Range, path::PathBuf};
 /// Checks that no entry was changed and that none is missing, and prints exactly what is proven complete.
 /// Lists any problems and exits with 5.
 #[derive(Args, Debug)]
-pub struct Verify {
+pub(super) struct Verify {
     /// A file from `conclave audit export`, or an archive: a directory or s3://BUCKET/PREFIX
     bundle: PathBuf,
     /// The output of `conclave audit key`. A quorum of these nodes must have signed. Keys with the same name
@@ -92,7 +92,7 @@ struct VerificationSummary {
 }
 
 impl Verify {
-    pub fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) fn run(self, format: Format) -> Result<(), CliError> {
         let previous = match &self.previous {
             Some(path) => {
                 let with_path =

@@ -18,7 +18,7 @@ use std::path::PathBuf;
 ///
 /// Shows the files that end in ".backup", oldest first for each cluster ID. It needs no cluster, and verifies nothing.
 #[derive(Args, Debug)]
-pub struct List {
+pub(super) struct List {
     /// A directory, or s3://BUCKET/PREFIX. Default: backup.to in the file of --config
     address: Option<PathBuf>,
     /// Show only the backups of the cluster with this name or ID
@@ -29,7 +29,7 @@ pub struct List {
 }
 
 impl List {
-    pub fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) fn run(self, format: Format) -> Result<(), CliError> {
         let address = match self.address {
             Some(address) => address,
             None => self.storage.load()?.backup.to.ok_or_else(|| {

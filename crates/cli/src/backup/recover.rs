@@ -25,7 +25,7 @@ use tokio::task::spawn_blocking;
 /// Writes its value from the backup as a new version, which is not activated. The cluster verifies the backup's signature
 /// and decrypts the value, so neither the seal key nor --key is needed. Requires the permissions operate, get and put.
 #[derive(Args, Debug)]
-pub struct Recover {
+pub(super) struct Recover {
     #[command(flatten)]
     source: BackupSource,
     /// The secret's name when the backup was taken
@@ -48,7 +48,7 @@ pub struct Recover {
 }
 
 impl Recover {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let storage = self.storage.open(&self.source.backup)?;
         let target = SecretTarget::new(&self.name, &self.location, &self.connection)?;
         let mut locate = LocateSecret::default();

@@ -18,7 +18,7 @@ use std::{
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
-pub struct BackupSource {
+pub(crate) struct BackupSource {
     /// A backup or a file from `vault operator raft snapshot save`, as a path or s3://BUCKET/KEY. With --latest, the
     /// directory or s3://BUCKET/PREFIX of scheduled backups
     #[arg(value_name = "FILE")]
@@ -38,7 +38,7 @@ pub struct BackupSource {
 }
 
 /// A backup that was read to its end.
-pub struct VerifiedFile {
+pub(crate) struct VerifiedFile {
     pub file: Storage,
     pub contents: Contents,
     pub checkpoint: Checkpoint,
@@ -47,14 +47,14 @@ pub struct VerifiedFile {
 }
 
 /// The file to read, and the hash that it had if it was chosen as the latest.
-pub struct ChosenFile {
+pub(crate) struct ChosenFile {
     pub file: Storage,
     sha256: Option<[u8; 32]>,
 }
 
 impl BackupSource {
     /// Whether `storage`, which is the opened address, holds several backups.
-    pub fn is_directory(&self, storage: &Storage) -> Result<bool, CliError> {
+    pub(crate) fn is_directory(&self, storage: &Storage) -> Result<bool, CliError> {
         let is_directory = is_directory(storage, &["backup", "snap"])?;
         if !is_directory && (self.latest || self.cluster.is_some()) {
             // Report a missing address as such.
@@ -68,7 +68,7 @@ impl BackupSource {
     }
 
     /// The one backup to read. `default_cluster` applies without `--cluster`.
-    pub fn choose(
+    pub(crate) fn choose(
         &self,
         storage: Storage,
         default_cluster: Option<&str>,
@@ -93,7 +93,7 @@ impl BackupSource {
     }
 
     /// Checks the signature of the chosen file after it was read.
-    pub fn check(&self, chosen_file: &ChosenFile, contents: &Contents) -> Result<(), String> {
+    pub(crate) fn check(&self, chosen_file: &ChosenFile, contents: &Contents) -> Result<(), String> {
         self.signers.check(contents)?;
         match chosen_file.sha256 {
             Some(sha256) if sha256 != contents.sha256 => {
@@ -107,7 +107,7 @@ impl BackupSource {
     ///
     /// # Errors
     /// Also if histories have diverged, or if a newer backup cannot be used and `--allow-older` is not given.
-    pub fn find_latest(
+    pub(crate) fn find_latest(
         &self,
         storage: &Storage,
         default_cluster: Option<&str>,
@@ -155,13 +155,17 @@ impl BackupSource {
     }
 
     /// Verifies a file that was found by its name.
-    pub fn verify_found(&self, backup: &FoundBackup, format: Format) -> Result<VerifiedFile, BackupError> {
+    pub(crate) fn verify_found(
+        &self,
+        backup: &FoundBackup,
+        format: Format,
+    ) -> Result<VerifiedFile, BackupError> {
         read_verified(&backup.file, Some(backup), &self.signers, format)
     }
 }
 
 /// Lists the backups at an address, and warns about stray objects.
-pub fn read_catalog(storage: &Storage, format: Format) -> Result<Catalog, CliError> {
+pub(super) fn read_catalog(storage: &Storage, format: Format) -> Result<Catalog, CliError> {
     let catalog = Catalog::read(storage).map_err(|error| storage_error(storage, &error))?;
     for file in &catalog.skipped {
         warn_skipped(file, format);
@@ -174,7 +178,7 @@ fn warn_skipped(file: &SkippedBackup, format: Format) {
 }
 
 /// The backups of the cluster with this name or ID, or of all. It is an error if there are none.
-pub fn of_cluster(
+pub(super) fn of_cluster(
     all_backups: Vec<FoundBackup>,
     storage: &Storage,
     cluster: Option<&str>,
@@ -197,6 +201,6 @@ pub fn of_cluster(
     Err(ClientError::NotFound(message).into())
 }
 
-pub fn is_of_cluster(backup: &FoundBackup, cluster: Option<&str>) -> bool {
+pub(super) fn is_of_cluster(backup: &FoundBackup, cluster: Option<&str>) -> bool {
     cluster.is_none_or(|cluster| cluster == backup.cluster_name || cluster == backup.cluster_id)
 }

@@ -10,11 +10,11 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Each node's status, in the order of the client's addresses. It is empty for a node that does not respond or is too old.
-pub struct BackupStatuses(Vec<BackupStatus>);
+pub(crate) struct BackupStatuses(Vec<BackupStatus>);
 
 impl BackupStatuses {
     /// Asks the nodes that returned their status.
-    pub async fn fetch(client: &Client, responses: &[Result<Status, ClientError>]) -> Self {
+    pub(crate) async fn fetch(client: &Client, responses: &[Result<Status, ClientError>]) -> Self {
         let requests = responses
             .iter()
             .enumerate()
@@ -34,18 +34,18 @@ impl BackupStatuses {
     }
 
     /// One node's status, unless there is nothing to report.
-    pub fn of_node(&self, position: usize) -> Option<&BackupStatus> {
+    pub(crate) fn of_node(&self, position: usize) -> Option<&BackupStatus> {
         self.0
             .get(position)
             .filter(|status| **status != BackupStatus::default())
     }
 
-    pub fn is_overdue(&self) -> bool {
+    pub(crate) fn is_overdue(&self) -> bool {
         self.0.iter().any(|status| status.overdue)
     }
 
     /// Whether no node can tell if there is a backup.
-    pub fn is_unknown(&self) -> bool {
+    pub(crate) fn is_unknown(&self) -> bool {
         let is_known = |status: &BackupStatus| {
             status.last_success.is_some() || (status.schedule.is_some() && !status.last_success_unknown)
         };
@@ -53,7 +53,7 @@ impl BackupStatuses {
     }
 
     /// A sentence about the last backup. `None` if no node has a schedule.
-    pub fn summary(&self) -> Option<String> {
+    pub(crate) fn summary(&self) -> Option<String> {
         let schedule = self.0.iter().find_map(|status| status.schedule.as_ref())?;
         let successes = self.0.iter().filter_map(|status| status.last_success.as_ref());
         let mut text = match successes.max_by_key(|backup| backup.entry) {
@@ -82,7 +82,7 @@ impl BackupStatuses {
     }
 
     /// Each failure, with the address of the node that reports it.
-    pub fn failures<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
+    pub(crate) fn failures<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
         let mut failures = Vec::new();
         for (address, status) in addresses.iter().zip(&self.0) {
             for (operation, failure) in [

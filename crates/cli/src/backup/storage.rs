@@ -54,7 +54,7 @@ impl StorageOptions {
 
 /// Whether an address is a directory or a prefix, and not a file. In a bucket, only its name can tell without a request: a
 /// file's name ends in one of `extensions`, or nothing is stored below it.
-pub fn is_directory(storage: &Storage, extensions: &[&str]) -> Result<bool, CliError> {
+pub(crate) fn is_directory(storage: &Storage, extensions: &[&str]) -> Result<bool, CliError> {
     let path = storage.address().to_path();
     match storage.address() {
         Address::Local(path) => Ok(path.is_dir()),
@@ -74,6 +74,6 @@ pub fn is_directory(storage: &Storage, extensions: &[&str]) -> Result<bool, CliE
 }
 
 /// An error that names the address.
-pub fn storage_error(storage: &Storage, error: &std::io::Error) -> CliError {
+pub(crate) fn storage_error(storage: &Storage, error: &std::io::Error) -> CliError {
     CliError::Other(format!("{}: {error}", storage.address()))
 }

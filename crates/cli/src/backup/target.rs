@@ -18,7 +18,7 @@ const SUBCOMMAND_WORDS: [&str; 11] = [
 const HEADER_BYTES_MAX: u64 = 4096;
 
 /// The file that a new backup replaces.
-pub enum ReplacedFile {
+pub(super) enum ReplacedFile {
     /// A backup of the same cluster, taken at this state time in milliseconds.
     EarlierBackup { time_ms: u64 },
     /// Anything else, which is preserved under this name. It may be a key, or the only backup of a lost cluster.
@@ -26,7 +26,7 @@ pub enum ReplacedFile {
 }
 
 /// Rejects `conclave backup save` and the like, unless such a file exists.
-pub fn check_name(file: &Path) -> Result<(), CliError> {
+pub(super) fn check_name(file: &Path) -> Result<(), CliError> {
     match file.to_str() {
         Some(word) if SUBCOMMAND_WORDS.contains(&word) && !file.exists() => Err(CliError::Usage(format!(
             "`conclave backup` has no subcommand {word:?}. Use `conclave backup -o FILE`, `conclave backup list`, \
@@ -37,7 +37,7 @@ pub fn check_name(file: &Path) -> Result<(), CliError> {
 }
 
 /// Prepares for a verified backup with the header `new` to take the place of `file`. `None` if nothing is replaced.
-pub fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<ReplacedFile>> {
+pub(super) fn prepare_to_replace(file: &Path, new: &Header) -> io::Result<Option<ReplacedFile>> {
     if !fs::metadata(file).is_ok_and(|existing| existing.is_file() && existing.len() > 0) {
         return Ok(None);
     }

@@ -18,7 +18,7 @@ use std::{
 
 /// The options that both commands have.
 #[derive(Args, Debug)]
-pub struct CredentialOptions {
+pub(crate) struct CredentialOptions {
     /// Revoke all tokens, secret-ids and API keys, including root tokens and others without an expiry. Needs the seal
     /// key: one in the configuration, or --unseal-keys.
     #[arg(long)]
@@ -31,7 +31,7 @@ pub struct CredentialOptions {
 
 /// Which credentials survive. Single-use and counted credentials, pending logins and console sessions never do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CredentialRetention {
+pub(crate) enum CredentialRetention {
     None,
     WithoutExpiry,
     WithOrWithoutExpiry,
@@ -39,7 +39,7 @@ pub enum CredentialRetention {
 
 /// How many valid credentials of each kind are kept, and how many are revoked.
 #[derive(Default)]
-pub struct CredentialCounts(BTreeMap<LeaseKind, Count>);
+pub(crate) struct CredentialCounts(BTreeMap<LeaseKind, Count>);
 
 #[derive(Default)]
 struct Count {
@@ -49,7 +49,7 @@ struct Count {
 
 impl CredentialOptions {
     /// `default`, unless everything is to be revoked.
-    pub fn retention(&self, default: CredentialRetention) -> CredentialRetention {
+    pub(crate) fn retention(&self, default: CredentialRetention) -> CredentialRetention {
         if self.revoke_credentials {
             CredentialRetention::None
         } else {
@@ -57,7 +57,7 @@ impl CredentialOptions {
         }
     }
 
-    pub fn unseal_keys(&self) -> Result<Option<Vec<Share>>, CliError> {
+    pub(crate) fn unseal_keys(&self) -> Result<Option<Vec<Share>>, CliError> {
         self.unseal_keys.as_deref().map(read_unseal_keys).transpose()
     }
 }
@@ -67,7 +67,7 @@ impl CredentialRetention {
     ///
     /// # Errors
     /// All credentials are to be revoked, and the keyring is not open; or the state is corrupt.
-    pub fn select(
+    pub(crate) fn select(
         self,
         view: &StateView,
         seal: &SealCheck,
@@ -112,7 +112,7 @@ impl CredentialRetention {
 }
 
 impl CredentialCounts {
-    pub fn to_json(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let kinds = self.0.iter().map(|(kind, count)| {
             let count = json!({"kept": count.kept, "revoked": count.revoked});
             (kind.names().0.to_owned(), count)
@@ -121,7 +121,7 @@ impl CredentialCounts {
     }
 
     /// A total and a table, each line with its line break.
-    pub fn to_text(&self) -> String {
+    pub(crate) fn to_text(&self) -> String {
         let kept_count: u64 = self.0.values().map(|count| count.kept).sum();
         let revoked_count: u64 = self.0.values().map(|count| count.revoked).sum();
         let mut text = format!("tokens and keys: {kept_count} kept, {revoked_count} revoked\n");

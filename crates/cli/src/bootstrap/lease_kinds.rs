@@ -49,7 +49,7 @@ const KINDS: [(&str, LeaseKind); 14] = [
 
 /// What a lease is, in the order of the report.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum LeaseKind {
+pub(super) enum LeaseKind {
     VaultToken,
     SecretId,
     WrappingToken,
@@ -75,7 +75,7 @@ pub enum LeaseKind {
 
 impl LeaseKind {
     /// Its name in JSON, and its label in a table.
-    pub fn names(self) -> (&'static str, &'static str) {
+    pub(super) fn names(self) -> (&'static str, &'static str) {
         match self {
             Self::VaultToken => ("vault_token", "Vault tokens"),
             Self::SecretId => ("secret_id", "AppRole secret-ids"),
@@ -102,10 +102,10 @@ impl LeaseKind {
 }
 
 /// The kind of each store. `None` without the keyring.
-pub struct LeaseKinds(Option<HashMap<model::NameHmac, LeaseKind>>);
+pub(super) struct LeaseKinds(Option<HashMap<model::NameHmac, LeaseKind>>);
 
 impl LeaseKinds {
-    pub fn read(view: &StateView, keyring: Option<&Keyring>) -> io::Result<Self> {
+    pub(super) fn read(view: &StateView, keyring: Option<&Keyring>) -> io::Result<Self> {
         let Some(keyring) = keyring else {
             return Ok(Self(None));
         };
@@ -128,7 +128,7 @@ impl LeaseKinds {
         }
     }
 
-    pub fn classify(&self, lease: &LeaseRecord) -> LeaseKind {
+    pub(super) fn classify(&self, lease: &LeaseRecord) -> LeaseKind {
         if let Some(stores) = &self.0 {
             return stores
                 .get(&lease.store)
@@ -183,7 +183,7 @@ fn content_of<T: DeserializeOwned>(keyring: &Keyring, lease: &LeaseView) -> Opti
 }
 
 /// Decrypts an API key to find which API it is for.
-pub fn kind_of_api_key(view: &StateView, keyring: &Keyring, id: LeaseId) -> io::Result<LeaseKind> {
+pub(super) fn kind_of_api_key(view: &StateView, keyring: &Keyring, id: LeaseId) -> io::Result<LeaseKind> {
     let key = view
         .lease(id, 0)?
         .and_then(|lease| content_of::<ApiKey>(keyring, &lease));

@@ -22,20 +22,20 @@ use zeroize::Zeroizing;
 const UNSEAL_KEYS_BYTES_MAX: usize = 32 * 1024;
 
 /// The `[seal]` section of the node's configuration.
-pub struct ConfiguredSeal {
+pub(crate) struct ConfiguredSeal {
     key_file: Option<PathBuf>,
     source: NodeSealSource,
 }
 
 /// The result of trying to decrypt a state's keyring.
-pub struct SealCheck {
+pub(crate) struct SealCheck {
     /// The seal key that the state needs. `None` if the cluster was never initialized.
     pub seal_key_id: Option<String>,
     pub slots: Vec<Slot>,
     pub access: KeyringAccess,
 }
 
-pub enum KeyringAccess {
+pub(crate) enum KeyringAccess {
     Open(Box<Keyring>),
     /// The key is not available here, for this reason. It may be by the time the node starts.
     Unavailable(String),
@@ -44,7 +44,7 @@ pub enum KeyringAccess {
 }
 
 impl ConfiguredSeal {
-    pub fn from_config(config: &Config) -> Self {
+    pub(crate) fn from_config(config: &Config) -> Self {
         let key_files = Arc::new(KeyFiles::new(config.seal.key_file.clone()));
         let external = conclave_seal_providers::configured_slots(config);
         Self {
@@ -57,7 +57,7 @@ impl ConfiguredSeal {
     ///
     /// # Errors
     /// The state cannot be read, or the shares do not open it.
-    pub fn check(&self, view: &StateView, shares: Option<Vec<Share>>) -> Result<SealCheck, CliError> {
+    pub(crate) fn check(&self, view: &StateView, shares: Option<Vec<Share>>) -> Result<SealCheck, CliError> {
         let Some(encrypted_keyring) = EncryptedKeyring::read(view)? else {
             return Ok(SealCheck {
                 seal_key_id: None,
@@ -136,12 +136,12 @@ impl ConfiguredSeal {
 
 impl SealCheck {
     /// The seal key that the state needs, for messages.
-    pub fn required_key_description(&self) -> String {
+    pub(crate) fn required_key_description(&self) -> String {
         let id = self.seal_key_id.as_deref();
         id.map_or_else(|| "none".to_owned(), |id| describe_seal(id, &self.slots))
     }
 
-    pub fn keyring(&self) -> Option<&Keyring> {
+    pub(crate) fn keyring(&self) -> Option<&Keyring> {
         match &self.access {
             KeyringAccess::Open(keyring) => Some(keyring),
             KeyringAccess::Unavailable(_) | KeyringAccess::WrongSeal(_) => None,
@@ -149,7 +149,7 @@ impl SealCheck {
     }
 
     /// Why the keyring was not opened.
-    pub fn problem(&self) -> Option<&str> {
+    pub(crate) fn problem(&self) -> Option<&str> {
         match &self.access {
             KeyringAccess::Open(_) => None,
             KeyringAccess::Unavailable(reason) | KeyringAccess::WrongSeal(reason) => Some(reason),
@@ -157,7 +157,7 @@ impl SealCheck {
     }
 
     /// Warns on standard error if the seal key could not be verified.
-    pub fn warn(&self, format: Format) {
+    pub(crate) fn warn(&self, format: Format) {
         if let (Some(problem), Some(_), Format::Text) = (self.problem(), &self.seal_key_id, format) {
             format.print_stderr(&format!(
                 "Warning: the seal key was not verified: {problem}. The node stays sealed until it has seal key {}.",
@@ -167,7 +167,7 @@ impl SealCheck {
     }
 
     /// Warns that a restore has undone later changes of the seal. A key file alone is evident, because it had to be configured.
-    pub fn warn_about_earlier_keys(&self, format: Format) {
+    pub(crate) fn warn_about_earlier_keys(&self, format: Format) {
         if format == Format::Text && self.slots.iter().any(|slot| slot.kind != SlotKind::File) {
             format.print_stderr(
                 "Warning: the seal slots and unseal keys are now those of the backup. A slot that was removed since opens the \
@@ -179,14 +179,14 @@ impl SealCheck {
 }
 
 /// Each slot's name, kind and key ID, for `--json`.
-pub fn slots_to_json(slots: &[Slot]) -> Value {
+pub(crate) fn slots_to_json(slots: &[Slot]) -> Value {
     let describe =
         |slot: &Slot| json!({"name": slot.name, "kind": slot.kind.as_str(), "key_id": slot.key_id});
     slots.iter().map(describe).collect()
 }
 
 /// Reads unseal keys, one per line, in hexadecimal or base64.
-pub fn read_unseal_keys(path: &Path) -> Result<Vec<Share>, CliError> {
+pub(super) fn read_unseal_keys(path: &Path) -> Result<Vec<Share>, CliError> {
     let invalid = |reason: String| CliError::Invalid(format!("{}: {reason}", path.display()));
     // Allocated once, so that no copy is left unwiped.
     let mut text = Zeroizing::new(String::with_capacity(2 * UNSEAL_KEYS_BYTES_MAX));

@@ -21,7 +21,7 @@ static IN_USE: Mutex<Option<CredentialSource>> = Mutex::new(None);
 
 /// Where a command's credential comes from.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum CredentialSource {
+pub(crate) enum CredentialSource {
     /// The file in `--client-cert`, `CONCLAVE_CLIENT_CERT` or a context.
     Certificate(PathBuf),
     TokenVariable,
@@ -41,7 +41,7 @@ impl CredentialSource {
     }
 
     /// The next step after this denial, if its cause is the credential and not a missing permission.
-    pub fn advice(&self, denial: &str) -> Option<String> {
+    pub(crate) fn advice(&self, denial: &str) -> Option<String> {
         match self {
             Self::StoredToken {
                 context,
@@ -79,7 +79,7 @@ impl fmt::Display for CredentialSource {
 }
 
 /// Adds the next step to a command's error, if its credential was missing or invalid.
-pub fn suggest_login(error: CliError) -> CliError {
+pub(crate) fn suggest_login(error: CliError) -> CliError {
     let CliError::Client(ClientError::Denied(denial)) = &error else {
         return error;
     };
@@ -91,11 +91,11 @@ pub fn suggest_login(error: CliError) -> CliError {
 }
 
 /// Whether a denial by the native or setec API means that the token is not valid.
-pub fn is_invalid_token(denial: &str) -> bool {
+pub(crate) fn is_invalid_token(denial: &str) -> bool {
     denial.contains(INVALID_TOKEN)
 }
 
 /// This host's time, in milliseconds since the Unix epoch.
-pub fn now_ms() -> u64 {
+pub(crate) fn now_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default()
 }

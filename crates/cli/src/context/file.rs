@@ -32,12 +32,12 @@ const PATH_VARIABLE: &str = "CONCLAVE_CONTEXTS_FILE";
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The location of the contexts file.
-pub struct ContextsFile(PathBuf);
+pub(crate) struct ContextsFile(PathBuf);
 
 /// The content of the contexts file.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Contexts {
+pub(crate) struct Contexts {
     pub current: Option<String>,
     pub contexts: BTreeMap<String, Context>,
 }
@@ -45,7 +45,7 @@ pub struct Contexts {
 /// One cluster, and how to authenticate to it. It has a token or a client certificate, or neither.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Context {
+pub(crate) struct Context {
     pub addresses: Vec<String>,
     pub ca: PathBuf,
     pub namespace: Option<String>,
@@ -63,7 +63,7 @@ pub struct Context {
 /// The PEM files of a client certificate and its key.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct CertificateFiles {
+pub(crate) struct CertificateFiles {
     pub cert: PathBuf,
     pub key: PathBuf,
 }
@@ -71,7 +71,7 @@ pub struct CertificateFiles {
 /// A Vault token that `conclave login` stored.
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct StoredToken {
+pub(crate) struct StoredToken {
     pub value: String,
     /// The expiry at the time of the login. It is only for messages, because the token may have been renewed.
     pub expires_at_ms: Option<u64>,
@@ -85,7 +85,7 @@ impl Drop for StoredToken {
 
 impl ContextsFile {
     /// Finds the file, which need not exist.
-    pub fn locate() -> Result<Self, CliError> {
+    pub(crate) fn locate() -> Result<Self, CliError> {
         if let Some(path) = env::var_os(PATH_VARIABLE).filter(|path| !path.is_empty()) {
             return Ok(Self(path.into()));
         }
@@ -105,12 +105,12 @@ impl ContextsFile {
     }
 
     /// Reads this user's contexts. A user without a home directory has none.
-    pub fn read_default() -> Result<Contexts, CliError> {
+    pub(crate) fn read_default() -> Result<Contexts, CliError> {
         Self::locate().map_or_else(|_| Ok(Contexts::default()), |file| file.read())
     }
 
     /// Reads the file. A missing file has no contexts.
-    pub fn read(&self) -> Result<Contexts, CliError> {
+    pub(crate) fn read(&self) -> Result<Contexts, CliError> {
         let mode = match fs::metadata(&self.0) {
             Ok(metadata) => metadata.mode(),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
@@ -132,7 +132,7 @@ impl ContextsFile {
     }
 
     /// Changes the file atomically. Concurrent commands take turns, so none loses the change of another.
-    pub fn update<T>(
+    pub(crate) fn update<T>(
         &self,
         change: impl FnOnce(&mut Contexts) -> Result<T, CliError>,
     ) -> Result<T, CliError> {
@@ -148,7 +148,7 @@ impl ContextsFile {
     }
 
     /// Fails if the file's directory is not writable. A login checks this before it obtains a token.
-    pub fn check_writable(&self) -> Result<(), CliError> {
+    pub(crate) fn check_writable(&self) -> Result<(), CliError> {
         self.lock().map(drop)
     }
 
@@ -183,7 +183,7 @@ impl ContextsFile {
 
 impl Contexts {
     /// The context with this name.
-    pub fn get(&self, name: &str) -> Result<&Context, CliError> {
+    pub(crate) fn get(&self, name: &str) -> Result<&Context, CliError> {
         self.contexts.get(name).ok_or_else(|| {
             CliError::Usage(format!(
                 "there is no context {name:?}: see `conclave context list`, or create it with `conclave login --context {name}`"
@@ -192,14 +192,14 @@ impl Contexts {
     }
 
     /// The current context and its name.
-    pub fn current_context(&self) -> Option<(&String, &Context)> {
+    pub(crate) fn current_context(&self) -> Option<(&String, &Context)> {
         self.contexts.get_key_value(self.current.as_ref()?)
     }
 }
 
 impl Context {
     /// The settings of a client without a certificate.
-    pub fn settings(&self, timeout: Duration) -> Settings {
+    pub(crate) fn settings(&self, timeout: Duration) -> Settings {
         Settings {
             addresses: self.addresses.clone(),
             authority: self.ca.clone(),
@@ -209,7 +209,7 @@ impl Context {
     }
 
     /// Whether each of these addresses is one of the context's. Only those may receive its credential.
-    pub fn has_addresses(&self, addresses: &[String]) -> bool {
+    pub(crate) fn has_addresses(&self, addresses: &[String]) -> bool {
         match (
             normalize_addresses(&self.addresses),
             normalize_addresses(addresses),
@@ -222,7 +222,7 @@ impl Context {
     }
 
     /// Replaces the addresses. If one is new, the token is removed and returned, so that it is never sent there.
-    pub fn set_addresses(&mut self, addresses: &[String]) -> Result<Option<StoredToken>, CliError> {
+    pub(crate) fn set_addresses(&mut self, addresses: &[String]) -> Result<Option<StoredToken>, CliError> {
         let has_new_address = !self.has_addresses(addresses);
         self.addresses = normalize_addresses(addresses)?;
         self.denies_anonymous &= !has_new_address;

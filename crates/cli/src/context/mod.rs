@@ -2,7 +2,7 @@
 
 mod file;
 
-pub use file::{CertificateFiles, Context, Contexts, ContextsFile, StoredToken};
+pub(crate) use file::{CertificateFiles, Context, Contexts, ContextsFile, StoredToken};
 
 use super::{
     CliError,
@@ -240,13 +240,13 @@ fn may_be_valid(token: &StoredToken) -> bool {
 }
 
 /// The names of all contexts, for shell completion. An unreadable file has none.
-pub fn names() -> Vec<String> {
+pub(crate) fn names() -> Vec<String> {
     let contexts = ContextsFile::read_default().unwrap_or_default();
     contexts.contexts.into_keys().collect()
 }
 
 /// Accepts a context's name if it needs no quotes in a shell.
-pub fn parse_name(text: &str) -> Result<String, String> {
+pub(crate) fn parse_name(text: &str) -> Result<String, String> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if (1..=NAME_BYTES_MAX).contains(&text.len()) && !text.starts_with('-') && text.bytes().all(is_allowed) {
         return Ok(text.to_owned());
@@ -257,12 +257,12 @@ pub fn parse_name(text: &str) -> Result<String, String> {
 }
 
 /// A namespace's path without surrounding slashes. `None` is the root namespace.
-pub fn normalize_namespace(path: &str) -> Option<String> {
+pub(crate) fn normalize_namespace(path: &str) -> Option<String> {
     Some(path.trim_matches('/').to_owned()).filter(|path| !path.is_empty())
 }
 
 /// Makes a path absolute, for later commands in other directories. Links stay, because a rotation may replace them.
-pub fn lasting_path(path: &Path) -> Result<PathBuf, CliError> {
+pub(crate) fn lasting_path(path: &Path) -> Result<PathBuf, CliError> {
     if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
         return Err(CliError::Usage(format!(
             "{}: a context stores the path, so it must be a regular file",

@@ -61,7 +61,7 @@ type Evaluation = Result<String, Vec<Shortfall>>;
 type NodeResponse<'a> = (&'a NodeFacts, Result<NodeChecklist, ClientError>);
 
 /// With `is_strict`, a missing item is a failure instead of a warning, and the manual items are listed.
-pub async fn check(facts: &ClusterFacts, is_strict: bool, report: &mut Report) {
+pub(super) async fn check(facts: &ClusterFacts, is_strict: bool, report: &mut Report) {
     if !is_strict && facts.nodes.iter().all(|node| node.status.dev) {
         return report.add(Finding::skip(Check::Checklist, "this is a development cluster"));
     }

@@ -15,7 +15,11 @@ use futures::future::join_all;
 const TOKEN_WARNING_MS: u64 = 5 * 60 * 1_000;
 
 /// Returns a client if the checks that need `operate` are worth trying.
-pub async fn check(connection: &ResolvedConnection, probes: &[Probe], report: &mut Report) -> Option<Client> {
+pub(super) async fn check(
+    connection: &ResolvedConnection,
+    probes: &[Probe],
+    report: &mut Report,
+) -> Option<Client> {
     let client = match connection.client() {
         Ok(client) => client,
         Err(error) => {

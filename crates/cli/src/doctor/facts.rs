@@ -4,14 +4,14 @@ use crate::backup::BackupStatuses;
 use conclave_client::{Client, ClientError};
 use conclave_proto::{backups::BackupStatus, messages::Status, seal_slots::SealSlots};
 
-pub struct ClusterFacts {
+pub(super) struct ClusterFacts {
     /// The nodes that responded, in the order of their addresses.
     pub nodes: Vec<NodeFacts>,
     /// `None` if the request failed.
     pub seal: Option<SealSlots>,
 }
 
-pub struct NodeFacts {
+pub(super) struct NodeFacts {
     /// Sends requests to this node only.
     pub client: Client,
     pub status: Status,
@@ -19,7 +19,7 @@ pub struct NodeFacts {
 }
 
 impl ClusterFacts {
-    pub fn new(
+    pub(super) fn new(
         client: &Client,
         responses: Vec<Result<Status, ClientError>>,
         backups: &BackupStatuses,
@@ -41,11 +41,11 @@ impl ClusterFacts {
         }
     }
 
-    pub fn node(&self, name: &str) -> Option<&NodeFacts> {
+    pub(super) fn node(&self, name: &str) -> Option<&NodeFacts> {
         self.nodes.iter().find(|node| node.status.node_name == name)
     }
 
-    pub fn unsealed(&self) -> impl Iterator<Item = &NodeFacts> {
+    pub(super) fn unsealed(&self) -> impl Iterator<Item = &NodeFacts> {
         self.nodes.iter().filter(|node| !node.status.sealed)
     }
 }

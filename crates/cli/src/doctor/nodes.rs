@@ -12,9 +12,9 @@ const CLOCK_OFFSET_MAX_MS: u64 = 5_000;
 const FIX_CLOCK: &str =
     "Check NTP on the host whose clock is wrong. Certificates and tokens depend on the time.";
 
-pub const IS_LEARNER: &str = "the node is a learner, and does not vote";
+pub(super) const IS_LEARNER: &str = "the node is a learner, and does not vote";
 
-pub fn check(probes: &[Probe], report: &mut Report) {
+pub(super) fn check(probes: &[Probe], report: &mut Report) {
     let mut observations = Vec::new();
     for probe in probes {
         match &probe.result {
@@ -67,7 +67,7 @@ pub fn check(probes: &[Probe], report: &mut Report) {
 }
 
 /// Concludes the quorum check. It is separate, because an operator can find members that are down.
-pub fn conclude_quorum(probes: &[Probe], report: &mut Report) {
+pub(super) fn conclude_quorum(probes: &[Probe], report: &mut Report) {
     let ready = probes.iter().filter(|probe| probe.is_ready()).count();
     if ready > 0 {
         let message = format!(

@@ -24,7 +24,7 @@ const CLI_VERSION: &str = env!("CARGO_PKG_VERSION");
 const SILENCE_MAX_MS: u64 = 10_000;
 
 /// Returns what the nodes reported, unless none did.
-pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) -> Option<ClusterFacts> {
+pub(super) async fn check(client: &Client, probes: &[Probe], report: &mut Report) -> Option<ClusterFacts> {
     let requests = probes.iter().enumerate().map(|(position, probe)| async move {
         match probe.state() {
             Some(_) => client.at(position).status().await,
@@ -102,7 +102,7 @@ pub async fn check(client: &Client, probes: &[Probe], report: &mut Report) -> Op
 }
 
 /// Reports the warnings about the seal slots. It runs after the recovery test, which may have newer results.
-pub fn check_seal(seal: Option<&SealSlots>, report: &mut Report) {
+pub(super) fn check_seal(seal: Option<&SealSlots>, report: &mut Report) {
     let advice =
         "`conclave seal test` checks every slot on every member. See the page Seal slots in the manual.";
     for warning in seal.iter().flat_map(|seal| &seal.warnings) {

@@ -16,19 +16,19 @@ use tokio::{net::lookup_host, time::timeout};
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// The HTTP client for probes.
-pub struct Prober {
+pub(super) struct Prober {
     http: reqwest::Client,
     timeout: Duration,
 }
 
 /// The result for one address.
-pub struct Probe {
+pub(super) struct Probe {
     pub address: String,
     pub result: Result<Observation, Finding>,
 }
 
 /// What a node tells any caller.
-pub struct Observation {
+pub(super) struct Observation {
     pub state: HealthState,
     /// When its certificate expires, and whether that is soon.
     pub certificate_expiry: Option<(u64, bool)>,
@@ -39,17 +39,17 @@ pub struct Observation {
 
 impl Probe {
     /// The node's health, if it responded.
-    pub fn state(&self) -> Option<HealthState> {
+    pub(super) fn state(&self) -> Option<HealthState> {
         self.result.as_ref().ok().map(|observation| observation.state)
     }
 
-    pub fn is_ready(&self) -> bool {
+    pub(super) fn is_ready(&self) -> bool {
         self.state().is_some_and(HealthState::is_ready)
     }
 }
 
 impl Prober {
-    pub fn new(settings: &Settings) -> Result<Self, CliError> {
+    pub(super) fn new(settings: &Settings) -> Result<Self, CliError> {
         let builder = outbound::node_client_builder(settings.tls()?);
         let http = builder.timeout(settings.timeout).tls_info(true).build();
         Ok(Self {
@@ -58,7 +58,7 @@ impl Prober {
         })
     }
 
-    pub async fn probe(&self, url: &Url) -> Probe {
+    pub(super) async fn probe(&self, url: &Url) -> Probe {
         let address = url.as_str().trim_end_matches('/').to_owned();
         let result = match self.resolve(url).await {
             Ok(()) => self.observe(&address).await,

@@ -30,7 +30,7 @@ struct SealTest {
 }
 
 /// Returns the slots as they are after the test, which may have resolved warnings.
-pub async fn check(
+pub(super) async fn check(
     facts: &ClusterFacts,
     key_file: Option<&Path>,
     format: Format,

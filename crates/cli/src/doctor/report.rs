@@ -12,7 +12,7 @@ const CHECK_WIDTH: usize = 12;
 
 /// What is checked, in the order of the output. A failure often explains those after it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Check {
+pub(super) enum Check {
     Config,
     Dns,
     Connection,
@@ -56,7 +56,7 @@ enum Outcome {
 
 /// The result of a check, for one node or for all.
 #[derive(Clone, Debug)]
-pub struct Finding {
+pub(super) struct Finding {
     check: Check,
     outcome: Outcome,
     /// The part of a check that has several.
@@ -68,26 +68,26 @@ pub struct Finding {
 
 /// All findings.
 #[derive(Default)]
-pub struct Report(Vec<Finding>);
+pub(super) struct Report(Vec<Finding>);
 
 impl Finding {
-    pub fn ok(check: Check, message: impl Into<String>) -> Self {
+    pub(super) fn ok(check: Check, message: impl Into<String>) -> Self {
         Self::new(check, Outcome::Passed, message.into(), None)
     }
 
-    pub fn skip(check: Check, reason: &str) -> Self {
+    pub(super) fn skip(check: Check, reason: &str) -> Self {
         Self::new(check, Outcome::Skipped, reason.to_owned(), None)
     }
 
-    pub fn manual(check: Check, message: impl Into<String>) -> Self {
+    pub(super) fn manual(check: Check, message: impl Into<String>) -> Self {
         Self::new(check, Outcome::Manual, message.into(), None)
     }
 
-    pub fn warn(check: Check, message: impl Into<String>, advice: &str) -> Self {
+    pub(super) fn warn(check: Check, message: impl Into<String>, advice: &str) -> Self {
         Self::new(check, Outcome::Warning, message.into(), Some(advice))
     }
 
-    pub fn fail(check: Check, message: impl Into<String>, advice: &str) -> Self {
+    pub(super) fn fail(check: Check, message: impl Into<String>, advice: &str) -> Self {
         Self::new(check, Outcome::Failed, message.into(), Some(advice))
     }
 
@@ -103,18 +103,18 @@ impl Finding {
     }
 
     /// Names the node that the finding is about.
-    pub fn at(mut self, address: &str) -> Self {
+    pub(super) fn at(mut self, address: &str) -> Self {
         self.address = Some(address.to_owned());
         self
     }
 
     /// Names the part of the check that the finding is about.
-    pub fn about(mut self, item: &'static str) -> Self {
+    pub(super) fn about(mut self, item: &'static str) -> Self {
         self.item = Some(item);
         self
     }
 
-    pub fn check(&self) -> Check {
+    pub(super) fn check(&self) -> Check {
         self.check
     }
 
@@ -160,32 +160,32 @@ impl Finding {
 }
 
 impl Report {
-    pub fn add(&mut self, finding: Finding) {
+    pub(super) fn add(&mut self, finding: Finding) {
         self.0.push(finding);
     }
 
     /// Removes a finding about one node that a later check has explained.
-    pub fn withdraw(&mut self, address: &str, message: &str) {
+    pub(super) fn withdraw(&mut self, address: &str, message: &str) {
         self.0
             .retain(|finding| finding.address.as_deref() != Some(address) || finding.message != message);
     }
 
     /// Adds the summary of a check, unless the check already has a finding.
-    pub fn conclude(&mut self, summary: Finding) {
+    pub(super) fn conclude(&mut self, summary: Finding) {
         if !self.0.iter().any(|finding| finding.check == summary.check) {
             self.add(summary);
         }
     }
 
     /// Makes a check fail unless it ran. Otherwise a missing permission would pass for success.
-    pub fn require(&mut self, check: Check) {
+    pub(super) fn require(&mut self, check: Check) {
         let advice =
             "It needs the `operate` permission, a token without a use limit, and a node that responds.";
         self.conclude(Finding::fail(check, "could not be checked", advice));
     }
 
     /// The names of the checks that have a warning.
-    pub fn checks_with_warnings(&self) -> Vec<&'static str> {
+    pub(super) fn checks_with_warnings(&self) -> Vec<&'static str> {
         let has_warning = |check: Check| {
             self.0
                 .iter()
@@ -196,7 +196,7 @@ impl Report {
     }
 
     /// Prints every check, and returns an error if one failed.
-    pub fn finish(mut self, format: Format) -> Result<(), CliError> {
+    pub(super) fn finish(mut self, format: Format) -> Result<(), CliError> {
         let mut failed_checks = Vec::new();
         for (check, name) in CHECKS {
             // The recovery test runs only on request.
@@ -228,7 +228,7 @@ impl Report {
 
     /// Each finding of a check in one line.
     #[cfg(test)]
-    pub fn lines(&self, check: Check) -> Vec<String> {
+    pub(super) fn lines(&self, check: Check) -> Vec<String> {
         let findings = self.0.iter().filter(|finding| finding.check == check);
         findings
             .map(|finding| format!("{:?}: {}", finding.outcome, finding.message))
@@ -237,6 +237,6 @@ impl Report {
 }
 
 /// A number and a noun with a regular plural.
-pub fn count(number: usize, noun: &str) -> String {
+pub(super) fn count(number: usize, noun: &str) -> String {
     format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

@@ -17,7 +17,7 @@ use std::{
 };
 
 /// An open state file.
-pub struct CursorFile {
+pub(super) struct CursorFile {
     path: PathBuf,
     file: File,
     after: Option<u64>,
@@ -32,7 +32,7 @@ const SOURCE_FILE_BYTES_MAX: u64 = 1024;
 
 impl CursorFile {
     /// Opens the file, or creates an empty one.
-    pub fn open(path: &Path) -> Result<Self, CliError> {
+    pub(super) fn open(path: &Path) -> Result<Self, CliError> {
         // Reading a pipe would block, and a device stores nothing.
         if path == Path::new("-") || fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
             let reason = "not a regular file, which --state requires";
@@ -73,17 +73,17 @@ impl CursorFile {
     }
 
     /// The ID of the last delivered event, if any.
-    pub fn last_event_id(&self) -> Option<u64> {
+    pub(super) fn last_event_id(&self) -> Option<u64> {
         self.after
     }
 
     /// The audit log that the stored ID belongs to, if that is known.
-    pub fn log_name(&self) -> Option<&str> {
+    pub(super) fn log_name(&self) -> Option<&str> {
         self.log_name.as_deref()
     }
 
     /// Stores the ID of a delivered event, and the name of its log if that is known.
-    pub fn store(&mut self, after: u64, log_name: Option<&str>) -> Result<(), CliError> {
+    pub(super) fn store(&mut self, after: u64, log_name: Option<&str>) -> Result<(), CliError> {
         if let (None, Some(log_name)) = (&self.log_name, log_name) {
             self.adopt_log(log_name);
         }

@@ -31,7 +31,7 @@ use std::{
 /// expanded or executed, and no secret is deleted. Nothing is written until the whole file has been parsed and
 /// compared. Requires `get`, `put` and `activate`.
 #[derive(Args, Debug)]
-pub struct Env {
+pub(super) struct Env {
     /// The .env file, in UTF-8 or UTF-16 ("-" is standard input)
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -88,7 +88,7 @@ struct EnvSummary {
 }
 
 impl Env {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let prefix = names::directory(self.prefix.as_deref().unwrap_or_default());
         let entries = read_entries(&self.file)?;
         check_names(&prefix, &entries)?;

@@ -27,7 +27,7 @@ use std::path::PathBuf;
 ///
 /// Requires `put`, `create-version`, `activate` and `delete` in Conclave.
 #[derive(Args, Debug)]
-pub struct Scaleway {
+pub(super) struct Scaleway {
     /// The project's ID
     #[arg(long, value_name = "UUID")]
     project: String,
@@ -64,7 +64,7 @@ pub struct Scaleway {
 }
 
 impl Scaleway {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let key = source_key::read(self.key_file.as_deref(), "--key-file", "SCW_SECRET_KEY")?;
         let (ca_path, timeout) = (self.from_ca.as_deref(), self.connection.timeout());
         let http = KeyedClient::of_server(&self.address, ca_path, false, timeout)?;

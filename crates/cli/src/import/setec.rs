@@ -19,7 +19,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::atomic::AtomicBool};
 /// Existing secrets are compared and never overwritten, and differences are reported. You can interrupt the
 /// import and run it again.
 #[derive(Args, Debug)]
-pub struct Setec {
+pub(super) struct Setec {
     /// The setec server (https://host). It authenticates you by your tailnet address
     #[arg(long, value_name = "URL")]
     from: String,
@@ -37,7 +37,7 @@ pub struct Setec {
 const CONCURRENCY: usize = 8;
 
 impl Setec {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let copier = Copier {
             from: Client::of_setec_server(&self.from, self.from_ca.as_deref(), self.connection.timeout())?,
             to: self.connection.client()?,

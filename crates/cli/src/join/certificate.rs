@@ -13,7 +13,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// A device certificate.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Certificate {
+pub(crate) struct Certificate {
     /// The device ID.
     pub device: String,
     /// When it expires.
@@ -27,7 +27,7 @@ impl Certificate {
     ///
     /// # Errors
     /// It is not a device certificate.
-    pub fn read(pem: &str) -> Result<Self, String> {
+    pub(crate) fn read(pem: &str) -> Result<Self, String> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes())
             .map_err(|_| "the file contains no PEM certificate".to_owned())?;
         let client = ClientCertificate::of(&der).map_err(|error| error.to_string())?;
@@ -48,7 +48,7 @@ impl Certificate {
     }
 
     /// Fails if the certificate has expired, because no node would accept it.
-    pub fn expect_valid(&self) -> Result<(), CliError> {
+    pub(crate) fn expect_valid(&self) -> Result<(), CliError> {
         if !self.has_expired() {
             return Ok(());
         }
@@ -58,12 +58,12 @@ impl Certificate {
     }
 
     /// Whether it has expired, by the local clock.
-    pub fn has_expired(&self) -> bool {
+    pub(crate) fn has_expired(&self) -> bool {
         self.ends <= SystemTime::now()
     }
 
     /// Whether renewal is due.
-    pub fn is_due(&self) -> bool {
+    pub(crate) fn is_due(&self) -> bool {
         self.due <= SystemTime::now()
     }
 }
@@ -77,7 +77,7 @@ fn renewal_time(not_before: SystemTime, not_after: SystemTime, fingerprint: &Fin
 }
 
 /// Formats a time for messages.
-pub fn format_time(time: SystemTime) -> String {
+pub(super) fn format_time(time: SystemTime) -> String {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     format_time_ms(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

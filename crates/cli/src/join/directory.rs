@@ -26,11 +26,11 @@ use zeroize::Zeroizing;
 
 /// The path of a device directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DeviceDirectory(PathBuf);
+pub(crate) struct DeviceDirectory(PathBuf);
 
 /// The content of `device.json`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Enrollment {
+pub(crate) struct Enrollment {
     /// The device ID.
     pub device: String,
     /// The device name.
@@ -43,13 +43,13 @@ pub struct Enrollment {
 
 /// The purpose of a certificate request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum RequestKind {
+pub(crate) enum RequestKind {
     Joining,
     Renewing,
 }
 
 /// An exclusive lock on the directory, released on drop.
-pub struct DirectoryLock<'a> {
+pub(crate) struct DirectoryLock<'a> {
     directory: &'a DeviceDirectory,
     _lock: File,
 }
@@ -63,7 +63,7 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
 impl DeviceDirectory {
     /// Returns the named directory if there is one. Otherwise root and the owner of the system-wide directory
     /// get that one, and other users get their own.
-    pub fn locate(explicit_path: Option<&Path>) -> Option<Self> {
+    pub(crate) fn locate(explicit_path: Option<&Path>) -> Option<Self> {
         if let Some(explicit_path) = explicit_path {
             return Some(Self(explicit_path.to_owned()));
         }
@@ -81,23 +81,23 @@ impl DeviceDirectory {
     }
 
     /// The path, for messages.
-    pub fn display(&self) -> std::path::Display<'_> {
+    pub(crate) fn display(&self) -> std::path::Display<'_> {
         self.0.display()
     }
 
     /// The path of the device's certificate and key.
-    pub fn identity_path(&self) -> PathBuf {
+    pub(crate) fn identity_path(&self) -> PathBuf {
         self.0.join("device.pem")
     }
 
     /// The path of the CA bundle.
-    pub fn ca_path(&self) -> PathBuf {
+    pub(crate) fn ca_path(&self) -> PathBuf {
         self.0.join("ca.pem")
     }
 
     /// Reads the enrollment and the certificate. Returns `None` if the device has not joined, or was
     /// interrupted while joining.
-    pub fn read_enrollment(&self) -> Result<Option<(Enrollment, Certificate)>, CliError> {
+    pub(crate) fn read_enrollment(&self) -> Result<Option<(Enrollment, Certificate)>, CliError> {
         let Some(json) = self.read("device.json")? else {
             return Ok(None);
         };
@@ -114,7 +114,7 @@ impl DeviceDirectory {
     }
 
     /// The settings of a client that authenticates as this device.
-    pub fn settings(&self, enrollment: &Enrollment, timeout: Duration) -> Settings {
+    pub(crate) fn settings(&self, enrollment: &Enrollment, timeout: Duration) -> Settings {
         Settings {
             addresses: enrollment.addresses.clone(),
             authority: self.ca_path(),
@@ -124,13 +124,13 @@ impl DeviceDirectory {
     }
 
     /// Creates the directory if necessary.
-    pub fn create(&self) -> Result<(), CliError> {
+    pub(crate) fn create(&self) -> Result<(), CliError> {
         let create_result = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
         create_result.map_err(|error| self.file_error("", &error))
     }
 
     /// Takes the lock. Returns `None` if another process holds it.
-    pub fn try_lock(&self) -> Result<Option<DirectoryLock<'_>>, CliError> {
+    pub(crate) fn try_lock(&self) -> Result<Option<DirectoryLock<'_>>, CliError> {
         let mut options = File::options();
         let lock = options
             .create(true)
@@ -149,7 +149,7 @@ impl DeviceDirectory {
     }
 
     /// Takes the lock, waiting for a limited time.
-    pub async fn lock(&self) -> Result<DirectoryLock<'_>, CliError> {
+    pub(crate) async fn lock(&self) -> Result<DirectoryLock<'_>, CliError> {
         let start = Instant::now();
         loop {
             if let Some(lock) = self.try_lock()? {
@@ -195,7 +195,7 @@ impl RequestKind {
 impl DirectoryLock<'_> {
     /// The key pair for a certificate request. Retries get the same one until a certificate is installed for
     /// it.
-    pub fn key_pair(&self, request_kind: RequestKind) -> Result<NewKeyPair, CliError> {
+    pub(crate) fn key_pair(&self, request_kind: RequestKind) -> Result<NewKeyPair, CliError> {
         let stored_pem = self.directory.read(request_kind.file())?;
         let in_use = self.directory.read("device.pem")?.unwrap_or_default();
         // A key that is already in use was left behind by a command that was interrupted before deleting it.
@@ -210,14 +210,14 @@ impl DirectoryLock<'_> {
     }
 
     /// Whether an unsuccessful request was made within this time.
-    pub fn requested_within(&self, request_kind: RequestKind, time: Duration) -> bool {
+    pub(crate) fn requested_within(&self, request_kind: RequestKind, time: Duration) -> bool {
         let request_time =
             fs::metadata(self.directory.0.join(request_kind.file())).and_then(|file| file.modified());
         request_time.is_ok_and(|request_time| request_time.elapsed().is_ok_and(|since| since < time))
     }
 
     /// Records the time of a request.
-    pub fn record_request(&self, request_kind: RequestKind) {
+    pub(crate) fn record_request(&self, request_kind: RequestKind) {
         let file = File::options()
             .append(true)
             .open(self.directory.0.join(request_kind.file()));
@@ -226,7 +226,7 @@ impl DirectoryLock<'_> {
     }
 
     /// Installs a certificate for the key pair of the request.
-    pub fn install(
+    pub(crate) fn install(
         &self,
         request_kind: RequestKind,
         pair: &NewKeyPair,
@@ -258,7 +258,7 @@ impl DirectoryLock<'_> {
 
     /// Stores the CA bundle that the nodes sent, if any, so that the device learns a new CA before it is
     /// needed.
-    pub fn store_ca_bundle(&self, bundle: Option<&str>) -> Result<(), CliError> {
+    pub(crate) fn store_ca_bundle(&self, bundle: Option<&str>) -> Result<(), CliError> {
         let Some(bundle) = bundle else { return Ok(()) };
         let stored_bundle = self.directory.read("ca.pem")?;
         if stored_bundle.is_none_or(|stored_bundle| stored_bundle.as_str() != bundle) {
@@ -268,13 +268,13 @@ impl DirectoryLock<'_> {
     }
 
     /// Writes `device.json`.
-    pub fn write_enrollment(&self, enrollment: &Enrollment) -> Result<(), CliError> {
+    pub(crate) fn write_enrollment(&self, enrollment: &Enrollment) -> Result<(), CliError> {
         let text = serde_json::to_string(enrollment).map_err(|error| CliError::Other(error.to_string()))?;
         self.write("device.json", &text).map(drop)
     }
 
     /// Writes a file atomically, with mode 0600.
-    pub fn write(&self, name: &str, text: &str) -> Result<PathBuf, CliError> {
+    pub(crate) fn write(&self, name: &str, text: &str) -> Result<PathBuf, CliError> {
         let path = self.directory.0.join(name);
         let mut file = NewFile::begin(&path, 0o600)?;
         file.write_all(text.as_bytes())?;
@@ -283,7 +283,7 @@ impl DirectoryLock<'_> {
     }
 
     /// Deletes a file that is no longer needed.
-    pub fn remove(&self, name: &str) {
+    pub(crate) fn remove(&self, name: &str) {
         let _ = fs::remove_file(self.directory.0.join(name));
     }
 }

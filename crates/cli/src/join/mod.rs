@@ -14,8 +14,8 @@ mod renewal;
 mod stay;
 mod trust;
 
-pub use directory::{DeviceDirectory, Enrollment};
-pub use renewal::{run_and_renew, use_device_certificate};
+pub(crate) use directory::{DeviceDirectory, Enrollment};
+pub(crate) use renewal::{run_and_renew, use_device_certificate};
 
 use super::{CliError, connection::TimeoutOption, output::Format};
 use certificate::{Certificate, format_time};

@@ -25,12 +25,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(10 * 60);
 const CHECK_INTERVAL: Duration = Duration::from_secs(15 * 60);
 
 /// Records that this command authenticates with the certificate in this directory.
-pub fn use_device_certificate(directory: &DeviceDirectory) {
+pub(crate) fn use_device_certificate(directory: &DeviceDirectory) {
     let _ = IN_USE.set(directory.clone());
 }
 
 /// Runs a command, and renews the device's certificate if the command uses it and renewal is due.
-pub async fn run_and_renew(
+pub(crate) async fn run_and_renew(
     command: impl Future<Output = Result<(), CliError>>,
     format: Format,
 ) -> Result<(), CliError> {
@@ -94,7 +94,7 @@ async fn renew_or_warn(format: Format) {
 }
 
 /// Renews the device's certificate. Returns `None` if renewal is not due.
-pub async fn renew_if_due(
+pub(super) async fn renew_if_due(
     directory: &DeviceDirectory,
     request_timeout: Duration,
 ) -> Result<Option<Certificate>, CliError> {

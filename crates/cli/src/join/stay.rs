@@ -11,7 +11,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(5 * 60);
 
 /// Runs until the certificate has expired, as after a long suspend. Fails if the cluster no longer knows the
 /// device: it does not rejoin automatically, because the deletion was deliberate.
-pub async fn run_keepalive_loop(
+pub(super) async fn run_keepalive_loop(
     directory: &DeviceDirectory,
     timeout: Duration,
     format: Format,

@@ -10,7 +10,7 @@ use std::{path::PathBuf, time::Duration};
 
 /// The options that identify the nodes' CA.
 #[derive(Args, Debug)]
-pub struct TrustOptions {
+pub(super) struct TrustOptions {
     /// PEM file of the CA that signs the nodes' API certificates. The auth key is sent only to a server that
     /// it verifies
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
@@ -23,13 +23,17 @@ pub struct TrustOptions {
 
 impl TrustOptions {
     /// Whether either option was given.
-    pub fn is_given(&self) -> bool {
+    pub(super) fn is_given(&self) -> bool {
         self.ca.is_some() || self.ca_sha256.is_some()
     }
 
     /// Returns the trusted certificates as PEM. With only a fingerprint, they are fetched from a server
     /// without sending any credential.
-    pub async fn ca_certificates(&self, servers: &[String], timeout: Duration) -> Result<String, CliError> {
+    pub(super) async fn ca_certificates(
+        &self,
+        servers: &[String],
+        timeout: Duration,
+    ) -> Result<String, CliError> {
         let certificates = match (&self.ca, &self.ca_sha256) {
             (Some(path), _) => {
                 pem::certificates(path).map_err(|error| CliError::Invalid(error.to_string()))?

@@ -7,28 +7,28 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 /// An auth method at its path and in its namespace.
-pub struct AuthMount {
+pub(crate) struct AuthMount {
     client: KeyedClient,
     /// `/v1/auth/PATH`.
     prefix: String,
 }
 
 /// The result of a login.
-pub struct IssuedToken {
+pub(crate) struct IssuedToken {
     pub token: Zeroizing<String>,
     /// `None` for a token that the user supplied.
     pub details: Option<LoginDetails>,
 }
 
 /// What a login's response reports about its token.
-pub struct LoginDetails {
+pub(crate) struct LoginDetails {
     pub policies: Vec<String>,
     /// Zero if the token does not expire.
     pub ttl_s: u64,
 }
 
 impl AuthMount {
-    pub fn new(client: &Client, namespace: Option<&str>, path: &str) -> Result<Self, CliError> {
+    pub(crate) fn new(client: &Client, namespace: Option<&str>, path: &str) -> Result<Self, CliError> {
         let mut prefix = "/v1/auth".to_owned();
         for segment in path.split('/') {
             if matches!(segment, "" | "." | "..") {
@@ -49,13 +49,13 @@ impl AuthMount {
         Ok(Self { client, prefix })
     }
 
-    pub async fn get(&self, route: &str) -> Result<KeyedAnswer, CliError> {
+    pub(crate) async fn get(&self, route: &str) -> Result<KeyedAnswer, CliError> {
         Ok(self.client.get(&format!("{}/{route}", self.prefix)).await?)
     }
 
     /// Sends a request, again if its response is lost. At worst that issues a token that no one knows, or is rejected
     /// because a single-use credential is spent.
-    pub async fn post(&self, route: &str, body: &impl Serialize) -> Result<KeyedAnswer, CliError> {
+    pub(crate) async fn post(&self, route: &str, body: &impl Serialize) -> Result<KeyedAnswer, CliError> {
         Ok(self
             .client
             .post(&format!("{}/{route}", self.prefix), body)
@@ -63,19 +63,19 @@ impl AuthMount {
     }
 
     /// Posts a login request.
-    pub async fn log_in(&self, route: &str, body: &impl Serialize) -> Result<IssuedToken, CliError> {
+    pub(crate) async fn log_in(&self, route: &str, body: &impl Serialize) -> Result<IssuedToken, CliError> {
         IssuedToken::from_response(&self.post(route, body).await?)
     }
 }
 
 impl IssuedToken {
     /// A token that the user supplied.
-    pub fn existing(token: Zeroizing<String>) -> Self {
+    pub(crate) fn existing(token: Zeroizing<String>) -> Self {
         Self { token, details: None }
     }
 
     /// Reads the response to a login request.
-    pub fn from_response(response: &KeyedAnswer) -> Result<Self, CliError> {
+    pub(crate) fn from_response(response: &KeyedAnswer) -> Result<Self, CliError> {
         #[derive(Deserialize)]
         struct Response {
             auth: Auth,

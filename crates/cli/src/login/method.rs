@@ -26,7 +26,7 @@ const SECRET_BYTES_MAX: u64 = 128 << 10;
 /// How to log in.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Method {
+pub(crate) enum Method {
     /// Single sign-on in a browser
     Oidc,
     /// A user name and a password
@@ -46,7 +46,7 @@ pub enum Method {
 // The options that a context remembers. None of them is secret.
 #[derive(Args, Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct LoginOptions {
+pub(crate) struct LoginOptions {
     /// The auth method. Default: that of the context's last login, otherwise token
     #[arg(long, value_enum)]
     method: Option<Method>,
@@ -63,7 +63,7 @@ pub struct LoginOptions {
 
 // The options that apply to one login only.
 #[derive(Args, Debug)]
-pub struct LoginInput {
+pub(crate) struct LoginInput {
     /// The role ID (approle)
     #[arg(long, value_name = "ID", conflicts_with = "role_id_file")]
     role_id: Option<String>,
@@ -82,7 +82,7 @@ pub struct LoginInput {
 }
 
 impl Method {
-    pub fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Oidc => "oidc",
             Self::Userpass => "userpass",
@@ -113,12 +113,12 @@ impl Method {
 }
 
 impl LoginOptions {
-    pub fn method(&self) -> Method {
+    pub(crate) fn method(&self) -> Method {
         self.method.unwrap_or(Method::Token)
     }
 
     /// Fills in what is not given from the context's last login, unless that used another method or path.
-    pub fn complete(mut self, last: Option<&Self>, input: &LoginInput) -> Result<Self, CliError> {
+    pub(crate) fn complete(mut self, last: Option<&Self>, input: &LoginInput) -> Result<Self, CliError> {
         if input.use_vault_token {
             self.method.get_or_insert(Method::Token);
         }
@@ -173,7 +173,7 @@ impl LoginOptions {
     }
 
     /// The auth method's path below `auth/`.
-    pub fn mount_path(&self) -> &str {
+    pub(crate) fn mount_path(&self) -> &str {
         let path = self
             .path
             .as_deref()
@@ -183,7 +183,11 @@ impl LoginOptions {
     }
 
     /// Obtains a token. A user name that is entered at the prompt is added to the options.
-    pub async fn log_in(&mut self, input: &LoginInput, mount: &AuthMount) -> Result<IssuedToken, CliError> {
+    pub(crate) async fn log_in(
+        &mut self,
+        input: &LoginInput,
+        mount: &AuthMount,
+    ) -> Result<IssuedToken, CliError> {
         let method = self.method();
         let role = self.role.as_deref().unwrap_or_default();
         let result = match method {

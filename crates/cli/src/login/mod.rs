@@ -13,9 +13,9 @@ mod method;
 mod oidc;
 mod whoami;
 
-pub use logout::Logout;
-pub use method::LoginOptions;
-pub use whoami::Whoami;
+pub(crate) use logout::Logout;
+pub(crate) use method::LoginOptions;
+pub(crate) use whoami::Whoami;
 
 use super::{
     CliError,

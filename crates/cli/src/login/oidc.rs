@@ -47,7 +47,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug)]
-pub struct BrowserOptions {
+pub(super) struct BrowserOptions {
     /// Only print the login URL, without starting BROWSER or the default browser (oidc)
     #[arg(long)]
     pub no_browser: bool,
@@ -75,7 +75,7 @@ struct Callback<'a> {
 
 impl BrowserOptions {
     /// Sends the user to the provider, and waits for the token.
-    pub async fn log_in(&self, mount: &AuthMount, role: &str) -> Result<IssuedToken, CliError> {
+    pub(super) async fn log_in(&self, mount: &AuthMount, role: &str) -> Result<IssuedToken, CliError> {
         #[derive(Deserialize)]
         struct Envelope {
             data: PendingLogin,

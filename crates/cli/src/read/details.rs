@@ -6,7 +6,7 @@ use conclave_types::time::timestamp;
 use jiff::SignedDuration;
 
 /// Describes a secret. Metadata that is not set is omitted.
-pub fn describe(location: &Location, secret: &SecretDescription) -> String {
+pub(super) fn describe(location: &Location, secret: &SecretDescription) -> String {
     let rows = secret.versions.iter();
     let rows: Vec<_> = rows.map(|version| version_row(version, secret.active)).collect();
     let versions = table(["VERSION", "STATE", "CREATED", "AUTHOR", "NOTES"], &rows);

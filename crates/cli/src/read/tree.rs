@@ -18,7 +18,7 @@ struct Entry<'a> {
 }
 
 /// Draws the names below a line with `root`.
-pub fn draw<'a>(root: &str, names: impl IntoIterator<Item = &'a str>) -> String {
+pub(super) fn draw<'a>(root: &str, names: impl IntoIterator<Item = &'a str>) -> String {
     let mut top = Directory::default();
     for name in names {
         top.insert(name, 1);

@@ -21,7 +21,7 @@ use std::{
 };
 
 /// The selected secrets as they were last read. They are kept only in memory.
-pub struct Fetcher<'a> {
+pub(super) struct Fetcher<'a> {
     connection: &'a Connection,
     /// The context in use at the start, if any.
     context: Option<String>,
@@ -38,7 +38,7 @@ pub struct Fetcher<'a> {
 }
 
 impl<'a> Fetcher<'a> {
-    pub fn new(
+    pub(super) fn new(
         connection: &'a Connection,
         location: &LocationArgs,
         selection: Selection,
@@ -63,7 +63,7 @@ impl<'a> Fetcher<'a> {
     /// removed. After an error, nothing has changed.
     ///
     /// A listing also lacks what the caller may no longer see, so a known secret is removed only if a read finds it deleted.
-    pub async fn fetch(&mut self) -> Result<bool, ClientError> {
+    pub(super) async fn fetch(&mut self) -> Result<bool, ClientError> {
         let mut required_names = self.selection.named_secrets();
         let (mut listed_names, mut omissions) = (BTreeSet::new(), BTreeSet::new());
         for prefix in &self.selection.prefixes {
@@ -103,7 +103,7 @@ impl<'a> Fetcher<'a> {
     }
 
     /// Reads the known secrets that have changed, and returns whether there were any. If not, nothing is audited.
-    pub async fn poll(&mut self) -> Result<bool, ClientError> {
+    pub(super) async fn poll(&mut self) -> Result<bool, ClientError> {
         let selectors = self.selectors(self.secrets.keys());
         let changed_values = self.store().get_many(&selectors).await?;
         let has_changed = !changed_values.is_empty();
@@ -112,7 +112,7 @@ impl<'a> Fetcher<'a> {
     }
 
     /// What the last fetch left out, except what an earlier call has returned.
-    pub fn new_omissions(&mut self) -> Vec<Omission> {
+    pub(super) fn new_omissions(&mut self) -> Vec<Omission> {
         let new = self
             .omissions
             .difference(&self.reported_omissions)
@@ -123,7 +123,7 @@ impl<'a> Fetcher<'a> {
     }
 
     /// The program's variables and files.
-    pub fn values(&self) -> Result<Values, CliError> {
+    pub(super) fn values(&self) -> Result<Values, CliError> {
         let secrets = self.secrets.iter();
         let secrets = secrets.map(|(name, secret)| (name.as_str(), secret.bytes()));
         let values = self
@@ -135,7 +135,7 @@ impl<'a> Fetcher<'a> {
 
     /// Reads the credential again, which a new `conclave login` may have replaced. Keeps the old one after a logout, and if
     /// another context or cluster has become the current one.
-    pub fn reload_credential(&mut self) {
+    pub(super) fn reload_credential(&mut self) {
         if let Ok(resolved_connection) = self.connection.resolve()
             && resolved_connection.context == self.context
             && resolved_connection.token.is_some() == self.has_token
@@ -147,7 +147,7 @@ impl<'a> Fetcher<'a> {
     }
 
     /// Renews the token, and returns its new TTL. `None`: there is no token, or it does not expire.
-    pub async fn renew_token(&self) -> Result<Option<Duration>, ClientError> {
+    pub(super) async fn renew_token(&self) -> Result<Option<Duration>, ClientError> {
         #[derive(Deserialize)]
         struct Response {
             auth: Auth,
@@ -165,7 +165,7 @@ impl<'a> Fetcher<'a> {
     }
 
     /// If the secret or prefix that failed starts like the path of another mount, says so.
-    pub async fn explain(&self, error: ClientError) -> ClientError {
+    pub(super) async fn explain(&self, error: ClientError) -> ClientError {
         let message = error.to_string();
         let prefixes = self.selection.prefixes.iter().cloned();
         let mut names = self.selection.named_secrets().into_iter().chain(prefixes);

@@ -18,7 +18,7 @@ const SCALEWAY_CREDENTIALS: [&str; 2] = ["SCW_ACCESS_KEY", "SCW_SECRET_KEY"];
 
 /// Removes the credentials from an environment, except the variables in `kept`. `token` is the token in use, which is removed
 /// under any name.
-pub fn without_credentials(
+pub(super) fn without_credentials(
     mut environment: BTreeMap<OsString, OsString>,
     token: Option<&str>,
     kept_names: &[String],

@@ -31,7 +31,7 @@ const LAUNCHER_NAME: &str = "conclave-launcher";
 const RESERVE_BYTES: usize = 4096;
 
 /// A command line, and the variables that it inherits.
-pub struct Program {
+pub(super) struct Program {
     pub name: OsString,
     pub arguments: Vec<OsString>,
     pub inherited: BTreeMap<OsString, OsString>,
@@ -40,7 +40,7 @@ pub struct Program {
 impl Program {
     /// Checks Linux's limit on the arguments and the environment together (execve(2)). With `--watch`, the error of `exec`
     /// would come only after the running program was stopped.
-    pub fn check_size(&self, variables: &ValueMap) -> Result<(), CliError> {
+    pub(super) fn check_size(&self, variables: &ValueMap) -> Result<(), CliError> {
         let stack_bytes = getrlimit(Resource::Stack).current.unwrap_or(u64::MAX);
         let limit_bytes = (stack_bytes / 4).clamp(128 << 10, 6 << 20);
         let arguments = self.arguments.iter().map(|argument| argument.len());
@@ -60,7 +60,12 @@ impl Program {
     }
 
     /// Replaces this process with the program. If that fails, the process exits with a shell's exit code.
-    pub fn exec(&self, variables: &ValueMap, files: &MemoryFiles, format: Format) -> Result<(), CliError> {
+    pub(super) fn exec(
+        &self,
+        variables: &ValueMap,
+        files: &MemoryFiles,
+        format: Format,
+    ) -> Result<(), CliError> {
         let paths = file_paths(files.descriptors())?;
         let mut command = self.command(&self.name, variables);
         let error = command.args(&self.arguments).envs(paths).exec();
@@ -69,7 +74,7 @@ impl Program {
 
     /// Starts the program as a child, which the caller must reap. Call it on the main thread, because the child gets SIGTERM
     /// when the calling thread exits.
-    pub fn spawn(&self, variables: &ValueMap, files: &MemoryFiles) -> Result<Pid, CliError> {
+    pub(super) fn spawn(&self, variables: &ValueMap, files: &MemoryFiles) -> Result<Pid, CliError> {
         let descriptors: Vec<String> = files
             .descriptors()
             .map(|(variable, descriptor)| format!("{variable}={descriptor}"))

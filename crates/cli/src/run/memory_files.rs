@@ -18,11 +18,11 @@ use std::{
 
 /// The open files, by the variable that holds each one's path.
 #[derive(Default)]
-pub struct MemoryFiles(BTreeMap<String, File>);
+pub(super) struct MemoryFiles(BTreeMap<String, File>);
 
 impl MemoryFiles {
     /// Creates the files, or overwrites them in place so that their paths stay valid.
-    pub fn write(&mut self, contents: &ValueMap) -> Result<(), CliError> {
+    pub(super) fn write(&mut self, contents: &ValueMap) -> Result<(), CliError> {
         for (variable, content) in contents {
             self.write_one(variable, content).map_err(|error| {
                 CliError::Other(format!("cannot write the in-memory file for {variable}: {error}"))
@@ -32,7 +32,7 @@ impl MemoryFiles {
     }
 
     /// Each variable with its file's descriptor.
-    pub fn descriptors(&self) -> impl Iterator<Item = (&str, RawFd)> {
+    pub(super) fn descriptors(&self) -> impl Iterator<Item = (&str, RawFd)> {
         let files = self.0.iter();
         files.map(|(variable, file)| (variable.as_str(), file.as_raw_fd()))
     }
@@ -52,7 +52,7 @@ impl MemoryFiles {
 
 /// The path of one of this process's descriptors. It names the process instead of `self`, so that it also works in
 /// descendants that have closed the descriptor, such as those of npm and Python.
-pub fn descriptor_path(descriptor: RawFd) -> Result<PathBuf, CliError> {
+pub(super) fn descriptor_path(descriptor: RawFd) -> Result<PathBuf, CliError> {
     let process = fs::read_link("/proc/self")
         .map_err(|error| CliError::Other(format!("--file needs /proc to be mounted: {error}")))?;
     Ok(PathBuf::from(format!(

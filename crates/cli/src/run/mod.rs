@@ -13,7 +13,7 @@ mod values;
 mod watcher;
 
 pub use launch::exec_if_launcher;
-pub use reserved::is_reserved_variable;
+pub(crate) use reserved::is_reserved_variable;
 
 use crate::{
     CliError,

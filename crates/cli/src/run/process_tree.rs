@@ -9,21 +9,21 @@ use rustix::process::{Pid, getpid, set_child_subreaper};
 use std::{collections::BTreeMap, io};
 
 /// The descendants of this process.
-pub struct ProcessTree {
+pub(super) struct ProcessTree {
     /// Those that existed before the program, such as a shell's `> >(tee log)`.
     unrelated_pids: Vec<Pid>,
 }
 
 impl ProcessTree {
     /// Makes this process adopt its orphaned descendants, which the caller must reap. Call it before the program starts.
-    pub fn new() -> io::Result<Self> {
+    pub(super) fn new() -> io::Result<Self> {
         set_child_subreaper(Some(getpid()))?;
         let unrelated_pids = descendants(&[]);
         Ok(Self { unrelated_pids })
     }
 
     /// The program and its descendants that are still running.
-    pub fn running(&self) -> Vec<Pid> {
+    pub(super) fn running(&self) -> Vec<Pid> {
         descendants(&self.unrelated_pids)
     }
 }

@@ -16,7 +16,7 @@ const SCHEME: &str = "conclave://";
 
 /// A variable, and the secret or field that it gets.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Reference {
+pub(super) struct Reference {
     pub variable: String,
     pub secret: String,
     pub field: Option<String>,
@@ -24,7 +24,7 @@ pub struct Reference {
 
 impl Reference {
     /// Parses the value of `--env` or `--file`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let (variable, target) = text
             .split_once('=')
             .ok_or("expected NAME=PATH or NAME=PATH#FIELD")?;
@@ -32,7 +32,7 @@ impl Reference {
     }
 
     /// `PATH` or `PATH#FIELD`, for messages.
-    pub fn source(&self) -> String {
+    pub(super) fn source(&self) -> String {
         match &self.field {
             Some(field) => format!("{}#{field}", self.secret),
             None => self.secret.clone(),
@@ -82,7 +82,7 @@ impl Reference {
 }
 
 /// Reads a references file, which has the syntax of a .env file.
-pub fn read_references(path: &Path) -> Result<Vec<Reference>, CliError> {
+pub(super) fn read_references(path: &Path) -> Result<Vec<Reference>, CliError> {
     let entries = dotenv::read(path).map_err(|error| CliError::Invalid(error.to_string()))?;
     let parse = |entry: &Entry| {
         Reference::from_entry(entry)

@@ -23,14 +23,14 @@ const QUEUE_LENGTH: usize = 64;
 
 /// A signal that this process received.
 #[derive(Clone, Copy)]
-pub struct ReceivedSignal {
+pub(super) struct ReceivedSignal {
     pub signal: Signal,
     /// Whether the terminal sent it, and so to the whole process group.
     pub is_from_terminal: bool,
 }
 
 /// Catches SIGCHLD and the signals to forward. Tokio's signal streams would not say who sent a signal.
-pub fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
+pub(super) fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
     let forwarded_signals = FORWARDED.into_iter().map(|(_, signal)| signal);
     // Under nohup the program must ignore SIGHUP too, and it inherits that only if the signal is not caught here.
     let caught_signals =
@@ -64,7 +64,7 @@ fn is_ignored(signal: Signal) -> bool {
 }
 
 /// Parses a name such as `HUP` or `SIGHUP`.
-pub fn parse_signal(text: &str) -> Result<Signal, String> {
+pub(super) fn parse_signal(text: &str) -> Result<Signal, String> {
     let text = text.to_ascii_uppercase();
     let name = text.strip_prefix("SIG").unwrap_or(&text);
     let entry = FORWARDED.into_iter().find(|(entry_name, _)| *entry_name == name);

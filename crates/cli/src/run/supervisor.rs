@@ -25,13 +25,13 @@ const KILL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What happens to the program when a value changes.
 #[derive(Clone, Copy)]
-pub enum ChangeAction {
+pub(super) enum ChangeAction {
     Restart { stop_timeout: Duration },
     Signal(Signal),
 }
 
 /// Supervises the program. Returns only if it cannot be started or its files cannot be written.
-pub async fn supervise(
+pub(super) async fn supervise(
     program: &Program,
     mut values: Values,
     mut watcher: Watcher<'_>,

@@ -16,11 +16,11 @@ use zeroize::Zeroizing;
 const ASSIGNMENT_BYTES_MAX: usize = 128 << 10;
 
 /// Secret values, by the name of a variable.
-pub type ValueMap = BTreeMap<String, Zeroizing<Vec<u8>>>;
+pub(super) type ValueMap = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
 /// The secrets that the options ask for.
 #[derive(Default)]
-pub struct Selection {
+pub(super) struct Selection {
     /// Each is empty or ends with a slash.
     pub prefixes: Vec<String>,
     /// How the secrets under a prefix become variables.
@@ -37,7 +37,7 @@ pub struct Selection {
 
 /// What the program gets from the store.
 #[derive(Default)]
-pub struct Values {
+pub(super) struct Values {
     pub variables: ValueMap,
     /// Each file's content, by the variable that holds its path.
     pub files: ValueMap,
@@ -47,14 +47,14 @@ pub struct Values {
 
 impl Selection {
     /// The secrets that are selected by name instead of by prefix.
-    pub fn named_secrets(&self) -> BTreeSet<String> {
+    pub(super) fn named_secrets(&self) -> BTreeSet<String> {
         let references = self.referenced.iter().chain(&self.explicit).chain(&self.files);
         let names = references.map(|reference| &reference.secret);
         names.chain(&self.split_secrets).cloned().collect()
     }
 
     /// Checks that no two options set the same variable.
-    pub fn check_options(&self) -> Result<(), CliError> {
+    pub(super) fn check_options(&self) -> Result<(), CliError> {
         let mut variable_names = BTreeSet::new();
         let mut options = self.explicit.iter().chain(&self.files);
         match options.find(|reference| !variable_names.insert(reference.variable.clone())) {
@@ -66,7 +66,7 @@ impl Selection {
     }
 
     /// Builds the variables and files from the selected secrets' values.
-    pub fn resolve(
+    pub(super) fn resolve(
         &self,
         secrets: &BTreeMap<&str, &[u8]>,
         environment: &BTreeMap<OsString, OsString>,
@@ -132,7 +132,7 @@ impl Selection {
 
 impl Values {
     /// The variables and files that were added, changed or removed.
-    pub fn names_that_differ_from(&self, other: &Self) -> Vec<String> {
+    pub(super) fn names_that_differ_from(&self, other: &Self) -> Vec<String> {
         let mut changed_names = BTreeSet::new();
         for (new, old) in [(&self.variables, &other.variables), (&self.files, &other.files)] {
             let names = new.keys().chain(old.keys());

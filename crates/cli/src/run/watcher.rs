@@ -25,7 +25,7 @@ const RENEWAL_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The polling state.
-pub struct Watcher<'a> {
+pub(super) struct Watcher<'a> {
     fetcher: Fetcher<'a>,
     interval: Duration,
     polls_since_listing: u32,
@@ -36,7 +36,7 @@ pub struct Watcher<'a> {
 }
 
 impl<'a> Watcher<'a> {
-    pub fn new(fetcher: Fetcher<'a>, interval: Duration) -> Self {
+    pub(super) fn new(fetcher: Fetcher<'a>, interval: Duration) -> Self {
         Self {
             fetcher,
             interval,
@@ -47,7 +47,7 @@ impl<'a> Watcher<'a> {
     }
 
     /// Waits until the store has complete and valid values that differ from `current`.
-    pub async fn next_change(&mut self, current: &Values) -> Values {
+    pub(super) async fn next_change(&mut self, current: &Values) -> Values {
         let mut backoff = Backoff::new(self.interval, self.interval.max(REJECTED_INTERVAL_MAX));
         let mut pause = self.interval;
         loop {

@@ -25,7 +25,7 @@ const KEYS_LOST: &str = "If `conclave doctor` reports that the cluster is initia
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
-pub struct Init {
+pub(super) struct Init {
     /// How many unseal keys to create
     #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = value_parser!(u8).range(1..))]
     key_shares: u8,
@@ -87,7 +87,7 @@ impl FirstKeys {
 }
 
 impl Init {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let (shares, threshold) = (self.key_shares, self.key_threshold);
         if threshold > shares {
             return Err(CliError::Usage(format!(

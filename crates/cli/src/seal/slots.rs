@@ -31,11 +31,11 @@ use zeroize::Zeroizing;
 /// A node that is down must not delay the command for long.
 const LIST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Added to the timeout, because a node waits for the members' checks and for the keys.
-pub const KEY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const KEY_TIMEOUT: Duration = Duration::from_secs(30);
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
-pub struct Test {
+pub(super) struct Test {
     /// Also check that unseal keys are the current ones and decrypt the keyring. They are read from FILE, one per line ("-" is
     /// standard input), or without FILE at a hidden prompt. Exits with 5 for a wrong key, and with 6 while more are needed
     #[arg(long, value_name = "FILE")]
@@ -46,7 +46,7 @@ pub struct Test {
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
-pub struct Add {
+pub(super) struct Add {
     /// "file" for seal.key_file, "shares" for new unseal keys, or a NAME from the nodes' configuration, such as
     /// [seal.transit.NAME]
     name: String,
@@ -73,7 +73,7 @@ pub struct Add {
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
-pub struct Remove {
+pub(super) struct Remove {
     /// The slot's name in `conclave seal list`
     name: String,
     #[command(flatten)]
@@ -91,12 +91,12 @@ struct Approval {
     unseal_keys: Option<PathBuf>,
 }
 
-pub async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
+pub(super) async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
     show(&connection.client()?.seal_slots().await?, format)
 }
 
 impl Test {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let Some(file) = &self.unseal_keys else {
             return test_members(&self.connection, format).await;
         };
@@ -117,7 +117,10 @@ impl Test {
 }
 
 /// Sends the keys in the file, or those entered at a prompt, to one node. Returns the progress if more are needed.
-pub async fn test_unseal_keys(node: &Client, file: Option<&Path>) -> Result<Option<KeysEntered>, CliError> {
+pub(crate) async fn test_unseal_keys(
+    node: &Client,
+    file: Option<&Path>,
+) -> Result<Option<KeysEntered>, CliError> {
     let send = async |keys: Vec<String>| {
         let mut request = TestUnsealKeys::default();
         request.unseal_keys = keys;
@@ -153,7 +156,7 @@ async fn test_members(connection: &Connection, format: Format) -> Result<(), Cli
 }
 
 impl Add {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let is_shares = self.name == SHARES_SLOT;
         let has_share_options = self.key_shares.or(self.key_threshold).is_some()
             || !self.pgp_key.is_empty()
@@ -247,7 +250,7 @@ fn deliver(keys: &[String], output: Option<&Path>, format: Format) -> Result<(),
 }
 
 impl Remove {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let name = &self.name;
         let node = first_unsealed_node(&self.connection).await?;
         let seal = node.seal_slots().await?;
@@ -443,7 +446,7 @@ fn show(seal: &SealSlots, format: Format) -> Result<(), CliError> {
 }
 
 /// One line with the slots' names if `with_names`, and one for each warning.
-pub fn summarize_slots(seal: &SealSlots, with_names: bool) -> Vec<String> {
+pub(crate) fn summarize_slots(seal: &SealSlots, with_names: bool) -> Vec<String> {
     let names: Vec<&str> = seal.slots.iter().map(|slot| slot.name.as_str()).collect();
     let names = with_names.then(|| format!("seal slots: {}", names.join(", ")));
     let warnings = seal.warnings.iter().map(|warning| format!("Warning: {warning}"));
@@ -452,7 +455,10 @@ pub fn summarize_slots(seal: &SealSlots, with_names: bool) -> Vec<String> {
 
 /// Returns the slots for `status` and `doctor`, from an unsealed node if there is one: only it can read the members' reports.
 /// `None` if the node does not report them.
-pub async fn fetch_slots(client: &Client, responses: &[Result<Status, ClientError>]) -> Option<SealSlots> {
+pub(crate) async fn fetch_slots(
+    client: &Client,
+    responses: &[Result<Status, ClientError>],
+) -> Option<SealSlots> {
     let unsealed_position = responses
         .iter()
         .position(|response| response.as_ref().is_ok_and(|status| !status.sealed));

@@ -30,7 +30,7 @@ const REPEATED_KEY: &str = "already entered";
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
-pub struct Unseal {
+pub(super) struct Unseal {
     /// Read unseal keys from this file, one per line ("-" is standard input). Default: standard input, or a hidden prompt
     /// on a terminal
     #[arg(long, value_name = "FILE")]
@@ -44,7 +44,7 @@ pub struct Unseal {
 
 // No doc comment: the subcommand has the description.
 #[derive(Args, Debug)]
-pub struct SealNodes {
+pub(super) struct SealNodes {
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -53,7 +53,7 @@ pub struct SealNodes {
 
 /// The response of `sys/seal-status` and `sys/unseal`, which need no credential.
 #[derive(Clone, Debug, Deserialize, Serialize)]
-pub struct UnsealProgress {
+pub(crate) struct UnsealProgress {
     #[serde(rename = "type")]
     kind: String,
     /// Set if the node has an automatic seal and also accepts unseal keys.
@@ -68,12 +68,12 @@ pub struct UnsealProgress {
 
 impl UnsealProgress {
     /// Whether only unseal keys unseal the node.
-    pub fn is_shamir(&self) -> bool {
+    pub(crate) fn is_shamir(&self) -> bool {
         self.kind == "shamir"
     }
 
     /// Whether unseal keys unseal the node, alone or in addition to an automatic seal.
-    pub fn accepts_unseal_keys(&self) -> bool {
+    pub(crate) fn accepts_unseal_keys(&self) -> bool {
         self.is_shamir() || self.recovery_seal_type.is_some()
     }
 }
@@ -86,7 +86,7 @@ struct Node {
 }
 
 impl Unseal {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let mut nodes = Node::query_all(&self.connection.anonymous_client()?).await;
         require_unseal_keys(&nodes)?;
         if self.reset {
@@ -130,7 +130,7 @@ struct ResetRequest {
 const RESET: ResetRequest = ResetRequest { reset: true };
 
 impl SealNodes {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let connection = self.connection.resolve()?;
         let mut nodes = Node::query_all(&connection.client()?).await;
         let unsealed_addresses: Vec<&str> = nodes

@@ -44,7 +44,7 @@ pub enum KeySource {
 }
 
 /// A provider's cached keys and endpoints.
-pub struct CachedKeys {
+pub(super) struct CachedKeys {
     keys: Vec<PublicKey>,
     /// Only for an OpenID Connect issuer.
     endpoints: Option<Endpoints>,

@@ -21,8 +21,10 @@ mod key;
 mod key_cache;
 mod provider_http;
 #[cfg(test)]
+#[expect(unreachable_pub, reason = "the testkit exports this file")]
 mod signer;
 #[cfg(test)]
+#[expect(unreachable_pub, reason = "the testkit exports this file")]
 mod stand_in;
 #[cfg(test)]
 mod tests;

@@ -44,7 +44,7 @@ pub enum JwtError {
 }
 
 /// The maximum size of a JWT. It exceeds what fits into an HTTP header, and is still cheap to verify.
-pub const BYTES_MAX: usize = 64 << 10;
+pub(super) const BYTES_MAX: usize = 64 << 10;
 
 #[derive(Deserialize)]
 struct Header {

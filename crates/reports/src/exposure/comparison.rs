@@ -41,7 +41,7 @@ pub(super) struct FieldReader<'a> {
 const COMPARISONS_MAX: usize = 10_000;
 
 impl<'a> FieldReader<'a> {
-    pub fn new(
+    pub(super) fn new(
         snapshot: &'a LogSnapshot,
         mounts: &'a MountDirectory,
         access: Option<&'a dyn ValueAccess>,
@@ -57,7 +57,7 @@ impl<'a> FieldReader<'a> {
     }
 
     /// The fields of a version that has a value, or the reason why they are not available.
-    pub fn read(
+    pub(super) fn read(
         &mut self,
         secret: &CurrentSecret,
         version: Version,
@@ -85,7 +85,7 @@ impl<'a> FieldReader<'a> {
     }
 
     /// The secret's non-secret fields. If its metadata cannot be read, every field is secret.
-    pub fn non_secret_paths(&self, secret: &CurrentSecret) -> NonSecretPaths {
+    pub(super) fn non_secret_paths(&self, secret: &CurrentSecret) -> NonSecretPaths {
         let metadata = secret.metadata.as_ref().and_then(|ciphertext| {
             let json = SecretMetadata::open(self.snapshot.keyring(), secret.id, ciphertext).ok()?;
             SecretMetadata::read(&json).ok()
@@ -94,7 +94,7 @@ impl<'a> FieldReader<'a> {
     }
 
     /// Why the comparisons stopped early, if they did.
-    pub fn stop_reason(&self) -> Option<&str> {
+    pub(super) fn stop_reason(&self) -> Option<&str> {
         self.stop_reason.as_deref()
     }
 

@@ -62,7 +62,7 @@ const INDEX_KEYS_PER_SCAN: usize = 1_000;
 const CREATING_ACTIONS: [Action; 4] = [Action::Grant, Action::Login, Action::Operate, Action::Redeem];
 
 impl Descendants {
-    pub fn find(exposure: &Exposure, output: &mut ReportOutput) -> Result<Self, ReportError> {
+    pub(super) fn find(exposure: &Exposure, output: &mut ReportOutput) -> Result<Self, ReportError> {
         let mut descendants = Self::default();
         let is_token = descendants.scan_callers(exposure, None, output)?;
         if let Some(accessor) = exposure.accessor().filter(|_| !is_token) {
@@ -254,24 +254,24 @@ impl Descendants {
         has_capacity
     }
 
-    pub fn principal_count(&self) -> usize {
+    pub(super) fn principal_count(&self) -> usize {
         self.principals.len()
     }
 
-    pub fn contains(&self, principal: &str) -> bool {
+    pub(super) fn contains(&self, principal: &str) -> bool {
         self.principals.contains(principal)
     }
 
-    pub fn principals(&self) -> impl Iterator<Item = Principal> {
+    pub(super) fn principals(&self) -> impl Iterator<Item = Principal> {
         self.principals.iter().filter_map(|text| text.parse().ok())
     }
 
-    pub fn secret_ids(&self) -> &BTreeSet<String> {
+    pub(super) fn secret_ids(&self) -> &BTreeSet<String> {
         &self.secret_ids
     }
 
     /// Narrows a selector to the entries in which a descendant is exchanged for another credential.
-    pub fn exchanges(&self, selector: &Selector) -> Vec<Selector> {
+    pub(super) fn exchanges(&self, selector: &Selector) -> Vec<Selector> {
         exchange_selectors(
             selector,
             &self.secret_ids,
@@ -280,7 +280,7 @@ impl Descendants {
     }
 
     /// Adds a gap for everything that was not followed. `coverage` is that of the report's own period.
-    pub fn add_gaps(&self, coverage: &mut AuditCoverage) {
+    pub(super) fn add_gaps(&self, coverage: &mut AuditCoverage) {
         let mut warnings = self.unfollowed.warnings();
         if self.is_truncated || self.wrapping_tokens.is_truncated {
             warnings.push(

@@ -39,7 +39,7 @@ const NON_SECRET_FIELDS: &str = "non_secret_fields";
 const PATH_CHARS_MAX: usize = 128;
 
 impl Fields {
-    pub fn of(value: &Plaintext) -> Self {
+    pub(super) fn of(value: &Plaintext) -> Self {
         let mut fields = Self(Vec::new());
         fields.add_object("", &Object::of_value(value));
         fields
@@ -80,7 +80,7 @@ impl Field {
 }
 
 impl NonSecretPaths {
-    pub fn of(metadata: &SecretMetadata) -> Self {
+    pub(super) fn of(metadata: &SecretMetadata) -> Self {
         let tags = metadata.tags.iter();
         let tag_lists = tags.filter_map(|tag| tag.strip_prefix(NON_SECRET_FIELDS)?.strip_prefix('='));
         let custom = metadata.custom.get(NON_SECRET_FIELDS).map(String::as_str);
@@ -102,7 +102,7 @@ impl NonSecretPaths {
 
 impl UnchangedFields {
     /// Adds the fields of `in_use` that have a value from `exposed_fields`, also if it moved to another field.
-    pub fn add(&mut self, exposed_fields: &Fields, in_use: &Fields, non_secret: &NonSecretPaths) {
+    pub(super) fn add(&mut self, exposed_fields: &Fields, in_use: &Fields, non_secret: &NonSecretPaths) {
         let by_path: HashSet<_> = exposed_fields
             .0
             .iter()

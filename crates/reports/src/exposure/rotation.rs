@@ -32,7 +32,7 @@ const COMPARED_VERSIONS_MAX: usize = 100;
 const LISTED_FIELDS_MAX: usize = 32;
 
 impl<'a> Assessor<'a> {
-    pub fn new(snapshot: &'a LogSnapshot, reader: FieldReader<'a>) -> Self {
+    pub(super) fn new(snapshot: &'a LogSnapshot, reader: FieldReader<'a>) -> Self {
         Self {
             snapshot,
             reader,
@@ -41,7 +41,7 @@ impl<'a> Assessor<'a> {
     }
 
     /// Assesses a version of the secret that was read under `name`. `secret` is `None` if it is destroyed.
-    pub fn version(
+    pub(super) fn version(
         &mut self,
         name: &FullName,
         secret: Option<&CurrentSecret>,
@@ -97,7 +97,7 @@ impl<'a> Assessor<'a> {
 
     /// Assesses an unwrapped response, which may have had any version that existed at `time_ms`. Its entry has only a
     /// name, so if `secret` is `None`, the secret may have been renamed.
-    pub fn unwrapped(
+    pub(super) fn unwrapped(
         &mut self,
         secret: Option<&CurrentSecret>,
         time_ms: u64,
@@ -137,7 +137,7 @@ impl<'a> Assessor<'a> {
     }
 
     /// Why the comparisons stopped early, if they did.
-    pub fn stop_reason(&self) -> Option<&str> {
+    pub(super) fn stop_reason(&self) -> Option<&str> {
         self.reader.stop_reason()
     }
 
@@ -212,7 +212,7 @@ impl Assessment {
         }
     }
 
-    pub fn write_to(self, row: &mut ExposureRow) {
+    pub(super) fn write_to(self, row: &mut ExposureRow) {
         row.explanation = Some(self.explanation()).filter(|text| !text.is_empty());
         (row.status, row.reason) = (Some(self.status), self.reason);
         row.must_rotate = self.status.must_rotate();

@@ -74,7 +74,7 @@ const CUBBYHOLE_ENTRY: &str = "cubbyhole entry";
 const KEY_BOOKKEEPING: [&str; 2] = [audit_details::KEY_TRACE, "reminder of API key"];
 
 impl<'a> Tally<'a> {
-    pub fn new(
+    pub(super) fn new(
         snapshot: &'a LogSnapshot,
         mounts: &'a MountDirectory,
         wrapping_tokens: &'a WrappingTokens,
@@ -92,7 +92,7 @@ impl<'a> Tally<'a> {
     }
 
     /// Counts a successful request, unless it neither discloses nor changes anything.
-    pub fn add(
+    pub(super) fn add(
         &mut self,
         hit: &FoundEntry,
         details: &PlainRecord,
@@ -170,7 +170,7 @@ impl<'a> Tally<'a> {
     }
 
     /// Writes the remaining rows, and returns the notices of the summary.
-    pub fn finish(
+    pub(super) fn finish(
         mut self,
         coverage: &AuditCoverage,
         output: &mut ReportOutput,

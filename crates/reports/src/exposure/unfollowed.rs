@@ -29,10 +29,10 @@ const EXAMPLES_MAX: usize = 10;
 
 impl Unfollowed {
     /// The actions of the entries that [`Self::add_auth_request`] needs.
-    pub const ACTIONS: [Action; 3] = [Action::Put, Action::Configure, Action::Info];
+    pub(super) const ACTIONS: [Action; 3] = [Action::Put, Action::Configure, Action::Info];
 
     /// Notes a request to an auth method that can give a way to log in.
-    pub fn add_auth_request(&mut self, hit: &FoundEntry, details: &PlainRecord) {
+    pub(super) fn add_auth_request(&mut self, hit: &FoundEntry, details: &PlainRecord) {
         let Some(request) = &details.asked else {
             return;
         };
@@ -51,7 +51,7 @@ impl Unfollowed {
     }
 
     /// One sentence for each kind.
-    pub fn warnings(&self) -> Vec<String> {
+    pub(super) fn warnings(&self) -> Vec<String> {
         let tokens = (self.unnamed_tokens > 0).then(|| {
             format!(
                 "{} tokens were created before audit entries recorded identities, and are not followed; run the \
@@ -85,7 +85,7 @@ impl Unfollowed {
 }
 
 impl Examples {
-    pub fn add(&mut self, name: String) {
+    pub(super) fn add(&mut self, name: String) {
         if self.names.len() < EXAMPLES_MAX {
             self.names.insert(name);
         } else {

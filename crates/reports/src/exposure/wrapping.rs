@@ -57,7 +57,7 @@ const REQUEST_DURATION_MAX_MS: u64 = 60 * 60 * 1000;
 impl WrappingTokens {
     /// Finds the commands that created and spent these tokens, and those that rewrapping replaced them with. Returns
     /// the accessors of the spent ones. An entry that shows one of them to be a secret ID is passed to `follow`.
-    pub fn find_uses(
+    pub(super) fn find_uses(
         &mut self,
         exposure: &Exposure,
         mut accessors: BTreeSet<String>,
@@ -88,7 +88,7 @@ impl WrappingTokens {
     }
 
     /// Finds what these tokens contained, and passes each entry that created a wrapped credential to `follow`.
-    pub fn find_contents(
+    pub(super) fn find_contents(
         &mut self,
         exposure: &Exposure,
         mut accessors: BTreeSet<String>,
@@ -148,7 +148,7 @@ impl WrappingTokens {
     }
 
     /// The credential that a wrapping token contained, also through rewrapping.
-    pub fn credential_in<'a>(&'a self, mut accessor: &'a str) -> Option<&'a WrappedCredential> {
+    pub(super) fn credential_in<'a>(&'a self, mut accessor: &'a str) -> Option<&'a WrappedCredential> {
         for _ in 0..self.contents.len() {
             match self.contents.get(accessor)? {
                 Content::Credential(credential) => return Some(credential),
@@ -160,12 +160,12 @@ impl WrappingTokens {
     }
 
     /// The times of the commands that [`Self::find_uses`] found.
-    pub fn command_times_ms(&self) -> BTreeSet<u64> {
+    pub(super) fn command_times_ms(&self) -> BTreeSet<u64> {
         self.commands.values().copied().collect()
     }
 
     /// Whether an entry belongs to one of those commands.
-    pub fn includes(&self, hit: &FoundEntry) -> bool {
+    pub(super) fn includes(&self, hit: &FoundEntry) -> bool {
         self.commands.contains_key(&command_of(hit))
     }
 

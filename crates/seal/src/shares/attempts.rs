@@ -22,7 +22,7 @@ const APPROVAL_RETENTION: Duration = Duration::from_secs(3600);
 
 /// The attempts in progress, at most one of each kind.
 #[derive(Default)]
-pub struct ShareAttempts {
+pub(crate) struct ShareAttempts {
     unseal: Mutex<Option<ShareCollector>>,
     proof: Mutex<Option<RootTokenAttempt>>,
     rekey: Mutex<Option<Rekey>>,
@@ -33,7 +33,7 @@ pub struct ShareAttempts {
 }
 
 /// Whether a threshold of unseal keys has approved a change of the seal slots.
-pub enum Approval {
+pub(crate) enum Approval {
     Pending(ShareProgress),
     /// Holds the reconstructed key.
     Given(Box<Key>),
@@ -56,7 +56,7 @@ struct RootTokenAttempt {
 
 impl ShareAttempts {
     /// Discards all attempts, except a rekey whose new key may have taken effect without confirmation.
-    pub fn discard_all(&self) {
+    pub(crate) fn discard_all(&self) {
         *lock(&self.unseal) = None;
         *lock(&self.proof) = None;
         *lock(&self.approval) = None;
@@ -64,7 +64,7 @@ impl ShareAttempts {
     }
 
     /// Returns the unseal progress for this key.
-    pub fn unseal_progress(&self, key: &ShamirKeyInfo) -> ShareProgress {
+    pub(crate) fn unseal_progress(&self, key: &ShamirKeyInfo) -> ShareProgress {
         let attempt = lock(&self.unseal);
         let collector = attempt.as_ref().filter(|collector| collector.key() == key);
         let progress = collector.map(ShareCollector::progress);
@@ -78,7 +78,7 @@ impl ShareAttempts {
     }
 
     /// Adds an unseal key for `key`, the current seal key. Returns the reconstructed key at the threshold.
-    pub fn submit_unseal_share(
+    pub(crate) fn submit_unseal_share(
         &self,
         key: &ShamirKeyInfo,
         share: Share,
@@ -92,24 +92,24 @@ impl ShareAttempts {
     }
 
     /// Records that a threshold of this key's shares was entered.
-    pub fn record_entered(&self, key: &ShamirKeyInfo) {
+    pub(crate) fn record_entered(&self, key: &ShamirKeyInfo) {
         *lock(&self.entered_key_id) = Some(key.id().to_owned());
     }
 
     /// The ID of the last key of which a threshold of shares was entered.
-    pub fn entered(&self) -> Option<String> {
+    pub(crate) fn entered(&self) -> Option<String> {
         lock(&self.entered_key_id).clone()
     }
 
     /// Discards the unseal keys that were submitted from an address.
-    pub fn discard_from(&self, from: IpAddr) {
+    pub(crate) fn discard_from(&self, from: IpAddr) {
         if let Some(collector) = &mut *lock(&self.unseal) {
             collector.discard_from(from);
         }
     }
 
     /// Starts a root token generation.
-    pub fn begin_root_generation(
+    pub(crate) fn begin_root_generation(
         &self,
         key: ShamirKeyInfo,
         to: RootTokenRequest,
@@ -125,7 +125,7 @@ impl ShareAttempts {
     }
 
     /// Returns the progress and the request of the root token generation.
-    pub fn root_generation(&self) -> Option<(ShareProgress, RootTokenRequest)> {
+    pub(crate) fn root_generation(&self) -> Option<(ShareProgress, RootTokenRequest)> {
         let proof = lock(&self.proof);
         let proof = proof.as_ref()?;
         Some((proof.collector.progress(), proof.to.clone()))
@@ -133,7 +133,7 @@ impl ShareAttempts {
 
     /// Adds a share to the root token generation. At the threshold, returns the seal key's ID and the
     /// request.
-    pub fn submit_root_share(
+    pub(crate) fn submit_root_share(
         &self,
         nonce: &str,
         share: Share,
@@ -150,13 +150,13 @@ impl ShareAttempts {
     }
 
     /// Ends the root token generation.
-    pub fn end_root_generation(&self) {
+    pub(crate) fn end_root_generation(&self) {
         *lock(&self.proof) = None;
     }
 
     /// Starts collecting the shares of `key` for a change, in place of any other. They are discarded after
     /// [`APPROVAL_RETENTION`].
-    pub fn begin_approval(self: &Arc<Self>, change: &str, key: ShamirKeyInfo) -> ShareProgress {
+    pub(crate) fn begin_approval(self: &Arc<Self>, change: &str, key: ShamirKeyInfo) -> ShareProgress {
         let collector = self.expiring_collector(key);
         let progress = collector.progress();
         *lock(&self.approval) = Some((change.to_owned(), collector));
@@ -164,7 +164,7 @@ impl ShareAttempts {
     }
 
     /// The key whose shares are being collected for this change.
-    pub fn key_awaiting_approval(&self, change: &str) -> Option<ShamirKeyInfo> {
+    pub(crate) fn key_awaiting_approval(&self, change: &str) -> Option<ShamirKeyInfo> {
         let approval = lock(&self.approval);
         let (_, collector) = approval.as_ref().filter(|(pending, _)| pending == change)?;
         Some(collector.key().clone())
@@ -172,7 +172,7 @@ impl ShareAttempts {
 
     /// Adds shares of `key` to the approval of a change. Shares count only for the change that they were entered for, and only a
     /// valid share displaces those of another change.
-    pub fn approve(
+    pub(crate) fn approve(
         self: &Arc<Self>,
         change: &str,
         key: &ShamirKeyInfo,
@@ -219,18 +219,18 @@ impl ShareAttempts {
     }
 
     /// Locks the rekey attempt.
-    pub fn rekey(&self) -> MutexGuard<'_, Option<Rekey>> {
+    pub(crate) fn rekey(&self) -> MutexGuard<'_, Option<Rekey>> {
         lock(&self.rekey)
     }
 
     /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators
     /// have, and the new one.
-    pub fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
+    pub(crate) fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
         self.rekey().as_ref()?.undelivered(key)
     }
 
     /// Marks this rekey as stored and its shares as returned. They are discarded after [`SHARE_RETENTION`].
-    pub fn complete_rekey(self: &Arc<Self>, nonce: &str) {
+    pub(crate) fn complete_rekey(self: &Arc<Self>, nonce: &str) {
         let is_meant = |rekey: &&mut Rekey| rekey.nonce() == nonce;
         if let Some(rekey) = self.rekey().as_mut().filter(is_meant) {
             rekey.answer();
@@ -245,14 +245,14 @@ impl ShareAttempts {
     }
 
     /// Records that a write of the rekey with this nonce definitely stored nothing.
-    pub fn record_rekey_not_stored(&self, nonce: &str) {
+    pub(crate) fn record_rekey_not_stored(&self, nonce: &str) {
         if let Some(rekey) = self.rekey().as_mut().filter(|rekey| rekey.nonce() == nonce) {
             rekey.record_not_stored();
         }
     }
 
     /// Discards the rekey with this nonce.
-    pub fn end_rekey(&self, nonce: &str) {
+    pub(crate) fn end_rekey(&self, nonce: &str) {
         self.rekey().take_if(|rekey| rekey.nonce() == nonce);
     }
 }

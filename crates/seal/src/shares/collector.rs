@@ -17,7 +17,7 @@ pub struct ShareProgress {
 }
 
 /// The valid shares of one key that have been submitted.
-pub struct ShareCollector {
+pub(crate) struct ShareCollector {
     nonce: String,
     key: ShamirKeyInfo,
     shares: Vec<(Share, IpAddr)>,
@@ -25,7 +25,7 @@ pub struct ShareCollector {
 
 impl ShareCollector {
     /// Starts an attempt with no shares.
-    pub fn of(key: ShamirKeyInfo) -> Self {
+    pub(crate) fn of(key: ShamirKeyInfo) -> Self {
         Self {
             nonce: nonce(),
             key,
@@ -34,17 +34,17 @@ impl ShareCollector {
     }
 
     /// The key whose shares are collected.
-    pub fn key(&self) -> &ShamirKeyInfo {
+    pub(crate) fn key(&self) -> &ShamirKeyInfo {
         &self.key
     }
 
     /// Identifies the attempt.
-    pub fn nonce(&self) -> &str {
+    pub(crate) fn nonce(&self) -> &str {
         &self.nonce
     }
 
     /// Returns the progress.
-    pub fn progress(&self) -> ShareProgress {
+    pub(crate) fn progress(&self) -> ShareProgress {
         ShareProgress {
             nonce: self.nonce.clone(),
             sharing: self.key.sharing(),
@@ -53,7 +53,7 @@ impl ShareCollector {
     }
 
     /// Fails unless `nonce` identifies this attempt.
-    pub fn check_nonce(&self, nonce: &str) -> Result<(), ShareError> {
+    pub(crate) fn check_nonce(&self, nonce: &str) -> Result<(), ShareError> {
         if nonce == self.nonce {
             return Ok(());
         }
@@ -63,7 +63,7 @@ impl ShareCollector {
     }
 
     /// Adds a share. At the threshold, returns the key and discards the shares.
-    pub fn submit(&mut self, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
+    pub(crate) fn submit(&mut self, share: Share, from: IpAddr) -> Result<Option<Key>, ShareError> {
         if !self.key.contains(&share) {
             return Err(ShareError::WrongShare);
         }
@@ -84,12 +84,12 @@ impl ShareCollector {
     }
 
     /// Discards the shares that were submitted from an address.
-    pub fn discard_from(&mut self, from: IpAddr) {
+    pub(crate) fn discard_from(&mut self, from: IpAddr) {
         self.shares.retain(|(_, entered_from)| *entered_from != from);
     }
 
     /// Discards all shares and generates a new nonce.
-    pub fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         self.shares.clear();
         self.nonce = nonce();
     }

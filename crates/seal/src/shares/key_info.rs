@@ -68,7 +68,7 @@ impl ShamirKeyInfo {
 
 /// Parses the number of shares and the threshold from a seal key's ID. Returns `None` if it is not a Shamir
 /// key.
-pub fn parameters_from_id(id: &str) -> Option<ShamirParameters> {
+pub(crate) fn parameters_from_id(id: &str) -> Option<ShamirParameters> {
     let mut parts = id.strip_prefix("shared-")?.splitn(4, '-');
     let threshold = parts.next()?.parse().ok()?;
     let shares = parts

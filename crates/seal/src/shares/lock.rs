@@ -17,14 +17,14 @@ use serde::{Deserialize, Serialize};
 
 /// The data stored next to a keyring with a Shamir seal. It contains no plaintext key.
 #[derive(Clone)]
-pub struct ShareLock {
+pub(crate) struct ShareLock {
     key_info: ShamirKeyInfo,
     /// The holders' key, wrapped with the seal key.
     holders_key: Vec<u8>,
 }
 
 /// A [`ShareLock`] with the unwrapped holders' key.
-pub struct UnlockedShareLock {
+pub(crate) struct UnlockedShareLock {
     lock: ShareLock,
     holders_key: Key,
 }
@@ -39,7 +39,7 @@ struct StoredShareLock {
 
 impl ShareLock {
     /// Wraps the holders' key of `keyring` with the seal key.
-    pub fn new(key_info: ShamirKeyInfo, key: &Key, keyring: &Keyring) -> Self {
+    pub(crate) fn new(key_info: ShamirKeyInfo, key: &Key, keyring: &Keyring) -> Self {
         let holders_key = wrap(key, &keyring.holders_key(), &context(&key_info));
         Self {
             key_info,
@@ -48,7 +48,7 @@ impl ShareLock {
     }
 
     /// Decodes the lock from the fields of a keyring's envelope. Returns `None` if it is not a Shamir seal.
-    pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
+    pub(crate) fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
         parameters_from_id(seal_key_id)?;
         let stored_lock: StoredShareLock = codec::decode(wrapped_key).ok()?;
         Some(Self {
@@ -58,7 +58,7 @@ impl ShareLock {
     }
 
     /// Rebuilds the lock from a seal slot.
-    pub fn from_parts(key_info: ShamirKeyInfo, holders_key: Vec<u8>) -> Self {
+    pub(crate) fn from_parts(key_info: ShamirKeyInfo, holders_key: Vec<u8>) -> Self {
         Self {
             key_info,
             holders_key,
@@ -66,17 +66,17 @@ impl ShareLock {
     }
 
     /// The holders' key, wrapped with the seal key.
-    pub fn wrapped_holders_key(&self) -> &[u8] {
+    pub(crate) fn wrapped_holders_key(&self) -> &[u8] {
         &self.holders_key
     }
 
     /// The description of the seal key.
-    pub fn key_info(&self) -> &ShamirKeyInfo {
+    pub(crate) fn key_info(&self) -> &ShamirKeyInfo {
         &self.key_info
     }
 
     /// Unlocks with the seal key.
-    pub fn unlock(self, key: &Key) -> Result<UnlockedShareLock, AeadError> {
+    pub(crate) fn unlock(self, key: &Key) -> Result<UnlockedShareLock, AeadError> {
         let holders_key = unwrap(key, &self.holders_key, &context(&self.key_info))?;
         Ok(UnlockedShareLock {
             lock: self,
@@ -85,7 +85,7 @@ impl ShareLock {
     }
 
     /// Unlocks with the holders' key derived from `keyring`.
-    pub fn unlock_with_keyring(self, keyring: &Keyring) -> UnlockedShareLock {
+    pub(crate) fn unlock_with_keyring(self, keyring: &Keyring) -> UnlockedShareLock {
         UnlockedShareLock {
             lock: self,
             holders_key: keyring.holders_key(),
@@ -94,7 +94,7 @@ impl ShareLock {
 }
 
 impl UnlockedShareLock {
-    pub fn into_holders_key(self) -> Key {
+    pub(crate) fn into_holders_key(self) -> Key {
         self.holders_key
     }
 }

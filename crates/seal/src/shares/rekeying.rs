@@ -75,7 +75,7 @@ pub enum VerificationResult {
 }
 
 /// A rekey attempt in progress.
-pub struct Rekey {
+pub(crate) struct Rekey {
     request: RekeyRequest,
     collector: ShareCollector,
     stage: Stage,
@@ -95,14 +95,14 @@ enum Stage {
 }
 
 /// A new seal key with its shares.
-pub struct NewKey {
+pub(crate) struct NewKey {
     pub dealt: ShamirKeyInfo,
     pub key: Key,
     shares: Arc<Vec<Delivery<Share>>>,
 }
 
 /// What to do after a share of the current key was submitted.
-pub enum RekeyStep {
+pub(crate) enum RekeyStep {
     /// Return this to the caller.
     Tell(RekeyResult),
     /// Store the new key before responding.
@@ -111,7 +111,7 @@ pub enum RekeyStep {
 
 impl Rekey {
     /// Starts an attempt with no shares.
-    pub fn new(request: RekeyRequest, current_key: ShamirKeyInfo) -> Self {
+    pub(crate) fn new(request: RekeyRequest, current_key: ShamirKeyInfo) -> Self {
         Self {
             request,
             collector: ShareCollector::of(current_key),
@@ -121,7 +121,7 @@ impl Rekey {
     }
 
     /// Returns the status.
-    pub fn standing(&self) -> RekeyStatus {
+    pub(crate) fn standing(&self) -> RekeyStatus {
         let ShareProgress {
             nonce,
             sharing,
@@ -142,23 +142,23 @@ impl Rekey {
     }
 
     /// Identifies the attempt.
-    pub fn nonce(&self) -> &str {
+    pub(crate) fn nonce(&self) -> &str {
         self.collector.nonce()
     }
 
     /// The id of the key that is to be replaced.
-    pub fn replaces(&self) -> &str {
+    pub(crate) fn replaces(&self) -> &str {
         self.collector.key().id()
     }
 
     /// Whether the keyring's keys are replaced too.
-    pub fn is_after_leak(&self) -> bool {
+    pub(crate) fn is_after_leak(&self) -> bool {
         self.request.replacing == RekeyMode::AfterLeak
     }
 
     /// The ID of a new key that may have been stored without confirmation. While there is one, the attempt
     /// must not be discarded.
-    pub fn uncertain(&self) -> Option<&str> {
+    pub(crate) fn uncertain(&self) -> Option<&str> {
         match &self.stage {
             Stage::Storing(new) => Some(new.dealt.id()),
             Stage::Verifying(new) if self.unresolved_writes > 0 => Some(new.key().id()),
@@ -167,18 +167,18 @@ impl Rekey {
     }
 
     /// Records that verification succeeded and the new key is about to be stored.
-    pub fn try_verified(&mut self) {
+    pub(crate) fn try_verified(&mut self) {
         self.unresolved_writes = self.unresolved_writes.saturating_add(1);
     }
 
     /// Records that one such write definitely stored nothing. An earlier one may still be uncertain.
-    pub fn record_not_stored(&mut self) {
+    pub(crate) fn record_not_stored(&mut self) {
         self.unresolved_writes = self.unresolved_writes.saturating_sub(1);
     }
 
     /// If the shares of `key` were never delivered, returns the previous key, whose shares the operators
     /// have, and the new one.
-    pub fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
+    pub(crate) fn undelivered(&self, key: &ShamirKeyInfo) -> Option<(ShamirKeyInfo, Arc<NewKey>)> {
         match &self.stage {
             Stage::Storing(new) if new.dealt == *key => Some((self.collector.key().clone(), new.clone())),
             _ => None,
@@ -186,12 +186,12 @@ impl Rekey {
     }
 
     /// Whether the rekey is complete, and retained only in case the response was lost.
-    pub fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         matches!(self.stage, Stage::Answered(_))
     }
 
     /// Records that the new key is stored and its shares are being returned.
-    pub fn answer(&mut self) {
+    pub(crate) fn answer(&mut self) {
         self.stage = match mem::replace(&mut self.stage, Stage::Begun) {
             Stage::Storing(new) => Stage::Answered(new),
             other => other,
@@ -199,7 +199,7 @@ impl Rekey {
     }
 
     /// Adds a share of the key that is being, or has just been, replaced.
-    pub fn enter(&mut self, nonce: &str, share: Share, from: IpAddr) -> Result<RekeyStep, ShareError> {
+    pub(crate) fn enter(&mut self, nonce: &str, share: Share, from: IpAddr) -> Result<RekeyStep, ShareError> {
         if let Stage::Verifying(collector) = &self.stage {
             return Err(ShareError::AwaitsVerification {
                 nonce: collector.nonce().to_owned(),
@@ -228,7 +228,7 @@ impl Rekey {
     }
 
     /// Returns the collector of the new shares, during verification.
-    pub fn verifying(&mut self) -> Result<&mut ShareCollector, ShareError> {
+    pub(crate) fn verifying(&mut self) -> Result<&mut ShareCollector, ShareError> {
         match &mut self.stage {
             Stage::Verifying(collector) => Ok(collector),
             _ => Err(ShareError::NoVerification),
@@ -248,7 +248,7 @@ impl NewKey {
     }
 
     /// The response once the key is stored.
-    pub fn to_result(&self) -> RekeyResult {
+    pub(crate) fn to_result(&self) -> RekeyResult {
         RekeyResult::Dealt {
             shares: self.shares.clone(),
             verification_nonce: None,

@@ -11,7 +11,7 @@ use crate::Key;
 use zeroize::Zeroizing;
 
 /// Splits a key into shares.
-pub fn split(key: &Key, parameters: ShamirParameters) -> Vec<Share> {
+pub(super) fn split(key: &Key, parameters: ShamirParameters) -> Vec<Share> {
     let coefficients: Vec<Key> = (1..parameters.threshold()).map(|_| Key::random()).collect();
     split_with_coefficients(key, &coefficients, parameters.shares())
 }
@@ -32,7 +32,7 @@ fn split_with_coefficients(key: &Key, coefficients: &[Key], shares: u8) -> Vec<S
 
 /// Interpolates the shares at 0. The result is the key if there are at least `threshold` valid shares. Their
 /// numbers must be distinct.
-pub fn combine(shares: &[Share]) -> Key {
+pub(super) fn combine(shares: &[Share]) -> Key {
     let mut key = Zeroizing::new([0; 32]);
     for share in shares {
         let others = shares

@@ -8,7 +8,7 @@ use std::fmt::Write;
 use zeroize::Zeroizing;
 
 /// A truncated hash of a share.
-pub type Digest = [u8; 8];
+pub(super) type Digest = [u8; 8];
 
 /// A share of a seal key. It is zeroized on drop and cannot be printed. It is boxed, so that a growing list
 /// of shares leaves no copies.

@@ -22,14 +22,14 @@ const WRITE_TIMEOUT: Duration = keys::KEY_TIMEOUT.saturating_add(Sealer::QUORUM_
 const ADD_SHARES: &str = "add shares";
 
 /// A change of the list of slots.
-pub enum SlotEdit {
+pub(crate) enum SlotEdit {
     Add(Slot),
     AddShares(ShamirKeyInfo, Box<Key>),
     Remove(String),
 }
 
 impl SlotEdit {
-    pub fn apply(&self, slots: &SlotList, keyring: &Keyring) -> SlotList {
+    pub(crate) fn apply(&self, slots: &SlotList, keyring: &Keyring) -> SlotList {
         match self {
             Self::Add(slot) => slots.with(slot.clone()),
             Self::AddShares(info, key) => {

@@ -61,7 +61,7 @@ pub enum CheckOutcome {
 }
 
 /// A node's settings for slots, and its latest results.
-pub struct SlotState {
+pub(crate) struct SlotState {
     pub node_name: String,
     pub marker: SealedMarker,
     /// An unsealed member reports again within this time.
@@ -71,7 +71,7 @@ pub struct SlotState {
 }
 
 #[derive(Clone, Default)]
-pub struct LatestCheck {
+pub(crate) struct LatestCheck {
     pub checked_ms: Option<u64>,
     pub checks: Vec<SlotCheck>,
     /// Set if nothing would unseal the node after a restart.
@@ -127,7 +127,7 @@ impl CheckOutcome {
 }
 
 impl SlotState {
-    pub fn new(options: &SlotOptions) -> Self {
+    pub(crate) fn new(options: &SlotOptions) -> Self {
         Self {
             node_name: options.node_name.clone(),
             marker: SealedMarker::in_directory(&options.data_dir),
@@ -138,16 +138,16 @@ impl SlotState {
     }
 
     /// Starts a check soon, because the configuration or a file may have changed.
-    pub fn check_again(&self) {
+    pub(crate) fn check_again(&self) {
         self.reloads.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub fn latest(&self) -> MutexGuard<'_, LatestCheck> {
+    pub(crate) fn latest(&self) -> MutexGuard<'_, LatestCheck> {
         self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Stores new results, and returns the previous ones.
-    pub fn record(&self, checks: Vec<SlotCheck>, warning: Option<String>) -> LatestCheck {
+    pub(crate) fn record(&self, checks: Vec<SlotCheck>, warning: Option<String>) -> LatestCheck {
         let new = LatestCheck {
             checked_ms: Some(now_ms()),
             checks,
@@ -164,7 +164,7 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// Checks the slots while the node is unsealed, until the sealer is dropped.
-pub async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
+pub(crate) async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
     let mut last_trigger = None;
     let (mut check_at, mut report_at, mut retry_at) = (Instant::now(), Instant::now(), Instant::now());
     let mut pending_report = None;

@@ -79,14 +79,14 @@ pub(super) async fn probe(configured_slot: &ConfiguredSlot, keyring: &Keyring) -
     wrapped_key.map(drop)
 }
 
-pub fn unusable_slot_error(name: &str, reason: &str) -> SealError {
+pub(crate) fn unusable_slot_error(name: &str, reason: &str) -> SealError {
     SealError::Slot(format!(
         "this node cannot use the seal slot {name}: {reason}; nothing was changed"
     ))
 }
 
 /// Returns `slot` with the holders' key of `keyring`, wrapped by `provider`.
-pub async fn wrap_slot(
+pub(crate) async fn wrap_slot(
     slot: &Slot,
     provider: &dyn SealProvider,
     keyring: &Keyring,
@@ -98,7 +98,7 @@ pub async fn wrap_slot(
 }
 
 /// Wraps the holders' key of `keyring` in each slot that does not have it yet.
-pub async fn wrap_missing(
+pub(crate) async fn wrap_missing(
     source: &dyn SealSource,
     slots: &SlotList,
     keyring: &Keyring,
@@ -147,7 +147,7 @@ pub(super) async fn check_slot(source: &dyn SealSource, slot: &Slot, keyring: &K
 ///
 /// # Errors
 /// None opens. The error has the result for each.
-pub async fn open_any(
+pub(crate) async fn open_any(
     source: &dyn SealSource,
     stored_keyring: &StoredKeyring,
     slots: &SlotList,

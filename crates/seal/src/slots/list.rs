@@ -17,10 +17,10 @@ use std::sync::Arc;
 pub const SLOTS_MAX: usize = 8;
 
 /// The maximum size of a slot's wrapped key.
-pub const WRAPPED_BYTES_MAX: usize = 8 << 10;
+pub(super) const WRAPPED_BYTES_MAX: usize = 8 << 10;
 
 /// The beginning of the seal key ID of a keyring with slots. The slots' names follow, separated by `+`.
-pub const ID_PREFIX: &str = "slots:";
+pub(crate) const ID_PREFIX: &str = "slots:";
 
 /// One seal slot. It contains no plaintext key.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -37,7 +37,7 @@ pub struct Slot {
 
 /// The slots of a keyring, in the order in which they were added.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SlotList(Arc<[Slot]>);
+pub(crate) struct SlotList(Arc<[Slot]>);
 
 /// The stored form, which goes in the envelope's `wrapped_key`.
 #[derive(Serialize, Deserialize)]
@@ -97,12 +97,12 @@ impl Slot {
 }
 
 impl SlotList {
-    pub fn new(slots: impl IntoIterator<Item = Slot>) -> Self {
+    pub(crate) fn new(slots: impl IntoIterator<Item = Slot>) -> Self {
         Self(slots.into_iter().collect())
     }
 
     /// Decodes the list from the fields of a keyring's envelope. Returns `None` if they hold no valid list.
-    pub fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
+    pub(crate) fn read(seal_key_id: &str, wrapped_key: &[u8]) -> Option<Self> {
         seal_key_id.strip_prefix(ID_PREFIX)?;
         let stored_slots: StoredSlots = codec::decode(wrapped_key).ok()?;
         let list = Self::new(stored_slots.slots);
@@ -114,7 +114,7 @@ impl SlotList {
     }
 
     /// Whether it has 1 to [`SLOTS_MAX`] slots, whose names are valid and differ.
-    pub fn has_valid_names(&self) -> bool {
+    pub(crate) fn has_valid_names(&self) -> bool {
         let is_unique = |slot: &Slot| self.iter().filter(|other| other.name == slot.name).count() == 1;
         (1..=SLOTS_MAX).contains(&self.0.len())
             && self
@@ -123,33 +123,33 @@ impl SlotList {
     }
 
     /// The seal key ID of a keyring with these slots.
-    pub fn id(&self) -> String {
+    pub(crate) fn id(&self) -> String {
         let names: Vec<&str> = self.iter().map(|slot| slot.name.as_str()).collect();
         format!("{ID_PREFIX}{}", names.join("+"))
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &Slot> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Slot> {
         self.0.iter()
     }
 
     /// The slots that a node can open without an operator.
-    pub fn automatic(&self) -> impl Iterator<Item = &Slot> {
+    pub(crate) fn automatic(&self) -> impl Iterator<Item = &Slot> {
         self.iter().filter(|slot| slot.is_automatic())
     }
 
-    pub fn get(&self, name: &str) -> Option<&Slot> {
+    pub(crate) fn get(&self, name: &str) -> Option<&Slot> {
         self.iter().find(|slot| slot.name == name)
     }
 
     /// The slot that unseal keys open.
-    pub fn share_lock(&self) -> Option<ShareLock> {
+    pub(crate) fn share_lock(&self) -> Option<ShareLock> {
         let slot = self.iter().find(|slot| !slot.is_automatic())?;
         let key = ShamirKeyInfo::read(&slot.key_id, slot.share_digests.clone())?;
         Some(ShareLock::from_parts(key, slot.wrapped.clone()))
     }
 
     /// Returns a copy in which `new` replaces the slot of the same name, or else is the last.
-    pub fn with(&self, new: Slot) -> Self {
+    pub(crate) fn with(&self, new: Slot) -> Self {
         let mut slots = self.0.to_vec();
         match slots.iter_mut().find(|slot| slot.name == new.name) {
             Some(slot) => *slot = new,
@@ -158,12 +158,12 @@ impl SlotList {
         Self::new(slots)
     }
 
-    pub fn without(&self, name: &str) -> Self {
+    pub(crate) fn without(&self, name: &str) -> Self {
         Self::new(self.iter().filter(|slot| slot.name != name).cloned())
     }
 
     /// Returns a copy in which the automatic slots have to wrap a new holders' key.
-    pub fn for_new_holders_key(&self) -> Self {
+    pub(crate) fn for_new_holders_key(&self) -> Self {
         Self::new(self.iter().map(|slot| match slot.is_automatic() {
             true => Slot::unwrapped(&slot.name, slot.kind, &slot.key_id),
             false => slot.clone(),
@@ -171,7 +171,7 @@ impl SlotList {
     }
 
     /// Returns the provider that wraps the keyring's key for these slots.
-    pub fn unlock(self, holders_key: Key) -> Arc<dyn SealProvider> {
+    pub(crate) fn unlock(self, holders_key: Key) -> Arc<dyn SealProvider> {
         Arc::new(UnlockedSlots {
             id: self.id(),
             slots: self,

@@ -21,7 +21,7 @@ use tokio::time::Instant;
 
 /// One member's results.
 #[derive(Serialize, Deserialize)]
-pub struct SlotReport {
+pub(super) struct SlotReport {
     pub cluster_id: String,
     pub node: String,
     /// The index that the node had applied when it began the check.
@@ -33,7 +33,7 @@ pub struct SlotReport {
 
 /// The unseal keys of which a threshold was entered. A restored cluster has another ID, and may have older keys.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
-pub struct EnteredKeys {
+pub(super) struct EnteredKeys {
     pub cluster_id: String,
     pub key_id: String,
 }
@@ -67,12 +67,12 @@ fn active_version(view: &StateView, node: &str) -> io::Result<Option<(SecretId, 
 }
 
 /// The number of the latest request. `None` if there never was one.
-pub fn last_request(view: &StateView) -> io::Result<Option<Version>> {
+pub(super) fn last_request(view: &StateView) -> io::Result<Option<Version>> {
     Ok(active_version(view, REQUEST_RECORD)?.map(|(_, number)| number))
 }
 
 /// Reads a member's report. `None` if it has none for this cluster, or the record was not written with the keyring.
-pub fn read(
+pub(super) fn read(
     view: &StateView,
     keyring: &Keyring,
     cluster_id: &str,
@@ -82,7 +82,7 @@ pub fn read(
     Ok(report.filter(|report| report.cluster_id == cluster_id && report.node == node))
 }
 
-pub fn read_entered_keys(view: &StateView, keyring: &Keyring) -> io::Result<Option<EnteredKeys>> {
+pub(super) fn read_entered_keys(view: &StateView, keyring: &Keyring) -> io::Result<Option<EnteredKeys>> {
     read_record(view, keyring, ENTERED_KEYS_RECORD)
 }
 
@@ -102,20 +102,20 @@ fn read_record<T: DeserializeOwned>(
     Ok(plaintext.and_then(|plaintext| codec::decode(plaintext.as_bytes()).ok()))
 }
 
-pub async fn publish_entered_keys(sealer: &Sealer, keys: &EnteredKeys) -> Result<(), SealError> {
+pub(super) async fn publish_entered_keys(sealer: &Sealer, keys: &EnteredKeys) -> Result<(), SealError> {
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
     let write_result = write(sealer, ENTERED_KEYS_RECORD, codec::encode(keys), deadline).await;
     write_result.map(drop)
 }
 
-pub async fn publish(sealer: &Sealer, report: &SlotReport) -> Result<(), SealError> {
+pub(super) async fn publish(sealer: &Sealer, report: &SlotReport) -> Result<(), SealError> {
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
     let write_result = write(sealer, &report.node, codec::encode(report), deadline).await;
     write_result.map(drop)
 }
 
 /// Asks every member to check its slots. A report responds to the request if its index is at least the returned one.
-pub async fn request(sealer: &Sealer, deadline: Instant) -> Result<u64, SealError> {
+pub(super) async fn request(sealer: &Sealer, deadline: Instant) -> Result<u64, SealError> {
     write(sealer, REQUEST_RECORD, vec![0], deadline).await
 }
 

@@ -34,7 +34,7 @@ pub(super) type CachedLease<T> = (Arc<str>, Arc<T>);
 
 impl LeaseCache {
     /// The cached handle and content, if the stored lease has not changed.
-    pub fn find<T: LeaseContent>(&self, view: &LeaseView) -> Option<CachedLease<T>> {
+    pub(super) fn find<T: LeaseContent>(&self, view: &LeaseView) -> Option<CachedLease<T>> {
         if !T::IS_REMEMBERED {
             return None;
         }
@@ -48,7 +48,7 @@ impl LeaseCache {
     }
 
     /// Caches content that was decrypted and verified.
-    pub fn insert<T: LeaseContent>(
+    pub(super) fn insert<T: LeaseContent>(
         &self,
         view: &LeaseView,
         clear: UnencryptedFields,
@@ -76,7 +76,11 @@ impl LeaseCache {
 
     /// The value that is attached to this lease's content. If there is none, attaches the result of `derive`,
     /// provided that the content is still cached.
-    pub fn derived<T, D: Any + Send + Sync>(&self, lease: &Lease<T>, derive: impl FnOnce() -> D) -> Arc<D> {
+    pub(super) fn derived<T, D: Any + Send + Sync>(
+        &self,
+        lease: &Lease<T>,
+        derive: impl FnOnce() -> D,
+    ) -> Arc<D> {
         let mut slot = self.slot(lease.id).lock().unwrap_or_else(PoisonError::into_inner);
         // Each decryption allocates the content, so its address identifies it.
         let has_same_content =
@@ -97,7 +101,7 @@ impl LeaseCache {
     }
 
     /// Clears the cache.
-    pub fn clear(&self) {
+    pub(super) fn clear(&self) {
         for slot in &self.0 {
             *slot.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }

@@ -23,7 +23,7 @@ use tokio::time::Instant;
 const LOG_TARGET: &str = "conclave::operations::call";
 
 /// The context of one request on an unsealed node.
-pub struct Call<'a> {
+pub(crate) struct Call<'a> {
     pub operations: &'a Operations,
     pub caller: &'a Caller,
     pub action: Action,
@@ -45,7 +45,7 @@ pub struct Call<'a> {
 }
 
 /// How a metadata read was audited.
-pub enum AuditedRead {
+pub(crate) enum AuditedRead {
     /// It got its own audit entry, and this is the command's result.
     Recorded(StepResult, LogPosition),
     /// It was aggregated with an identical recent read. This node has passed a read barrier.
@@ -54,7 +54,7 @@ pub enum AuditedRead {
 
 /// The log position and time at which a command was applied.
 #[derive(Clone, Copy)]
-pub struct LogPosition {
+pub(crate) struct LogPosition {
     /// The entry's index.
     pub index: u64,
     /// State time in milliseconds.
@@ -72,7 +72,7 @@ impl From<&CommandResponse> for LogPosition {
 
 impl<'a> Call<'a> {
     /// Begins a call. Fails on a sealed node, but waits for the keyring on a node that has just started.
-    pub async fn begin(
+    pub(crate) async fn begin(
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
@@ -94,7 +94,7 @@ impl<'a> Call<'a> {
     }
 
     /// As [`Self::begin`], but does not wait for the keyring.
-    pub fn begin_now(
+    pub(crate) fn begin_now(
         operations: &'a Operations,
         caller: &'a Caller,
         action: Action,
@@ -161,7 +161,7 @@ impl<'a> Call<'a> {
     }
 
     /// Checks a permission. A denial is audited.
-    pub async fn require(
+    pub(crate) async fn require(
         &self,
         right: grants::Action,
         version: Option<Version>,
@@ -186,7 +186,7 @@ impl<'a> Call<'a> {
     }
 
     /// Checks that the caller has at least one grant. Other callers do not even get an empty list.
-    pub async fn require_any_grant(&self) -> Result<(), OperationError> {
+    pub(crate) async fn require_any_grant(&self) -> Result<(), OperationError> {
         if self.caller.current_grants().is_empty() {
             self.refresh_permissions().await?;
             if self.caller.current_grants().is_empty() {
@@ -225,7 +225,7 @@ impl<'a> Call<'a> {
     ///
     /// If the response to a read was lost and the secret has changed since, the read is proposed again, with
     /// an audit entry of its own (rule 5). The deadline ends the repetitions.
-    pub async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
+    pub(crate) async fn propose(&self, operation: Operation) -> Result<CommandResponse, OperationError> {
         loop {
             let response = self.propose_steps(vec![self.step(operation.clone())]).await?;
             let is_superseded = matches!(
@@ -242,7 +242,10 @@ impl<'a> Call<'a> {
     }
 
     /// Like [`Self::propose`], for several steps that apply atomically.
-    pub async fn propose_steps(&self, mut steps: Vec<Step>) -> Result<CommandResponse, OperationError> {
+    pub(crate) async fn propose_steps(
+        &self,
+        mut steps: Vec<Step>,
+    ) -> Result<CommandResponse, OperationError> {
         let is_denial = |step: &Step| matches!(step.operation, Operation::Refuse(_));
         let has_only_denials = steps.iter().all(is_denial);
         // Denials have their own limit. `operate` is exempt, so that an operator can always intervene.
@@ -299,12 +302,12 @@ impl<'a> Call<'a> {
     }
 
     /// Builds a step with an audit entry for this call.
-    pub fn step(&self, operation: Operation) -> Step {
+    pub(crate) fn step(&self, operation: Operation) -> Step {
         self.step_as(self.action, operation)
     }
 
     /// Like [`Self::step`], audited as another action.
-    pub fn step_as(&self, action: Action, operation: Operation) -> Step {
+    pub(crate) fn step_as(&self, action: Action, operation: Operation) -> Step {
         self.step_with_detail(action, self.detail.clone(), operation)
     }
 
@@ -329,7 +332,7 @@ impl<'a> Call<'a> {
     }
 
     /// Like [`Self::step_as`], with another subject than the call's.
-    pub fn step_about(&self, subject: Subject<'_>, action: Action, operation: Operation) -> Step {
+    pub(crate) fn step_about(&self, subject: Subject<'_>, action: Action, operation: Operation) -> Step {
         let record = PlainRecord::new(self.caller, &self.operations.node_name, subject);
         record.step_for(
             &self.operations.cluster,
@@ -341,7 +344,7 @@ impl<'a> Call<'a> {
     }
 
     /// As [`Self::propose`], but a rejected command is an error. Also returns the log index.
-    pub async fn execute(&self, operation: Operation) -> Result<(StepResult, u64), OperationError> {
+    pub(crate) async fn execute(&self, operation: Operation) -> Result<(StepResult, u64), OperationError> {
         let response = self.propose(operation).await?;
         let index = response.index;
         Ok((single_step_result(response.outcome)??, index))
@@ -349,7 +352,7 @@ impl<'a> Call<'a> {
 
     /// Audits a metadata read of a name key, individually or aggregated with identical reads. The result says
     /// from which state to respond.
-    pub async fn audit_metadata_read(
+    pub(crate) async fn audit_metadata_read(
         &self,
         name_key: NameKey,
         read: MetadataRead,
@@ -375,7 +378,7 @@ impl<'a> Call<'a> {
 
     /// Audits a request that fails because of the secret's state, since the error reveals that state. Returns
     /// `reason`, or the error that prevented auditing.
-    pub async fn audit_failure(&self, name_key: NameKey, reason: OperationError) -> OperationError {
+    pub(crate) async fn audit_failure(&self, name_key: NameKey, reason: OperationError) -> OperationError {
         let expected = self
             .secret_by_id
             .as_ref()
@@ -391,13 +394,13 @@ impl<'a> Call<'a> {
     }
 
     /// Audits a read of something other than a secret, and waits until this node has applied the entry.
-    pub async fn audit_read(&self, read: MetadataRead) -> Result<(), OperationError> {
+    pub(crate) async fn audit_read(&self, read: MetadataRead) -> Result<(), OperationError> {
         let (_, index) = self.execute(Operation::Look(read)).await?;
         self.wait_applied(index).await
     }
 
     /// Waits until this node has applied the log index.
-    pub async fn wait_applied(&self, index: u64) -> Result<(), OperationError> {
+    pub(crate) async fn wait_applied(&self, index: u64) -> Result<(), OperationError> {
         if self.operations.cluster.wait_applied(index, self.deadline).await {
             Ok(())
         } else {
@@ -407,7 +410,9 @@ impl<'a> Call<'a> {
 }
 
 /// The result of a command with one step.
-pub fn single_step_result(outcome: Outcome) -> Result<Result<StepResult, StepRejection>, OperationError> {
+pub(crate) fn single_step_result(
+    outcome: Outcome,
+) -> Result<Result<StepResult, StepRejection>, OperationError> {
     match outcome {
         Outcome::Done(mut results) if results.len() == 1 => Ok(Ok(results.remove(0))),
         Outcome::Done(_) => Err(unexpected_response()),
@@ -416,11 +421,11 @@ pub fn single_step_result(outcome: Outcome) -> Result<Result<StepResult, StepRej
 }
 
 /// The error for a result that does not fit the proposed operation.
-pub fn unexpected_response() -> OperationError {
+pub(super) fn unexpected_response() -> OperationError {
     OperationError::Damaged("the state machine returned an unexpected result".to_owned())
 }
 
 /// Refers to whichever secret has this name key.
-pub fn by_name_key(name_key: NameKey) -> SecretRef {
+pub(super) fn by_name_key(name_key: NameKey) -> SecretRef {
     SecretRef::At(name_key)
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 impl Call<'_> {
     /// Decrypts a value, after checking that it belongs to the requested secret.
-    pub async fn decrypt_value(
+    pub(crate) async fn decrypt_value(
         &self,
         name: &FullName,
         secret_read: &SecretRead,
@@ -30,7 +30,7 @@ impl Call<'_> {
     }
 
     /// A secret's metadata, or empty metadata if the caller lacks `info`.
-    pub async fn visible_metadata(
+    pub(crate) async fn visible_metadata(
         &self,
         name: &FullName,
         secret: SecretId,
@@ -47,7 +47,7 @@ impl Call<'_> {
     }
 
     /// Decrypts a secret's metadata without checking permissions.
-    pub async fn decrypt_metadata(
+    pub(crate) async fn decrypt_metadata(
         &self,
         secret: SecretId,
         ciphertext: Option<&Ciphertext>,
@@ -132,7 +132,7 @@ impl Call<'_> {
     }
 
     /// Checks a secret's encrypted name. The name key alone does not prove which secret is stored under it.
-    pub async fn check_name(
+    pub(crate) async fn check_name(
         &self,
         name: &FullName,
         secret: SecretId,
@@ -152,7 +152,7 @@ impl Call<'_> {
     }
 
     /// Decrypts with this call's keyring, or with a newer one if another node has added a data key.
-    pub async fn with_keys<T>(
+    pub(crate) async fn with_keys<T>(
         &self,
         index: u64,
         open: impl Fn(&Keyring) -> Result<T, DecryptError>,

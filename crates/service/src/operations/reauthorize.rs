@@ -246,7 +246,7 @@ impl Call<'_> {
     }
 
     /// A read barrier that also checks the caller's authorization, for responses without an audit entry.
-    pub async fn read_barrier(&self) -> Result<Freshness, OperationError> {
+    pub(crate) async fn read_barrier(&self) -> Result<Freshness, OperationError> {
         if self.caller.basis.to_spend().is_some() {
             // Boxed to keep the future small: few leases have limited uses.
             Box::pin(self.spend_use()).await?;
@@ -279,7 +279,7 @@ impl Call<'_> {
     }
 
     /// Whether the call's authorization preconditions hold in this state at `now_ms`.
-    pub fn preconditions_hold(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
+    pub(crate) fn preconditions_hold(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
         preconditions_hold(self.caller, view, now_ms)
     }
 

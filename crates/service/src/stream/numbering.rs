@@ -9,16 +9,16 @@ use std::io;
 
 /// The mapping between positions and event IDs.
 #[derive(Clone, Debug, Default)]
-pub struct EventNumbering(Vec<RestorePoint>);
+pub(super) struct EventNumbering(Vec<RestorePoint>);
 
 impl EventNumbering {
     /// The mapping of a state.
-    pub fn from_state(view: &StateView) -> io::Result<Self> {
+    pub(super) fn from_state(view: &StateView) -> io::Result<Self> {
         view.restore_points().map(Self)
     }
 
     /// The event ID of the entry at this position, counted from 1.
-    pub fn event_id(&self, records: u64) -> u64 {
+    pub(super) fn event_id(&self, records: u64) -> u64 {
         let restore_point = self
             .0
             .iter()
@@ -29,7 +29,7 @@ impl EventNumbering {
     }
 
     /// The position at which a client resumes that last saw this ID.
-    pub fn position_of(&self, number: u64) -> u64 {
+    pub(super) fn position_of(&self, number: u64) -> u64 {
         let next = self
             .0
             .partition_point(|restore_point| restore_point.time_us < number);

@@ -5,7 +5,11 @@ use std::collections::HashSet;
 use zeroize::Zeroizing;
 
 /// Validates that the text is exactly one object, and returns it without white space.
-pub fn object(text: &str, depth_max: usize, values_max: usize) -> Result<Zeroizing<Vec<u8>>, ObjectError> {
+pub(super) fn object(
+    text: &str,
+    depth_max: usize,
+    values_max: usize,
+) -> Result<Zeroizing<Vec<u8>>, ObjectError> {
     let mut scanner = Scanner {
         text,
         offset: 0,

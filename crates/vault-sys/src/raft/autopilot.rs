@@ -40,7 +40,7 @@ pub(super) async fn configuration(call: Call) -> Result<ApiResponse, VaultError>
     Ok(envelope::ok(&call.caller, &view))
 }
 
-pub async fn reject_configuration_write() -> VaultError {
+pub(super) async fn reject_configuration_write() -> VaultError {
     invalid(
         "the autopilot configuration cannot be changed: its health thresholds are fixed, and members \
          are never removed automatically",

@@ -27,7 +27,7 @@ pub(super) async fn save(headers: HeaderMap, call: Call) -> Result<ApiResponse, 
         .with_header(CONTENT_DISPOSITION, HeaderValue::from_static("attachment")))
 }
 
-pub async fn reject_restore() -> VaultError {
+pub(super) async fn reject_restore() -> VaultError {
     invalid(
         "a running cluster cannot be restored: stop all nodes, and run `conclave restore SNAPSHOT` on \
          the first node's host",

@@ -14,12 +14,12 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{fs, path::Path, sync::Arc};
 
 /// A certificate authority.
-pub struct TestCa {
+pub(crate) struct TestCa {
     issuer: CertifiedIssuer<'static, KeyPair>,
 }
 
 impl TestCa {
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let issuer = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
@@ -27,12 +27,12 @@ impl TestCa {
     }
 
     /// Its certificate.
-    pub fn pem(&self) -> String {
+    pub(crate) fn pem(&self) -> String {
         self.issuer.pem()
     }
 
     /// A CRL that revokes nothing.
-    pub fn empty_revocation_list(&self) -> String {
+    pub(crate) fn empty_revocation_list(&self) -> String {
         let params = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
             next_update: date_time_ymd(2200, 1, 1),
@@ -45,12 +45,12 @@ impl TestCa {
     }
 
     /// Issues a server and client certificate with the given URI names.
-    pub fn issue(&self, directory: &Path, uris: &[&str]) -> TlsFiles {
+    pub(crate) fn issue(&self, directory: &Path, uris: &[&str]) -> TlsFiles {
         self.issue_with(directory, uris, |_| {})
     }
 
     /// Issues a certificate that is changed before it is signed.
-    pub fn issue_with(
+    pub(crate) fn issue_with(
         &self,
         directory: &Path,
         uris: &[&str],
@@ -85,10 +85,10 @@ impl TestCa {
 
 /// A verifier that accepts every server, for tests of client certificates.
 #[derive(Debug)]
-pub struct AcceptAnyServer(WebPkiSupportedAlgorithms);
+pub(crate) struct AcceptAnyServer(WebPkiSupportedAlgorithms);
 
 impl AcceptAnyServer {
-    pub fn new(provider: &CryptoProvider) -> Arc<Self> {
+    pub(crate) fn new(provider: &CryptoProvider) -> Arc<Self> {
         Arc::new(Self(provider.signature_verification_algorithms))
     }
 }

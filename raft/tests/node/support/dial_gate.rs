@@ -8,7 +8,7 @@ use tokio::{sync::watch, time::timeout};
 
 /// Closed until [`Self::open`] is called.
 #[derive(Default)]
-pub struct DialGate {
+pub(crate) struct DialGate {
     /// Each dial that waits holds a receiver.
     is_open: watch::Sender<bool>,
     dials: watch::Sender<usize>,
@@ -16,14 +16,14 @@ pub struct DialGate {
 
 impl DialGate {
     /// Waits until `count` dials have reached the gate.
-    pub async fn wait_for_held(&self, count: usize) {
+    pub(crate) async fn wait_for_held(&self, count: usize) {
         let mut dials = self.dials.subscribe();
         let reached = timeout(TEST_TIMEOUT, dials.wait_for(|dials| *dials >= count)).await;
         assert!(reached.is_ok(), "fewer than {count} dials");
     }
 
     /// Lets all dials through, and returns how many were cancelled while they waited.
-    pub fn open(&self) -> usize {
+    pub(crate) fn open(&self) -> usize {
         let dials = *self.dials.borrow();
         let cancelled = dials.saturating_sub(self.is_open.receiver_count());
         self.is_open.send_replace(true);
@@ -32,7 +32,7 @@ impl DialGate {
 }
 
 /// A network behind a gate.
-pub struct GatedNetwork {
+pub(super) struct GatedNetwork {
     pub network: Arc<dyn Network>,
     pub gate: Arc<DialGate>,
 }

@@ -16,7 +16,7 @@ use std::{
 };
 
 /// The state machine.
-pub struct Journal {
+pub(crate) struct Journal {
     directory: PathBuf,
     state: Mutex<State>,
     /// The number of upcoming snapshot verifications that fail.
@@ -35,7 +35,7 @@ struct State {
 impl Journal {
     const FILE: &str = "journal";
 
-    pub fn open(directory: &Path) -> io::Result<Self> {
+    pub(crate) fn open(directory: &Path) -> io::Result<Self> {
         fs::create_dir_all(directory)?;
         let state = match fs::read(directory.join(Self::FILE)) {
             Ok(bytes) => codec::decode(&bytes).unwrap(),
@@ -50,7 +50,7 @@ impl Journal {
     }
 
     /// Every applied proposal, in order.
-    pub fn proposals(&self) -> Vec<String> {
+    pub(crate) fn proposals(&self) -> Vec<String> {
         let state = self.state.lock().unwrap();
         let text = |bytes: &Bytes| String::from_utf8(bytes.to_vec()).unwrap();
         state.proposals.iter().map(|(_, bytes)| text(bytes)).collect()

@@ -20,7 +20,7 @@ const PIECES: usize = 64;
 
 /// The latency and bandwidth of a link, per connection and direction.
 #[derive(Clone, Copy, Default, Debug)]
-pub struct LinkQuality {
+pub(crate) struct LinkQuality {
     /// The one-way delay.
     pub delay: Duration,
     /// The bandwidth; `None` is unlimited.
@@ -28,7 +28,7 @@ pub struct LinkQuality {
 }
 
 /// A proxy to one node. It stops when dropped.
-pub struct Link {
+pub(crate) struct Link {
     /// The proxy's listening address.
     pub address: SocketAddr,
     quality: Arc<watch::Sender<LinkQuality>>,
@@ -36,7 +36,7 @@ pub struct Link {
 }
 
 impl Link {
-    pub async fn to(node: SocketAddr) -> Self {
+    pub(crate) async fn to(node: SocketAddr) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let quality = Arc::new(watch::Sender::new(LinkQuality::default()));
@@ -49,7 +49,7 @@ impl Link {
     }
 
     /// Changes the latency and bandwidth, also for existing connections.
-    pub fn change_to(&self, quality: LinkQuality) {
+    pub(crate) fn change_to(&self, quality: LinkQuality) {
         self.quality.send_replace(quality);
     }
 }

@@ -6,12 +6,13 @@ mod dial_gate;
 mod journal;
 mod link;
 #[path = "../../../../tests/support/loopback.rs"]
+#[expect(unreachable_pub, reason = "another crate exports this file")]
 mod loopback;
 
-pub use certificates::{AcceptAnyServer, TestCa};
+pub(crate) use certificates::{AcceptAnyServer, TestCa};
 use dial_gate::{DialGate, GatedNetwork};
-pub use journal::Journal;
-pub use link::{Link, LinkQuality};
+pub(crate) use journal::Journal;
+pub(crate) use link::{Link, LinkQuality};
 use loopback::unique_address;
 
 use bytes::Bytes;
@@ -48,10 +49,10 @@ use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
 /// A timeout that is long enough for anything on a busy host.
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Configured nodes `n1`, `n2`, … of one cluster, some of which run.
-pub struct TestCluster {
+pub(crate) struct TestCluster {
     pub directory: TempDir,
     pub authority: TestCa,
     pub nodes: BTreeMap<String, TestNode>,
@@ -65,14 +66,14 @@ pub struct TestCluster {
 }
 
 /// A running node.
-pub struct TestNode {
+pub(crate) struct TestNode {
     pub raft: RaftNode,
     pub journal: Arc<Journal>,
 }
 
 /// A peer service that grants joins. It allocates Raft IDs in memory, which is enough for one process.
 #[derive(Default)]
-pub struct Service {
+pub(crate) struct Service {
     nodes: Mutex<Vec<RaftNode>>,
     next_id: AtomicU64,
     admits: OnceLock<()>,
@@ -147,7 +148,7 @@ impl Service {
 
 impl TestCluster {
     /// Creates certificates and addresses for `count` nodes, without starting them.
-    pub fn configure(count: usize) -> Self {
+    pub(crate) fn configure(count: usize) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let authority = TestCa::new();
         let addresses = (1..=count)
@@ -167,7 +168,7 @@ impl TestCluster {
     }
 
     /// Like [`Self::configure`], with a proxy on each link between nodes.
-    pub async fn with_links(count: usize) -> Self {
+    pub(crate) async fn with_links(count: usize) -> Self {
         let mut cluster = Self::configure(count);
         for (from, _) in &cluster.addresses {
             for (to, address) in cluster.addresses.iter().filter(|(to, _)| to != from) {
@@ -179,19 +180,19 @@ impl TestCluster {
     }
 
     /// Changes the link between two nodes, in both directions.
-    pub fn change_link(&self, a: &str, b: &str, quality: LinkQuality) {
+    pub(crate) fn change_link(&self, a: &str, b: &str, quality: LinkQuality) {
         for (from, to) in [(a, b), (b, a)] {
             self.links[&(from.to_owned(), to.to_owned())].change_to(quality);
         }
     }
 
     /// Changes the links between all nodes.
-    pub fn change_links(&self, quality: LinkQuality) {
+    pub(crate) fn change_links(&self, quality: LinkQuality) {
         self.links.values().for_each(|link| link.change_to(quality));
     }
 
     /// Holds back the outgoing connections of a node that is started after this call.
-    pub fn hold_dials(&mut self, name: &str) -> Arc<DialGate> {
+    pub(crate) fn hold_dials(&mut self, name: &str) -> Arc<DialGate> {
         self.dial_gates.entry(name.to_owned()).or_default().clone()
     }
 
@@ -202,12 +203,12 @@ impl TestCluster {
     }
 
     /// Configures one more node, which is not part of the cluster.
-    pub fn configure_another(&mut self, name: &str) {
+    pub(crate) fn configure_another(&mut self, name: &str) {
         self.addresses.push((name.to_owned(), unique_address()));
     }
 
     /// A formed cluster with a leader.
-    pub async fn start_formed(count: usize) -> Self {
+    pub(crate) async fn start_formed(count: usize) -> Self {
         let mut cluster = Self::configure(count);
         for number in 1..=count {
             cluster.start(&format!("n{number}")).await;
@@ -217,19 +218,19 @@ impl TestCluster {
     }
 
     /// Starts a node on its directory.
-    pub async fn start(&mut self, name: &str) {
+    pub(crate) async fn start(&mut self, name: &str) {
         let node = self.try_start(name).await.unwrap();
         self.nodes.insert(name.to_owned(), node);
     }
 
     /// Starts a node with the usual options.
-    pub async fn try_start(&self, name: &str) -> Result<TestNode, String> {
+    pub(crate) async fn try_start(&self, name: &str) -> Result<TestNode, String> {
         self.try_start_with(self.options(name)).await
     }
 
     /// Starts a node with custom options. It retries while a task of the just-killed predecessor still holds
     /// the log or the port.
-    pub async fn try_start_with(&self, options: RaftOptions) -> Result<TestNode, String> {
+    pub(crate) async fn try_start_with(&self, options: RaftOptions) -> Result<TestNode, String> {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             match self.start_once(options.clone()).await {
@@ -268,7 +269,7 @@ impl TestCluster {
     }
 
     /// The usual options.
-    pub fn options(&self, name: &str) -> RaftOptions {
+    pub(crate) fn options(&self, name: &str) -> RaftOptions {
         let data_dir = self.data_dir(name);
         fs::create_dir_all(&data_dir).unwrap();
         RaftOptions {
@@ -303,7 +304,7 @@ impl TestCluster {
     }
 
     /// Sets the free disk space that a node sees.
-    pub fn free_space(&self, name: &str, bytes: u64) -> PathBuf {
+    pub(crate) fn free_space(&self, name: &str, bytes: u64) -> PathBuf {
         let path = self.directory.path().join(format!("{name}.free"));
         let next = self.directory.path().join(format!("{name}.free.next"));
         fs::write(&next, bytes.to_string()).unwrap();
@@ -312,53 +313,58 @@ impl TestCluster {
     }
 
     /// Issues a node's certificate.
-    pub fn tls(&self, name: &str) -> TlsFiles {
+    pub(crate) fn tls(&self, name: &str) -> TlsFiles {
         self.authority.issue(
             &self.directory.path().join("pki").join(name),
             &[&format!("conclave://test/{name}")],
         )
     }
 
-    pub fn data_dir(&self, name: &str) -> PathBuf {
+    pub(crate) fn data_dir(&self, name: &str) -> PathBuf {
         self.directory.path().join("data").join(name)
     }
 
-    pub fn address(&self, name: &str) -> SocketAddr {
+    pub(crate) fn address(&self, name: &str) -> SocketAddr {
         self.addresses.iter().find(|(known, _)| known == name).unwrap().1
     }
 
     /// Stops a node without a leadership transfer.
-    pub async fn kill(&mut self, name: &str) {
+    pub(crate) async fn kill(&mut self, name: &str) {
         let node = self.nodes.remove(name).unwrap();
         node.raft.shutdown(Duration::ZERO).await;
     }
 
     /// Stops a node and deletes its disk.
-    pub async fn wipe(&mut self, name: &str) {
+    pub(crate) async fn wipe(&mut self, name: &str) {
         self.kill(name).await;
         fs::remove_dir_all(self.data_dir(name)).unwrap();
     }
 
     /// Grants join requests from now on.
-    pub fn allow_joins(&self) {
+    pub(crate) fn allow_joins(&self) {
         self.service.admits.get_or_init(|| ());
     }
 
     /// Makes this node reject join requests, with or without a redirect to the leader.
-    pub fn reject_joins(&self, name: &str, names_the_leader: bool) {
+    pub(crate) fn reject_joins(&self, name: &str, names_the_leader: bool) {
         *self.service.closed.lock().unwrap() = Some((name.to_owned(), names_the_leader));
     }
 
-    pub fn node(&self, name: &str) -> &TestNode {
+    pub(crate) fn node(&self, name: &str) -> &TestNode {
         &self.nodes[name]
     }
 
-    pub fn status(&self, name: &str) -> RaftStatus {
+    pub(crate) fn status(&self, name: &str) -> RaftStatus {
         self.node(name).raft.status().borrow().clone()
     }
 
     /// Waits until a node's status is as wanted.
-    pub async fn wait(&self, name: &str, what: &str, condition: impl Fn(&RaftStatus) -> bool) -> RaftStatus {
+    pub(crate) async fn wait(
+        &self,
+        name: &str,
+        what: &str,
+        condition: impl Fn(&RaftStatus) -> bool,
+    ) -> RaftStatus {
         let mut status = self.node(name).raft.status();
         match timeout(TEST_TIMEOUT, status.wait_for(|status| condition(status))).await {
             Ok(reached) => reached.unwrap().clone(),
@@ -367,7 +373,7 @@ impl TestCluster {
     }
 
     /// Waits until one running node leads and the others know it; returns its name.
-    pub async fn leader(&self) -> String {
+    pub(crate) async fn leader(&self) -> String {
         let deadline = Instant::now() + TEST_TIMEOUT;
         loop {
             for (name, node) in &self.nodes {
@@ -403,7 +409,7 @@ impl TestCluster {
     }
 
     /// Proposes on the current leader, and retries until the entry is applied there.
-    pub async fn propose(&self, payload: &str) -> ProposalResult {
+    pub(crate) async fn propose(&self, payload: &str) -> ProposalResult {
         timeout(TEST_TIMEOUT, async {
             loop {
                 let leader = self.leader().await;
@@ -421,24 +427,24 @@ impl TestCluster {
     }
 
     /// Waits until a node has applied an index.
-    pub async fn wait_applied(&self, name: &str, index: u64) {
+    pub(crate) async fn wait_applied(&self, name: &str, index: u64) {
         let deadline = Instant::now() + TEST_TIMEOUT;
         let reached = self.node(name).raft.wait_applied(index, deadline).await;
         assert!(reached, "{name} did not apply {index}: {:?}", self.status(name));
     }
 
     /// Waits until every running node has applied an index.
-    pub async fn wait_applied_everywhere(&self, index: u64) {
+    pub(crate) async fn wait_applied_everywhere(&self, index: u64) {
         for name in self.nodes.keys() {
             self.wait_applied(name, index).await;
         }
     }
 
-    pub fn raft_id(&self, name: &str) -> RaftId {
+    pub(crate) fn raft_id(&self, name: &str) -> RaftId {
         self.status(name).raft_id.unwrap()
     }
 
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         for name in self.nodes.keys().cloned().collect::<Vec<_>>() {
             self.kill(&name).await;
         }
@@ -446,7 +452,7 @@ impl TestCluster {
 }
 
 /// A snapshot policy that purges the log after a few entries of 10 kB.
-pub fn short_log_policy() -> SnapshotPolicyOptions {
+pub(crate) fn short_log_policy() -> SnapshotPolicyOptions {
     SnapshotPolicyOptions {
         after_log_bytes: 200_000,
         keep_log_bytes: 20_000,
@@ -457,12 +463,12 @@ pub fn short_log_policy() -> SnapshotPolicyOptions {
 }
 
 /// A deadline that is not the subject of a test.
-pub fn test_deadline() -> Instant {
+pub(crate) fn test_deadline() -> Instant {
     Instant::now() + TEST_TIMEOUT
 }
 
 /// Copies a directory with everything in it.
-pub fn copy_directory(from: &Path, to: &Path) {
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let entry = entry.unwrap();

@@ -27,7 +27,7 @@ use tokio::sync::oneshot;
 
 /// Remembers every proposal in order. "Durable" is what was there at the last flush.
 #[derive(Default)]
-pub struct Journal {
+pub(crate) struct Journal {
     state: Mutex<JournalState>,
     /// The number of upcoming flushes that fail.
     pub failing_flushes: AtomicU32,
@@ -38,7 +38,7 @@ pub struct Journal {
 }
 
 #[derive(Default, Clone)]
-pub struct JournalState {
+pub(crate) struct JournalState {
     pub position: Option<LogPosition>,
     pub membership: Option<(LogPosition, Bytes)>,
     pub proposals: Vec<Bytes>,
@@ -48,7 +48,7 @@ pub struct JournalState {
 type StoredState = (Option<LogPosition>, Option<(LogPosition, Bytes)>, Vec<Bytes>);
 
 impl Journal {
-    pub fn read<T>(&self, read: impl FnOnce(&JournalState) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&JournalState) -> T) -> T {
         read(&self.state.lock().unwrap())
     }
 }
@@ -144,7 +144,7 @@ fn read(checkpoint: &Checkpoint) -> io::Result<StoredState> {
 }
 
 /// Options under which a disk failure is printed instead of aborting the process.
-pub fn options() -> LogStoreOptions {
+pub(crate) fn options() -> LogStoreOptions {
     let on_fatal = OnFatal::new(|reason| eprintln!("fatal: {reason}"));
     LogStoreOptions {
         on_fatal,
@@ -152,11 +152,11 @@ pub fn options() -> LogStoreOptions {
     }
 }
 
-pub fn open(engine: &(impl LogEngine + Clone)) -> LogStore {
+pub(crate) fn open(engine: &(impl LogEngine + Clone)) -> LogStore {
     LogStore::open(Arc::new(engine.clone()), options()).unwrap()
 }
 
-pub fn proposal(term: u64, index: u64, content: impl Into<Bytes>) -> Entry {
+pub(crate) fn proposal(term: u64, index: u64, content: impl Into<Bytes>) -> Entry {
     Entry {
         log_id: LogId::new_term_index(term, index),
         payload: Payload::Normal(Proposal(content.into())),
@@ -164,7 +164,7 @@ pub fn proposal(term: u64, index: u64, content: impl Into<Bytes>) -> Entry {
 }
 
 /// Appends without waiting for the disk; the receiver tells when it is durable.
-pub async fn append(store: &mut LogStore, entries: Vec<Entry>) -> oneshot::Receiver<io::Result<()>> {
+pub(crate) async fn append(store: &mut LogStore, entries: Vec<Entry>) -> oneshot::Receiver<io::Result<()>> {
     let (flushed, durable) = LogTypes::oneshot();
     store.append(entries, IOFlushed::signal(flushed)).await.unwrap();
     durable

@@ -11,7 +11,7 @@ use std::{
 
 /// The disk usage of a directory.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
-pub struct DiskUsage {
+pub(crate) struct DiskUsage {
     /// The allocated bytes. Hard links count once.
     pub bytes: u64,
     pub files: u64,
@@ -21,7 +21,7 @@ pub struct DiskUsage {
 ///
 /// # Errors
 /// Fails if it cannot be read.
-pub fn measure_usage(folder: &Path) -> io::Result<DiskUsage> {
+pub(crate) fn measure_usage(folder: &Path) -> io::Result<DiskUsage> {
     let mut usage = DiskUsage::default();
     add(folder, &mut usage, &mut BTreeSet::new())?;
     Ok(usage)
@@ -46,7 +46,7 @@ fn add(folder: &Path, usage: &mut DiskUsage, seen: &mut BTreeSet<u64>) -> io::Re
 ///
 /// # Errors
 /// Fails if the database cannot be opened.
-pub fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, BenchmarkError> {
+pub(crate) fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, BenchmarkError> {
     let state = data_dir.join("state");
     let generation = state.join(fs::read_to_string(state.join("current"))?.trim());
     let options = Options::default();
@@ -60,6 +60,6 @@ pub fn state_tables(data_dir: &Path) -> Result<BTreeMap<String, u64>, BenchmarkE
 }
 
 /// Converts bytes to MiB.
-pub fn mebibytes(bytes: u64) -> f64 {
+pub(crate) fn mebibytes(bytes: u64) -> f64 {
     bytes as f64 / f64::from(1 << 20)
 }

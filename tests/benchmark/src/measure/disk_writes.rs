@@ -12,7 +12,7 @@ const SECTOR_BYTES: u64 = 512;
 ///
 /// # Errors
 /// Fails if the kernel's statistics cannot be read.
-pub fn host_bytes_written() -> Result<Option<u64>, BenchmarkError> {
+pub(super) fn host_bytes_written() -> Result<Option<u64>, BenchmarkError> {
     let Ok(blocks) = fs::read_dir("/sys/block") else {
         return Ok(None);
     };

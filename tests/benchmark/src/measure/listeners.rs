@@ -13,14 +13,14 @@ use tokio::{
 use tokio_rustls::client::TlsStream;
 
 /// A set of open streams.
-pub struct Listeners {
+pub(crate) struct Listeners {
     tasks: JoinSet<Deliveries>,
     is_over: watch::Sender<bool>,
 }
 
 /// What one stream delivered.
 #[derive(Default)]
-pub struct Deliveries {
+pub(crate) struct Deliveries {
     arrivals: Vec<Arrival>,
     /// Whether the node closed the stream.
     pub was_disconnected: bool,
@@ -41,7 +41,7 @@ impl Listeners {
     ///
     /// # Errors
     /// Fails if one is rejected.
-    pub async fn open(target: &Target, count: usize) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn open(target: &Target, count: usize) -> Result<Self, BenchmarkError> {
         let (mut tasks, is_over) = (JoinSet::new(), watch::Sender::new(false));
         for _ in 0..count {
             let stream = open(target).await?;
@@ -51,7 +51,7 @@ impl Listeners {
     }
 
     /// Closes the streams and returns what each delivered.
-    pub async fn close(self) -> Vec<Deliveries> {
+    pub(crate) async fn close(self) -> Vec<Deliveries> {
         self.is_over.send_replace(true);
         self.tasks.join_all().await
     }
@@ -60,7 +60,7 @@ impl Listeners {
 impl Deliveries {
     /// Adds each event's delivery lag to `lags`. `recorded_ms` has the times of the entries after sequence
     /// number `after`. Returns how many never arrived.
-    pub fn add_lags(&self, after: u64, recorded_ms: &[u64], lags: &mut Measurement) -> usize {
+    pub(crate) fn add_lags(&self, after: u64, recorded_ms: &[u64], lags: &mut Measurement) -> usize {
         let mut waited_for = recorded_ms.iter().zip(after + 1..).peekable();
         for arrival in &self.arrivals {
             while let Some((recorded_ms, _)) = waited_for.next_if(|(_, number)| *number <= arrival.through) {

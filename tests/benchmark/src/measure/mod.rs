@@ -20,10 +20,10 @@ mod tables;
 mod timeline;
 mod usage;
 
-pub use disk::{measure_usage, mebibytes, state_tables};
-pub use listeners::Listeners;
-pub use round::{FILLERS, Round, Rounds, fill, perform_all, plan, round};
-pub use spread::{Spread, thousands};
-pub use tables::{TablesWritten, tables_written};
-pub use timeline::{RecordingDriver, Timeline};
-pub use usage::Usage;
+pub(crate) use disk::{measure_usage, mebibytes, state_tables};
+pub(crate) use listeners::Listeners;
+pub(crate) use round::{FILLERS, Round, Rounds, fill, perform_all, plan, round};
+pub(crate) use spread::{Spread, thousands};
+pub(crate) use tables::{TablesWritten, tables_written};
+pub(crate) use timeline::{RecordingDriver, Timeline};
+pub(crate) use usage::Usage;

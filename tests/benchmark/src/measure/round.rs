@@ -12,10 +12,10 @@ use std::time::Duration;
 /// The unmeasured time at the start of a round. A short round warms up for a third of its duration.
 const WARM_UP: Duration = Duration::from_secs(2);
 /// The number of clients that load the data set. It is high, because loading only needs to be fast.
-pub const FILLERS: usize = 256;
+pub(crate) const FILLERS: usize = 256;
 
 /// The results of one round.
-pub struct Round {
+pub(crate) struct Round {
     pub measured: Measurement,
     /// The number of operations, including the warm-up.
     pub operations: f64,
@@ -29,17 +29,17 @@ pub struct Round {
 
 impl Round {
     /// Returns the CPU time per operation of all servers together, in microseconds.
-    pub fn total_server_us(&self) -> f64 {
+    pub(crate) fn total_server_us(&self) -> f64 {
         self.server_us.iter().sum()
     }
 }
 
 /// Repeated rounds of one measurement.
 #[derive(Default)]
-pub struct Rounds(Vec<Round>);
+pub(crate) struct Rounds(Vec<Round>);
 
 /// Builds a plan with a fixed rate, or a closed loop if `per_second` is `None`.
-pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
+pub(crate) fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
     let duration = Duration::from_secs(seconds.into());
     Plan {
         pace: per_second.map_or(Pace::Closed, |per_second| Pace::Open { per_second }),
@@ -53,7 +53,11 @@ pub fn plan(per_second: Option<f64>, seconds: u32) -> Plan {
 ///
 /// # Errors
 /// Fails if no operation succeeded or a process cannot be inspected.
-pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> Result<Round, BenchmarkError> {
+pub(crate) async fn round<D: Driver>(
+    plan: Plan,
+    drivers: Vec<D>,
+    servers: &[u32],
+) -> Result<Round, BenchmarkError> {
     let look = || -> Result<Vec<Usage>, BenchmarkError> {
         let pids = servers.iter().copied().chain([std::process::id()]);
         pids.map(Usage::of).collect()
@@ -99,7 +103,7 @@ pub async fn round<D: Driver>(plan: Plan, drivers: Vec<D>, servers: &[u32]) -> R
 ///
 /// # Errors
 /// Fails if any secret was not created.
-pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration, BenchmarkError> {
+pub(crate) async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration, BenchmarkError> {
     let count = secrets.count() as u64;
     log_progress(format!("{}: loading {count} secrets", cluster.name()));
     let callers = (0..FILLERS).map(|client| cluster.filling(client % cluster.len(), secrets));
@@ -110,7 +114,7 @@ pub async fn fill<C: Cluster>(cluster: &C, secrets: &Secrets) -> Result<Duration
 ///
 /// # Errors
 /// Fails if any operation does.
-pub async fn perform_all<D: Driver>(
+pub(crate) async fn perform_all<D: Driver>(
     label: &str,
     count: u64,
     drivers: Vec<D>,
@@ -137,58 +141,58 @@ pub async fn perform_all<D: Driver>(
 
 impl Rounds {
     /// Adds a round.
-    pub fn push(&mut self, round: Round) {
+    pub(crate) fn push(&mut self, round: Round) {
         self.0.push(round);
     }
 
     /// Collects one figure from each round.
-    pub fn spread(&self, figure: impl Fn(&Round) -> f64) -> Spread {
+    pub(crate) fn spread(&self, figure: impl Fn(&Round) -> f64) -> Spread {
         Spread::of(self.0.iter().map(figure))
     }
 
     /// Returns the operations per second.
-    pub fn per_second(&self) -> Spread {
+    pub(crate) fn per_second(&self) -> Spread {
         self.spread(|round| round.measured.per_second())
     }
 
     /// Returns the latency at the quantile `share`.
-    pub fn latency_ms(&self, share: f64) -> Spread {
+    pub(crate) fn latency_ms(&self, share: f64) -> Spread {
         self.spread(|round| round.measured.latency_ms(share))
     }
 
     /// Formats the median rate and server CPU time, as in `5,841/s at 237 µs`.
-    pub fn format_summary(&self) -> String {
+    pub(crate) fn format_summary(&self) -> String {
         let rate = super::thousands(self.per_second().median());
         let cpu_us = super::thousands(self.spread(Round::total_server_us).median());
         format!("{rate}/s at {cpu_us} µs")
     }
 
     /// Formats each server's CPU time per operation in microseconds, as in `186 + 104 + 104`.
-    pub fn server_us(&self) -> String {
+    pub(crate) fn server_us(&self) -> String {
         let servers = self.0.first().map_or(0, |round| round.server_us.len());
         let each = (0..servers).map(|server| self.spread(|round| round.server_us[server]).median());
         each.map(super::thousands).collect::<Vec<_>>().join(" + ")
     }
 
     /// Returns the bytes written to disk per operation, if the host exposes its disks.
-    pub fn written_bytes(&self) -> Option<Spread> {
+    pub(crate) fn written_bytes(&self) -> Option<Spread> {
         let each: Option<Vec<f64>> = self.0.iter().map(|round| round.written_bytes).collect();
         each.map(Spread::of)
     }
 
     /// Returns the number of failed operations in all rounds.
-    pub fn errors(&self) -> u64 {
+    pub(crate) fn errors(&self) -> u64 {
         self.0.iter().map(|round| round.measured.errors()).sum()
     }
 
     /// Divides each round's figure by that of the matching round of `other`, which ran next to it in time.
-    pub fn ratio(&self, other: &Self, figure: impl Fn(&Round) -> f64) -> Spread {
+    pub(crate) fn ratio(&self, other: &Self, figure: impl Fn(&Round) -> f64) -> Spread {
         let pairs = self.0.iter().zip(&other.0);
         Spread::of(pairs.map(|(one, other)| figure(one) / figure(other)))
     }
 
     /// Divides each round's rate by that of the matching round of `other`.
-    pub fn rate_ratio(&self, other: &Self) -> Spread {
+    pub(crate) fn rate_ratio(&self, other: &Self) -> Spread {
         self.ratio(other, |round| round.measured.per_second())
     }
 }

@@ -4,14 +4,14 @@ use std::fmt;
 
 /// A sorted, non-empty list of figures.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Spread(Vec<f64>);
+pub(crate) struct Spread(Vec<f64>);
 
 impl Spread {
     /// Collects figures in any order.
     ///
     /// # Panics
     /// Panics if there are none.
-    pub fn of(figures: impl IntoIterator<Item = f64>) -> Self {
+    pub(crate) fn of(figures: impl IntoIterator<Item = f64>) -> Self {
         let mut figures: Vec<f64> = figures.into_iter().collect();
         assert!(!figures.is_empty(), "a measurement has rounds");
         figures.sort_by(f64::total_cmp);
@@ -19,7 +19,7 @@ impl Spread {
     }
 
     /// Returns the median. For an even count, that is the mean of the middle two.
-    pub fn median(&self) -> f64 {
+    pub(crate) fn median(&self) -> f64 {
         let middle = self.0.len() / 2;
         if self.0.len() % 2 == 1 {
             self.0[middle]
@@ -29,12 +29,12 @@ impl Spread {
     }
 
     /// Returns the minimum.
-    pub fn min(&self) -> f64 {
+    pub(crate) fn min(&self) -> f64 {
         self.0[0]
     }
 
     /// Returns the maximum.
-    pub fn max(&self) -> f64 {
+    pub(crate) fn max(&self) -> f64 {
         self.0[self.0.len() - 1]
     }
 }
@@ -50,7 +50,7 @@ impl fmt::Display for Spread {
 }
 
 /// Formats a figure with at least three digits and thousands separators: `1,234`, `56.7`, `0.89`.
-pub fn thousands(figure: f64) -> String {
+pub(crate) fn thousands(figure: f64) -> String {
     match figure.abs() {
         small if small < 10.0 => format!("{figure:.2}"),
         middle if middle < 100.0 => format!("{figure:.1}"),

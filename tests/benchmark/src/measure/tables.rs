@@ -4,13 +4,13 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 /// The bytes of all SST files ever written, including deleted ones, by `state: COLUMN FAMILY`.
-pub type TablesWritten = BTreeMap<String, u64>;
+pub(crate) type TablesWritten = BTreeMap<String, u64>;
 
 /// Sums the SST files written in a data directory, as far back as the info logs reach.
 ///
 /// # Errors
 /// Fails if the directory cannot be read.
-pub fn tables_written(data_dir: &Path) -> io::Result<TablesWritten> {
+pub(crate) fn tables_written(data_dir: &Path) -> io::Result<TablesWritten> {
     let mut written = TablesWritten::new();
     add(&data_dir.join("state"), &mut written)?;
     Ok(written)

@@ -9,10 +9,10 @@ use tokio::time::Instant;
 
 /// The times of successful operations. Clones share them.
 #[derive(Clone, Default)]
-pub struct Timeline(Arc<Mutex<Vec<Instant>>>);
+pub(crate) struct Timeline(Arc<Mutex<Vec<Instant>>>);
 
 /// Wraps a driver to record its successes. An operation that exceeds the timeout counts as failed.
-pub struct RecordingDriver<D> {
+pub(crate) struct RecordingDriver<D> {
     pub driver: D,
     pub moments: Timeline,
     pub patience: Duration,
@@ -29,23 +29,23 @@ impl<D: Driver> Driver for RecordingDriver<D> {
 
 impl Timeline {
     /// Records a success at the current time.
-    pub fn record_success(&self) {
+    pub(crate) fn record_success(&self) {
         self.lock().push(Instant::now());
     }
 
     /// Returns the number of successes in an interval.
-    pub fn count(&self, from: Instant, until: Instant) -> usize {
+    pub(crate) fn count(&self, from: Instant, until: Instant) -> usize {
         let within = |moment: &&Instant| (from..until).contains(*moment);
         self.lock().iter().filter(within).count()
     }
 
     /// Returns the successes per second in an interval.
-    pub fn per_second(&self, from: Instant, until: Instant) -> f64 {
+    pub(crate) fn per_second(&self, from: Instant, until: Instant) -> f64 {
         self.count(from, until) as f64 / (until - from).as_secs_f64()
     }
 
     /// Returns the longest gap without a success in an interval, including the gaps at its ends.
-    pub fn longest_pause(&self, from: Instant, until: Instant) -> Duration {
+    pub(crate) fn longest_pause(&self, from: Instant, until: Instant) -> Duration {
         let mut moments = self.lock().clone();
         moments.retain(|moment| (from..until).contains(moment));
         moments.extend([from, until]);

@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 
 /// A process's total CPU time and current memory.
 #[derive(Clone, Copy, Debug)]
-pub struct Usage {
+pub(crate) struct Usage {
     /// The user and system CPU time of all threads.
     pub processor: Duration,
     /// The resident set size, including mapped files.
@@ -19,7 +19,7 @@ impl Usage {
     ///
     /// # Errors
     /// Fails if the process does not exist or may not be inspected.
-    pub fn of(pid: u32) -> Result<Self, BenchmarkError> {
+    pub(crate) fn of(pid: u32) -> Result<Self, BenchmarkError> {
         let read = |file: &str| {
             let path = format!("/proc/{pid}/{file}");
             fs::read_to_string(&path).map_err(|error| format!("{path}: {error}"))

@@ -21,7 +21,7 @@ const YEAR_S: f64 = 365.0 * DAY_S;
 const PROOF_HASH_BYTES: f64 = 47.0;
 const GIB: f64 = (1u64 << 30) as f64;
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let mut cluster = conclave(&options.setup, "conclave").await?;
     generate_audit_entries(&cluster, options).await?;
     let records = cluster.audit_entry_count().await?;

@@ -36,7 +36,7 @@ const JOINERS: u32 = 256;
 /// Time for a node's background work after the load ends.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let (program, folder) = (
         options.setup.conclave()?,
         options.setup.folder.join("conclave-machines"),

@@ -15,7 +15,7 @@ use tokio::time::sleep;
 /// Time for both programs to finish snapshots and compactions.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let secrets = secrets(options.disk_secrets as usize);
     let mut table = Table::new(&[

@@ -36,7 +36,7 @@ const BODIES: [(&str, usize); 3] = [("small", 0), ("50 kB", 6_000), ("1.9 MB", 2
 const WARM_UP: Duration = Duration::from_millis(200);
 const RATIO_MAX: f64 = 3.0;
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     // The limits per caller are part of what is measured, so they have their default values.
     let default_limits = [

@@ -16,7 +16,7 @@ use conclave_load::Workload;
 /// The number of table rows after the one for the first minute.
 const ROWS: u32 = 3;
 
-pub async fn run(options: &Hour) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Hour) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let (cluster, secrets) = (conclave(setup, "conclave").await?, default_secrets(setup));
     fill(&cluster, &secrets).await?;

@@ -25,7 +25,7 @@ const LEAD_TIME: Duration = Duration::from_secs(2);
 /// Writes have resumed once this many succeeded after the kill.
 const RESUMED_AFTER_WRITES: usize = 200;
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let secrets = default_secrets(setup);
     let mut conclave = conclave(setup, "conclave").await?;

@@ -27,7 +27,7 @@ const ORDERS: [&str; 6] = [
     "updated_at_desc",
 ];
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let secrets = secrets(options.disk_secrets as usize);
     let cluster = conclave(&options.setup, "conclave-list").await?;
     fill(&cluster, &secrets).await?;

@@ -32,7 +32,7 @@ struct BuildResults {
     figures: Vec<(SummarySubject, Figure)>,
 }
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let current = measure_build(options, "conclave", &options.setup.conclave()?).await?;
     let baseline = match &options.setup.baseline {
         Some(program) => measure_build(options, "baseline", program).await?,

@@ -50,7 +50,7 @@ use conclave_load::Secrets;
 
 /// The names of all report sections.
 #[cfg(test)]
-pub const SECTIONS: [&str; 19] = [
+pub(crate) const SECTIONS: [&str; 19] = [
     crate::report::SUMMARY,
     "machine",
     "put",
@@ -82,7 +82,7 @@ const PREFIX: &str = "bench/";
 ///
 /// # Errors
 /// Fails if a measurement or the report does. Sections that were already measured stay written.
-pub async fn run(command: Command) -> Result<(), BenchmarkError> {
+pub(crate) async fn run(command: Command) -> Result<(), BenchmarkError> {
     match command.task {
         Task::BareHandler(handler) => handler.serve().await,
         Task::Compare(options) => steady::compare_builds(&options).await,

@@ -22,7 +22,7 @@ const WORKLOADS: [(VaultWorkload, &str, Option<f64>); 3] = [
     (VaultWorkload::Login, "login by AppRole", None),
 ];
 
-pub async fn run(options: &Options, program: &Path) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options, program: &Path) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let ours = conclave(setup, "conclave-openbao").await?;
     let theirs = VaultServer::start(VaultFlavor::OpenBao, program, &setup.folder.join("openbao")).await?;

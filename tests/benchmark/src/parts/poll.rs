@@ -15,7 +15,7 @@ use crate::{
 };
 use conclave_load::Workload;
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let cluster = conclave(setup, "conclave").await?;
     let bare = BareServer::start(&setup.folder.join("bare")).await?;

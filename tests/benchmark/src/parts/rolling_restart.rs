@@ -22,7 +22,7 @@ const LEAD_TIME: Duration = Duration::from_secs(3);
 const PAUSE_AFTER_RESTART: Duration = Duration::from_secs(2);
 const KINDS: [&str; 3] = ["put", "get", "poll"];
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let secrets = default_secrets(setup);
     let mut cluster = conclave(setup, "conclave").await?;

@@ -16,7 +16,7 @@ use crate::{
 };
 use conclave_load::Workload;
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let cluster = conclave(&options.setup, "conclave-scaleway").await?;
     let secrets = default_secrets(&options.setup);
     fill(&cluster, &secrets).await?;

@@ -39,7 +39,7 @@ struct StreamResults {
     missing: usize,
 }
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let secrets = default_secrets(&options.setup);
     let cluster = conclave(&options.setup, "conclave").await?;
     fill(&cluster, &secrets).await?;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 
 const SECONDS: u32 = 5;
 
-pub async fn run(options: &Options) -> Result<Section, BenchmarkError> {
+pub(super) async fn run(options: &Options) -> Result<Section, BenchmarkError> {
     let setup = &options.setup;
     let folder = new_directory(setup)?;
     let mut table = Table::new(&[

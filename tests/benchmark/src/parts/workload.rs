@@ -10,7 +10,7 @@ use conclave_load::{Secrets, Workload};
 
 /// Which nodes the clients are connected to.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum TargetNodes {
+pub(super) enum TargetNodes {
     Leader,
     Follower,
     All,
@@ -18,14 +18,14 @@ pub enum TargetNodes {
 
 /// A workload: a kind of request and the nodes that receive it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Scenario {
+pub(super) struct Scenario {
     pub kind: Workload,
     pub at: TargetNodes,
 }
 
 /// The intensity and duration of a load.
 #[derive(Clone, Copy, Debug)]
-pub struct Load {
+pub(super) struct Load {
     pub clients: u32,
     /// The request rate. `None` is a closed loop: each client sends its next request when it has a response.
     pub per_second: Option<f64>,
@@ -34,7 +34,7 @@ pub struct Load {
 
 impl Scenario {
     /// A workload on the leader.
-    pub fn at_leader(kind: Workload) -> Self {
+    pub(super) fn at_leader(kind: Workload) -> Self {
         Self {
             kind,
             at: TargetNodes::Leader,
@@ -42,7 +42,7 @@ impl Scenario {
     }
 
     /// A workload on one follower.
-    pub fn at_follower(kind: Workload) -> Self {
+    pub(super) fn at_follower(kind: Workload) -> Self {
         Self {
             kind,
             at: TargetNodes::Follower,
@@ -50,7 +50,7 @@ impl Scenario {
     }
 
     /// Returns the label in tables.
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self.kind {
             Workload::Put => "put",
             Workload::Get => "get",
@@ -63,7 +63,7 @@ impl Scenario {
     ///
     /// # Errors
     /// Fails if no operation succeeded or there is no leader.
-    pub async fn round<C: Cluster>(
+    pub(super) async fn round<C: Cluster>(
         self,
         cluster: &C,
         secrets: &Secrets,
@@ -93,7 +93,7 @@ impl Scenario {
 ///
 /// # Errors
 /// Fails if no operation succeeded or there is no leader.
-pub async fn vault_round<C: VaultCluster>(
+pub(super) async fn vault_round<C: VaultCluster>(
     cluster: &C,
     application: &Application,
     secrets: &Secrets,
@@ -112,7 +112,7 @@ pub async fn vault_round<C: VaultCluster>(
 ///
 /// # Errors
 /// Fails if any request does.
-pub async fn fill_through_vault_api<C: VaultCluster>(
+pub(super) async fn fill_through_vault_api<C: VaultCluster>(
     cluster: &C,
     secrets: &Secrets,
     versions: u32,
@@ -129,14 +129,14 @@ pub async fn fill_through_vault_api<C: VaultCluster>(
 }
 
 /// Formats a row's label, as in `put, 64 clients at the leader, 20,000 secrets`.
-pub fn row_label(what: &str, clients: u32, at: TargetNodes, secrets: &Secrets) -> String {
+pub(super) fn row_label(what: &str, clients: u32, at: TargetNodes, secrets: &Secrets) -> String {
     let count = thousands(secrets.count() as f64);
     format!("{what}, {clients} clients at {}, {count} secrets", at.name())
 }
 
 impl TargetNodes {
     /// Returns the label in tables.
-    pub fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Leader => "the leader",
             Self::Follower => "one follower",

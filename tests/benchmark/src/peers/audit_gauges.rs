@@ -13,7 +13,7 @@ const RESPONSE_LIMIT_BYTES: u64 = 16 << 20;
 
 /// The state of an audit log at one time.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct AuditGauges {
+pub(crate) struct AuditGauges {
     pub bytes: u64,
     pub limit_bytes: u64,
     /// The number of entries that were ever pruned.

@@ -19,7 +19,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 /// The bare handler, running in its own process.
-pub struct BareServer {
+pub(crate) struct BareServer {
     process: Process,
     target: Target,
     _site: ClusterFiles,
@@ -27,7 +27,7 @@ pub struct BareServer {
 
 /// The arguments of the bare handler's process.
 #[derive(Args, Clone, Debug)]
-pub struct BareHandler {
+pub(crate) struct BareHandler {
     #[arg(long)]
     listen: SocketAddr,
     #[arg(long)]
@@ -43,7 +43,7 @@ impl BareServer {
     ///
     /// # Errors
     /// Fails if it does not start in time.
-    pub async fn start(folder: &std::path::Path) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn start(folder: &std::path::Path) -> Result<Self, BenchmarkError> {
         let site = ClusterFiles::generate(folder, 1, &[])?;
         let node = site.node(0);
         let arguments: [OsString; 9] = [
@@ -71,12 +71,12 @@ impl BareServer {
     }
 
     /// Returns the handler's PID.
-    pub fn pid(&self) -> u32 {
+    pub(crate) fn pid(&self) -> u32 {
         self.process.pid()
     }
 
     /// Returns a client that polls the handler.
-    pub fn polling_client(&self, secrets: &Secrets) -> WorkloadClient {
+    pub(crate) fn polling_client(&self, secrets: &Secrets) -> WorkloadClient {
         WorkloadClient::working(self.target.clone(), secrets.clone(), Workload::Poll, 0)
     }
 }
@@ -86,7 +86,7 @@ impl BareHandler {
     ///
     /// # Errors
     /// Fails if it cannot listen or load its certificate.
-    pub async fn serve(self) -> Result<(), BenchmarkError> {
+    pub(crate) async fn serve(self) -> Result<(), BenchmarkError> {
         let listener = TcpListener::bind(self.listen).await?;
         let acceptor = TlsAcceptor::from(Arc::new(self.tls()?));
         let service = TowerToHyperService::new(Router::new().route("/api/get", post(respond_not_modified)));

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// A directory with everything that nodes need in order to start.
-pub struct ClusterFiles {
+pub(super) struct ClusterFiles {
     pub layout: Layout,
     folder: ClusterDirectory,
     _ports: Ports,
@@ -22,7 +22,11 @@ impl ClusterFiles {
     ///
     /// # Errors
     /// Fails if the directory holds unrelated files or cannot be written.
-    pub fn generate(folder: &Path, nodes: usize, settings: &[(&str, &str)]) -> Result<Self, BenchmarkError> {
+    pub(super) fn generate(
+        folder: &Path,
+        nodes: usize,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, BenchmarkError> {
         let folder = ClusterDirectory::open(folder)?;
         folder.clear()?;
         let ports = Ports::choose(PortChoice::Free, nodes)?;
@@ -44,22 +48,22 @@ impl ClusterFiles {
     }
 
     /// Returns the directory's absolute path.
-    pub fn path(&self) -> &Path {
+    pub(super) fn path(&self) -> &Path {
         self.folder.path()
     }
 
     /// Returns a node's paths and ports.
-    pub fn node(&self, node: usize) -> &NodeLayout {
+    pub(super) fn node(&self, node: usize) -> &NodeLayout {
         &self.layout.nodes()[node]
     }
 
     /// Returns the path of a file next to a node's configuration.
-    pub fn file(&self, node: usize, name: &str) -> PathBuf {
+    pub(super) fn file(&self, node: usize, name: &str) -> PathBuf {
         self.node(node).config.with_file_name(name)
     }
 
     /// Returns the client settings for all nodes.
-    pub fn settings(&self) -> Settings {
+    pub(super) fn settings(&self) -> Settings {
         Settings {
             addresses: self.layout.nodes().iter().map(NodeLayout::api).collect(),
             authority: self.layout.ca_certificate(),
@@ -72,7 +76,7 @@ impl ClusterFiles {
     ///
     /// # Errors
     /// Fails if a certificate cannot be used.
-    pub fn targets(&self, protocol: &str) -> Result<Vec<Target>, BenchmarkError> {
+    pub(super) fn targets(&self, protocol: &str) -> Result<Vec<Target>, BenchmarkError> {
         Ok(Target::all(&self.settings(), protocol)?)
     }
 }

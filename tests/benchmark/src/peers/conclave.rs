@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use tokio::process::Command;
 
 /// A running cluster.
-pub struct Conclave {
+pub(crate) struct Conclave {
     label: &'static str,
     program: PathBuf,
     processes: Vec<Option<NodeProcess>>,
@@ -37,7 +37,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(
+    pub(crate) async fn start(
         program: &Path,
         folder: &Path,
         settings: &[(&str, &str)],
@@ -59,7 +59,7 @@ impl Conclave {
     }
 
     /// Sets the label in tables, which distinguishes two builds.
-    pub fn with_label(self, label: &'static str) -> Self {
+    pub(crate) fn with_label(self, label: &'static str) -> Self {
         Self { label, ..self }
     }
 
@@ -67,12 +67,12 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if the node does not report them.
-    pub async fn audit_gauges(&self) -> Result<AuditGauges, BenchmarkError> {
+    pub(crate) async fn audit_gauges(&self) -> Result<AuditGauges, BenchmarkError> {
         AuditGauges::scrape(self.site.node(0).ports.metrics).await
     }
 
     /// Returns the real client, with full permissions. It fails over between all nodes.
-    pub fn client(&self) -> &Client {
+    pub(crate) fn client(&self) -> &Client {
         &self.client
     }
 
@@ -80,7 +80,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if no node responds.
-    pub async fn audit_entry_count(&self) -> Result<u64, BenchmarkError> {
+    pub(crate) async fn audit_entry_count(&self) -> Result<u64, BenchmarkError> {
         let request = AuditCheckpointRequest::default();
         Ok(self.client.audit_checkpoint(&request).await?.size)
     }
@@ -89,7 +89,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if the command does.
-    pub async fn command(&self, arguments: &[&str]) -> Result<String, BenchmarkError> {
+    pub(crate) async fn command(&self, arguments: &[&str]) -> Result<String, BenchmarkError> {
         let settings = self.site.settings();
         let (certificate, key) = settings.identity.ok_or("a client has a certificate")?;
         let output = Command::new(&self.program)
@@ -113,7 +113,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if a node does not reload them.
-    pub async fn grant(&mut self, principal: &str, actions: &[&str]) -> Result<(), BenchmarkError> {
+    pub(crate) async fn grant(&mut self, principal: &str, actions: &[&str]) -> Result<(), BenchmarkError> {
         let path = self.site.layout.grants();
         let granted = format!("{principal:?} = [{{ action = {actions:?}, secret = [\"*\"] }}]\n");
         std::fs::write(&path, std::fs::read_to_string(&path)? + &granted)?;
@@ -133,22 +133,22 @@ impl Conclave {
     }
 
     /// Returns the client settings for all nodes.
-    pub fn settings(&self) -> Settings {
+    pub(crate) fn settings(&self) -> Settings {
         self.site.settings()
     }
 
     /// Returns the directory of the cluster's files.
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         self.site.path()
     }
 
     /// Returns a node's address and TLS settings, for custom connections.
-    pub fn target(&self, node: usize) -> &Target {
+    pub(crate) fn target(&self, node: usize) -> &Target {
         &self.targets[node]
     }
 
     /// Returns a node's name in the membership.
-    pub fn node_name(&self, node: usize) -> &str {
+    pub(crate) fn node_name(&self, node: usize) -> &str {
         &self.site.node(node).name
     }
 
@@ -156,7 +156,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if the node does not exit cleanly.
-    pub async fn stop(&mut self, node: usize) -> Result<(), BenchmarkError> {
+    pub(crate) async fn stop(&mut self, node: usize) -> Result<(), BenchmarkError> {
         let mut process = self.processes[node].take().ok_or("the node is down")?;
         let stopped = process.stop(READY_TIMEOUT).await;
         if stopped.0.success() {
@@ -170,7 +170,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails if a node does not exit cleanly.
-    pub async fn stop_all(&mut self) -> Result<(), BenchmarkError> {
+    pub(crate) async fn stop_all(&mut self) -> Result<(), BenchmarkError> {
         for node in 0..NODES {
             self.stop(node).await?;
         }
@@ -181,7 +181,7 @@ impl Conclave {
     ///
     /// # Errors
     /// Fails after [`READY_TIMEOUT`].
-    pub async fn wait_until_node_serves(&self, node: usize, name: &str) -> Result<(), BenchmarkError> {
+    pub(crate) async fn wait_until_node_serves(&self, node: usize, name: &str) -> Result<(), BenchmarkError> {
         let client = self.client.at(node).with_timeout(REQUEST_TIMEOUT);
         eventually("a restarted node", async || {
             let status = client.status().await?;

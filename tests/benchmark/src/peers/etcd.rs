@@ -24,7 +24,7 @@ const KEY: &str = "etcd.key";
 const QUOTA_BYTES: u64 = 8 << 30;
 
 /// A running cluster.
-pub struct Etcd {
+pub(crate) struct Etcd {
     /// The program and its version, as in `etcd 3.4.23`.
     label: String,
     program: PathBuf,
@@ -34,7 +34,7 @@ pub struct Etcd {
 }
 
 /// One client of one node.
-pub struct EtcdCaller {
+pub(crate) struct EtcdCaller {
     connection: GrpcConnection,
     secrets: Secrets,
     task: Task,
@@ -52,7 +52,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn start(program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
         let site = ClusterFiles::generate(folder, NODES, &[])?;
         issue_certificates(&site)?;
         let mut cluster = Self {

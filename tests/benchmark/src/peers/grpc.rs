@@ -22,17 +22,17 @@ const RESPONSE_LIMIT_BYTES: usize = 4 << 20;
 const FRAME_HEAD_BYTES: usize = 5;
 
 /// A gRPC connection that is opened on first use and reopened after a failure.
-pub struct GrpcConnection {
+pub(super) struct GrpcConnection {
     target: Target,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
 impl GrpcConnection {
     /// The ALPN name of HTTP/2.
-    pub const HTTP_2: &str = "h2";
+    pub(super) const HTTP_2: &str = "h2";
 
     /// Creates a client without connecting.
-    pub fn new(target: Target) -> Self {
+    pub(super) fn new(target: Target) -> Self {
         Self { target, sender: None }
     }
 
@@ -40,7 +40,7 @@ impl GrpcConnection {
     ///
     /// # Errors
     /// Returns a description if there is no response or its status is not OK.
-    pub async fn call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
+    pub(super) async fn call(&mut self, method: &str, message: &[u8]) -> Result<Bytes, String> {
         let timeout_result = timeout(CALL_TIMEOUT, self.try_call(method, message)).await;
         let response = timeout_result.unwrap_or_else(|_| Err("no response within 60 s".into()));
         if response.is_err() {

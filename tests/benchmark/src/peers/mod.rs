@@ -31,14 +31,14 @@ mod tailnet;
 mod vault;
 mod vault_server;
 
-pub use self::conclave::Conclave;
-pub use audit_gauges::AuditGauges;
-pub use bare::{BareHandler, BareServer};
-pub use etcd::Etcd;
-pub use scaleway::{ScalewayCredentials, ScalewayLister};
-pub use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
-pub use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
-pub use vault_server::{VaultFlavor, VaultServer};
+pub(crate) use self::conclave::Conclave;
+pub(crate) use audit_gauges::AuditGauges;
+pub(crate) use bare::{BareHandler, BareServer};
+pub(crate) use etcd::Etcd;
+pub(crate) use scaleway::{ScalewayCredentials, ScalewayLister};
+pub(crate) use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
+pub(crate) use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
+pub(crate) use vault_server::{VaultFlavor, VaultServer};
 
 use crate::BenchmarkError;
 use conclave_load::{Driver, Secrets, Workload};
@@ -48,7 +48,7 @@ use std::{
 };
 
 /// A three-node cluster that can be loaded with data, benchmarked and killed.
-pub trait Cluster {
+pub(crate) trait Cluster {
     /// The load generator's driver for this program.
     type Caller: Driver;
 
@@ -107,17 +107,17 @@ pub trait Cluster {
 /// The number of nodes in each cluster.
 const NODES: usize = 3;
 /// How long a cluster may take to form, or a node to come back.
-pub const READY_TIMEOUT: Duration = Duration::from_secs(180);
+pub(crate) const READY_TIMEOUT: Duration = Duration::from_secs(180);
 /// The interval at which a condition is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Assigns clients to nodes round-robin.
-pub fn spread_over(nodes: &[usize], clients: u32) -> impl Iterator<Item = usize> {
+pub(crate) fn spread_over(nodes: &[usize], clients: u32) -> impl Iterator<Item = usize> {
     nodes.iter().copied().cycle().take(clients as usize)
 }
 
 /// Returns a number that makes this run's values differ from other runs'.
-pub fn run_number() -> u64 {
+pub(crate) fn run_number() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH);
     since.map_or(0, |since| since.as_nanos() as u64)
 }
@@ -146,7 +146,7 @@ async fn eventually<T>(
 ///
 /// # Errors
 /// Fails if the script cannot be written.
-pub fn write_strace_wrapper(program: &Path, folder: &Path) -> Result<PathBuf, BenchmarkError> {
+pub(crate) fn write_strace_wrapper(program: &Path, folder: &Path) -> Result<PathBuf, BenchmarkError> {
     use std::os::unix::fs::PermissionsExt;
     let script = folder.join("counting-syncs");
     let text = format!(
@@ -164,7 +164,7 @@ pub fn write_strace_wrapper(program: &Path, folder: &Path) -> Result<PathBuf, Be
 ///
 /// # Errors
 /// Fails if there is no trace of that process.
-pub fn count_syncs(folder: &Path, pid: u32) -> Result<usize, BenchmarkError> {
+pub(crate) fn count_syncs(folder: &Path, pid: u32) -> Result<usize, BenchmarkError> {
     let path = folder.join(format!("syncs.{pid}"));
     let text = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
     // A call that another thread interrupts has two lines. Count only the first.

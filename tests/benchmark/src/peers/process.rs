@@ -10,7 +10,7 @@ use std::{
 use tokio::process::Child;
 
 /// A child process that is killed on drop.
-pub struct Process {
+pub(super) struct Process {
     child: Child,
     pid: u32,
 }
@@ -20,7 +20,7 @@ impl Process {
     ///
     /// # Errors
     /// Fails if it cannot be started or the file cannot be opened.
-    pub fn start(program: &Path, arguments: &[OsString], log: &Path) -> Result<Self, BenchmarkError> {
+    pub(super) fn start(program: &Path, arguments: &[OsString], log: &Path) -> Result<Self, BenchmarkError> {
         let log = OpenOptions::new().create(true).append(true).open(log)?;
         let mut command = Command::new("setpriv");
         command
@@ -39,12 +39,12 @@ impl Process {
     }
 
     /// Returns the PID.
-    pub fn pid(&self) -> u32 {
+    pub(super) fn pid(&self) -> u32 {
         self.pid
     }
 
     /// Sends SIGKILL and waits for the exit.
-    pub async fn kill(mut self) {
+    pub(super) async fn kill(mut self) {
         // This fails only if the process has already exited.
         let _ = self.child.kill().await;
     }

@@ -5,7 +5,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 /// Encodes `(field number, bytes)` pairs as a message, in the given order.
-pub fn message(fields: &[(u8, &[u8])]) -> Bytes {
+pub(super) fn message(fields: &[(u8, &[u8])]) -> Bytes {
     let mut message = BytesMut::new();
     for (number, bytes) in fields {
         message.put_u8(number << 3 | LENGTH_DELIMITED);
@@ -17,7 +17,7 @@ pub fn message(fields: &[(u8, &[u8])]) -> Bytes {
 
 /// The value of a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Value<'a> {
+pub(super) enum Value<'a> {
     Number(u64),
     Bytes(&'a [u8]),
 }
@@ -26,7 +26,7 @@ pub enum Value<'a> {
 ///
 /// # Errors
 /// Fails if the message is malformed.
-pub fn fields(mut message: &[u8], field_number: u64) -> Result<Vec<Value<'_>>, String> {
+pub(super) fn fields(mut message: &[u8], field_number: u64) -> Result<Vec<Value<'_>>, String> {
     let mut values = Vec::new();
     while !message.is_empty() {
         let key = varint(&mut message)?;
@@ -51,7 +51,7 @@ pub fn fields(mut message: &[u8], field_number: u64) -> Result<Vec<Value<'_>>, S
 ///
 /// # Errors
 /// Fails if the message is malformed or the field has another type.
-pub fn number(message: &[u8], field_number: u64) -> Result<u64, String> {
+pub(super) fn number(message: &[u8], field_number: u64) -> Result<u64, String> {
     match fields(message, field_number)?.last() {
         Some(Value::Number(number)) => Ok(*number),
         Some(Value::Bytes(_)) => Err(format!("field {field_number} is not a number")),
@@ -63,7 +63,7 @@ pub fn number(message: &[u8], field_number: u64) -> Result<u64, String> {
 ///
 /// # Errors
 /// Fails if the message is malformed or the field has another type.
-pub fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], String> {
+pub(super) fn bytes(message: &[u8], field_number: u64) -> Result<&[u8], String> {
     match fields(message, field_number)?.last() {
         Some(Value::Bytes(bytes)) => Ok(bytes),
         Some(Value::Number(_)) => Err(format!("field {field_number} is a number")),

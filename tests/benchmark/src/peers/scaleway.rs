@@ -10,7 +10,7 @@ use serde_json::Value;
 use std::{collections::HashMap, sync::Arc};
 
 /// A client that lists secrets with an API key.
-pub struct ScalewayLister {
+pub(crate) struct ScalewayLister {
     connection: Connection,
     key: String,
     project: String,
@@ -18,13 +18,13 @@ pub struct ScalewayLister {
 
 /// An API key, and the IDs of the secrets that it reads.
 #[derive(Clone)]
-pub struct ScalewayCredentials {
+pub(crate) struct ScalewayCredentials {
     key: Arc<str>,
     ids: Arc<[String]>,
 }
 
 /// One client of one node.
-pub struct ScalewayCaller {
+pub(crate) struct ScalewayCaller {
     connection: Connection,
     holder: ScalewayCredentials,
     secrets: Secrets,
@@ -50,7 +50,7 @@ impl ScalewayLister {
     ///
     /// # Errors
     /// Fails if the key cannot be created.
-    pub async fn create(cluster: &Conclave, target: &Target) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn create(cluster: &Conclave, target: &Target) -> Result<Self, BenchmarkError> {
         let arguments = ["--json", "keys", "create-scaleway", "--permission", "read"];
         let key: Value = serde_json::from_str(&cluster.command(&arguments).await?)?;
         let key_field = |field: &str| match key[field].as_str() {
@@ -68,7 +68,7 @@ impl ScalewayLister {
     ///
     /// # Errors
     /// Fails if the request does.
-    pub async fn count_page(&mut self, query: &str) -> Result<usize, BenchmarkError> {
+    pub(crate) async fn count_page(&mut self, query: &str) -> Result<usize, BenchmarkError> {
         Ok(self.page(query).await?.secrets.len())
     }
 
@@ -88,7 +88,7 @@ impl ScalewayCredentials {
     ///
     /// # Errors
     /// Fails if a request does, or a secret is missing.
-    pub async fn create(
+    pub(crate) async fn create(
         cluster: &Conclave,
         leader: &Target,
         secrets: &Secrets,
@@ -110,7 +110,7 @@ impl ScalewayCredentials {
     }
 
     /// Returns a client of one node that reads the secrets with this key.
-    pub fn caller(&self, target: &Target, secrets: &Secrets) -> ScalewayCaller {
+    pub(crate) fn caller(&self, target: &Target, secrets: &Secrets) -> ScalewayCaller {
         ScalewayCaller {
             connection: Connection::new(target.clone()),
             holder: self.clone(),

@@ -13,38 +13,38 @@ use std::{fs, path::Path, sync::Arc};
 
 /// An API key with full access to Tailscale's API.
 #[derive(Clone)]
-pub struct Tailnet {
+pub(crate) struct Tailnet {
     key: Arc<str>,
 }
 
 /// A client of one node that creates auth keys.
-pub struct AuthKeyCreator {
+pub(crate) struct AuthKeyCreator {
     connection: Connection,
     tailnet: Tailnet,
 }
 
 /// A client of one node that enrolls devices, each with a unique name.
-pub struct Joiner {
+pub(crate) struct Joiner {
     connection: Connection,
     auth_key: Arc<str>,
     run: u64,
 }
 
 /// An enrolled device, with the targets through which it connects.
-pub struct EnrolledDevice {
+pub(crate) struct EnrolledDevice {
     pub id: String,
     pub targets: Vec<Target>,
 }
 
 /// The tag of the devices that enroll with these auth keys.
-pub const TAG: &str = "tag:bench";
+pub(crate) const TAG: &str = "tag:bench";
 
 impl Tailnet {
     /// Creates the API key with the CLI.
     ///
     /// # Errors
     /// Fails if the command does.
-    pub async fn create(cluster: &Conclave) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn create(cluster: &Conclave) -> Result<Self, BenchmarkError> {
         let arguments = ["--json", "keys", "create-api", "--scope", "all"];
         let api_key: Value = serde_json::from_str(&cluster.command(&arguments).await?)?;
         Ok(Self {
@@ -56,7 +56,7 @@ impl Tailnet {
     ///
     /// # Errors
     /// Fails if the request does.
-    pub async fn auth_key(&self, cluster: &Conclave) -> Result<Arc<str>, BenchmarkError> {
+    pub(crate) async fn auth_key(&self, cluster: &Conclave) -> Result<Arc<str>, BenchmarkError> {
         let mut connection = Connection::new(cluster.leading().await?.0);
         let auth_key = self.call(&mut connection, Method::POST, KEYS, &key(true)).await?;
         Ok(text(&auth_key, "key")?.into())
@@ -66,7 +66,7 @@ impl Tailnet {
     ///
     /// # Errors
     /// Fails if the request does.
-    pub async fn delete(
+    pub(crate) async fn delete(
         &self,
         connection: &mut Connection,
         machine: &EnrolledDevice,
@@ -77,7 +77,7 @@ impl Tailnet {
     }
 
     /// Returns a client that creates single-use auth keys.
-    pub fn auth_key_creator(&self, target: &Target) -> AuthKeyCreator {
+    pub(crate) fn auth_key_creator(&self, target: &Target) -> AuthKeyCreator {
         AuthKeyCreator {
             connection: Connection::new(target.clone()),
             tailnet: self.clone(),
@@ -113,7 +113,7 @@ impl Driver for AuthKeyCreator {
 
 impl Joiner {
     /// Creates a client of one node.
-    pub fn new(target: &Target, auth_key: &Arc<str>) -> Self {
+    pub(crate) fn new(target: &Target, auth_key: &Arc<str>) -> Self {
         Self {
             connection: Connection::new(target.clone()),
             auth_key: auth_key.clone(),
@@ -126,7 +126,7 @@ impl Joiner {
     ///
     /// # Errors
     /// Fails if the enrollment does, or the files cannot be used.
-    pub async fn enroll_device(
+    pub(crate) async fn enroll_device(
         &mut self,
         settings: &Settings,
         folder: &Path,

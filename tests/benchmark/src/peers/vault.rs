@@ -8,7 +8,7 @@ use hyper::Request;
 use serde_json::{Value, json};
 
 /// A cluster that serves Vault's API.
-pub trait VaultCluster {
+pub(crate) trait VaultCluster {
     /// Returns the program's label in tables.
     fn label(&self) -> &str;
 
@@ -26,14 +26,14 @@ pub trait VaultCluster {
 }
 
 /// A client with a token and one connection.
-pub struct VaultClient {
+pub(crate) struct VaultClient {
     connection: Connection,
     token: String,
 }
 
 /// An application's credentials: a service token with `default` and one more policy.
 #[derive(Clone)]
-pub struct Application {
+pub(crate) struct Application {
     token: String,
     /// The body of an `AppRole` login, if the application has a role.
     login: Option<Bytes>,
@@ -41,7 +41,7 @@ pub struct Application {
 
 /// The request that an application repeats.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VaultWorkload {
+pub(crate) enum VaultWorkload {
     /// Puts each secret in order. Each further pass over the secrets adds a version.
     Fill,
     Put,
@@ -51,7 +51,7 @@ pub enum VaultWorkload {
 }
 
 /// The load generator's driver for one connection of an application.
-pub struct VaultCaller {
+pub(crate) struct VaultCaller {
     client: VaultClient,
     login: Option<Bytes>,
     secrets: Secrets,
@@ -61,7 +61,7 @@ pub struct VaultCaller {
 
 impl VaultClient {
     /// Creates a client without connecting.
-    pub fn new(target: Target, token: String) -> Self {
+    pub(crate) fn new(target: Target, token: String) -> Self {
         Self {
             connection: Connection::new(target),
             token,
@@ -72,7 +72,7 @@ impl VaultClient {
     ///
     /// # Errors
     /// Returns a description if the request fails.
-    pub async fn get(&mut self, path: &str) -> Result<Bytes, String> {
+    pub(crate) async fn get(&mut self, path: &str) -> Result<Bytes, String> {
         self.call("GET", path, Bytes::new()).await
     }
 
@@ -80,7 +80,7 @@ impl VaultClient {
     ///
     /// # Errors
     /// Returns a description if the request fails.
-    pub async fn post(&mut self, path: &str, body: impl Into<Bytes>) -> Result<Bytes, String> {
+    pub(crate) async fn post(&mut self, path: &str, body: impl Into<Bytes>) -> Result<Bytes, String> {
         self.call("POST", path, body.into()).await
     }
 
@@ -105,7 +105,7 @@ impl Application {
     ///
     /// # Errors
     /// Fails if a request does.
-    pub async fn create(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn create(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
         let policy = json!({ "policy": Self::POLICY }).to_string();
         root.post("sys/policies/acl/bench", policy).await?;
         let body = json!({ "policies": ["bench"], "no_parent": true, "ttl": "24h" });
@@ -120,7 +120,7 @@ impl Application {
     ///
     /// # Errors
     /// Fails if a request does.
-    pub async fn create_with_role(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn create_with_role(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
         let mut application = Self::create(root).await?;
         root.post("sys/auth/approle", r#"{"type":"approle"}"#).await?;
         let role = json!({ "token_policies": ["bench"], "token_ttl": "1h" });
@@ -136,7 +136,7 @@ impl Application {
     }
 
     /// Returns a client of one node with the application's credentials.
-    pub fn caller(&self, target: &Target, secrets: &Secrets, work: VaultWorkload) -> VaultCaller {
+    pub(crate) fn caller(&self, target: &Target, secrets: &Secrets, work: VaultWorkload) -> VaultCaller {
         // A login needs no token.
         let token = match work {
             VaultWorkload::Login => String::new(),

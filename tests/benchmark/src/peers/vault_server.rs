@@ -20,7 +20,7 @@ use std::{
 };
 
 /// A running cluster, unsealed.
-pub struct VaultServer {
+pub(crate) struct VaultServer {
     /// The program and its version, as in `vault 2.0.1`.
     label: String,
     processes: Vec<Process>,
@@ -31,7 +31,7 @@ pub struct VaultServer {
 
 /// The two programs differ in how they are unsealed and how an audit device is enabled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum VaultFlavor {
+pub(crate) enum VaultFlavor {
     /// One Shamir unseal key. The audit device is enabled through the API.
     Vault,
     /// A static seal. The audit device is in the configuration file.
@@ -46,7 +46,11 @@ impl VaultServer {
     ///
     /// # Errors
     /// Fails if they do not become ready.
-    pub async fn start(flavor: VaultFlavor, program: &Path, folder: &Path) -> Result<Self, BenchmarkError> {
+    pub(crate) async fn start(
+        flavor: VaultFlavor,
+        program: &Path,
+        folder: &Path,
+    ) -> Result<Self, BenchmarkError> {
         let program = fs::canonicalize(program).map_err(|error| format!("{}: {error}", program.display()))?;
         let site = ClusterFiles::generate(folder, NODES, &[])?;
         let (name, init_request) = match flavor {

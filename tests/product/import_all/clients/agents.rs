@@ -12,14 +12,14 @@ use tokio::{
 };
 
 /// One agent per auth method. Each renders the password in `apps/shop/db`.
-pub struct Agents {
+pub(super) struct Agents {
     rendered: Vec<(PathBuf, Child)>,
     server: watch::Sender<String>,
     _forwarding: JoinSet<()>,
 }
 
 impl Agents {
-    pub async fn start(company: &Company) -> Self {
+    pub(super) async fn start(company: &Company) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (server, changes) = watch::channel(company.vault.root.url.clone());
@@ -68,11 +68,11 @@ impl Agents {
     }
 
     /// Closes the agents' connections, and sends their next ones to another server. The agents keep running.
-    pub fn move_address(&self, url: &str) {
+    pub(super) fn move_address(&self, url: &str) {
         self.server.send_replace(url.to_owned());
     }
 
-    pub async fn wait_for_password(&self, password: &str) {
+    pub(super) async fn wait_for_password(&self, password: &str) {
         for (file, _) in &self.rendered {
             eventually(
                 "the agent renders the password",

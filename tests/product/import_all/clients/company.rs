@@ -15,7 +15,7 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, fs};
 
-pub struct Company {
+pub(super) struct Company {
     pub vault: VaultServer,
     pub cluster: TestCluster,
     /// The cluster's root client.
@@ -31,7 +31,7 @@ pub struct Company {
 }
 
 /// Everyone who logs in. Each name's method is in [`Company::log_in`].
-pub const CALLERS: [&str; 12] = [
+pub(super) const CALLERS: [&str; 12] = [
     "shop/web",
     "blog/web",
     "billing/worker",
@@ -45,14 +45,14 @@ pub const CALLERS: [&str; 12] = [
     "sso:ada",
     "sso:eve",
 ];
-pub const CLIENT_SECRET: &str = "HIDDEN-client-secret";
-pub const GATEWAY_SERIAL: u64 = 4_711;
+pub(super) const CLIENT_SECRET: &str = "HIDDEN-client-secret";
+pub(super) const GATEWAY_SERIAL: u64 = 4_711;
 const KV_MOUNTS: [&str; 6] = ["secret", "apps", "payments", "teams/people", "legacy", "empty"];
 const REVIEWER: &str = "system:serviceaccount:vault:reviewer";
 
 impl Company {
     /// Returns `None` if the test is skipped.
-    pub async fn start() -> Option<Self> {
+    pub(super) async fn start() -> Option<Self> {
         let cluster = TestCluster::builder().nodes(1).start().await;
         let vault = VaultServer::start(&cluster).await?;
         let (provider_ca, workload_ca) = (providers::ca("provider CA"), providers::ca("workload CA"));
@@ -124,7 +124,7 @@ impl Company {
     }
 
     /// Replaces the variables of `company.txt`.
-    pub fn expand(&self, text: &str) -> String {
+    pub(super) fn expand(&self, text: &str) -> String {
         // In reverse order, a name comes before the names that are its prefixes.
         let variables = self.variables.iter().rev();
         variables.fold(text.to_owned(), |text, (name, value)| {
@@ -133,7 +133,7 @@ impl Company {
     }
 
     /// A Vault token with the policy of the manual, its rule for `secret/` repeated for each mount, and further rules.
-    pub async fn source_token(&self, name: &str, more_rules: &str) -> String {
+    pub(super) async fn source_token(&self, name: &str, more_rules: &str) -> String {
         let manual = fs::read_to_string(repository().join("docs/migration.md")).expect("the manual");
         let block = manual
             .split("```hcl\n")
@@ -155,16 +155,16 @@ impl Company {
             .to_owned()
     }
 
-    pub fn import(&self) -> Import<'_> {
+    pub(super) fn import(&self) -> Import<'_> {
         self.import_with(&self.import_token)
     }
 
-    pub fn import_with(&self, token: &str) -> Import<'_> {
+    pub(super) fn import_with(&self, token: &str) -> Import<'_> {
         Import::new(&self.cluster, &self.vault.root.url, token)
     }
 
     /// A credentials file with everything that Vault does not reveal, except for these paths.
-    pub fn credentials(&self, except: &[&str]) -> String {
+    pub(super) fn credentials(&self, except: &[&str]) -> String {
         let mut file = json!({
             "auth/kubernetes/config": {"token_reviewer_jwt": self.reviewer_jwt},
             "auth/oidc/config": {"oidc_client_secret": CLIENT_SECRET},
@@ -180,7 +180,7 @@ impl Company {
     }
 
     /// Logs in at either server. Returns the response's `auth`, or `None` if the login fails.
-    pub async fn log_in(&self, server: &Api, caller: &str) -> Option<Value> {
+    pub(super) async fn log_in(&self, server: &Api, caller: &str) -> Option<Value> {
         let mut server = server.with_token("");
         let request = if let Some((namespace, name)) = caller.split_once('/') {
             let login = json!({"role": name, "jwt": self.service_account_jwt(namespace, name)});
@@ -209,7 +209,7 @@ impl Company {
     }
 
     /// A client with the token of a new login.
-    pub async fn session(&self, server: &Api, caller: &str) -> Option<Api> {
+    pub(super) async fn session(&self, server: &Api, caller: &str) -> Option<Api> {
         let auth = self.log_in(server, caller).await?;
         Some(server.with_token(auth["client_token"].as_str().expect("a token")))
     }
@@ -231,7 +231,7 @@ impl Company {
         Some(format!("auth/oidc/oidc/callback?{}", callback.finish()))
     }
 
-    pub fn service_account_jwt(&self, namespace: &str, name: &str) -> String {
+    pub(super) fn service_account_jwt(&self, namespace: &str, name: &str) -> String {
         let account = json!({"name": name, "uid": format!("uid-{namespace}-{name}")});
         self.jwt(json!({
             "sub": format!("system:serviceaccount:{namespace}:{name}"),
@@ -239,7 +239,7 @@ impl Company {
         }))
     }
 
-    pub fn pipeline_jwt(&self) -> String {
+    pub(super) fn pipeline_jwt(&self) -> String {
         self.jwt(json!({"sub": "repo:acme/shop", "project": "shop"}))
     }
 

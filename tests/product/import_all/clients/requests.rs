@@ -29,7 +29,7 @@ const REQUESTS: [&str; 17] = [
 ];
 
 /// Asserts that the same callers log in at both servers, with the same policies, and get the same responses.
-pub async fn assert_same_access(company: &Company) {
+pub(super) async fn assert_same_access(company: &Company) {
     let mut decisions = BTreeMap::<u16, usize>::new();
     for caller in CALLERS {
         let old = responses(company, &company.vault.root, caller).await;
@@ -44,7 +44,7 @@ pub async fn assert_same_access(company: &Company) {
 }
 
 /// Asserts that Conclave denies every login and request that Vault denies. Returns the callers who can log in.
-pub async fn assert_no_wider_access(company: &Company) -> Vec<&'static str> {
+pub(super) async fn assert_no_wider_access(company: &Company) -> Vec<&'static str> {
     let mut admitted = Vec::new();
     for caller in CALLERS {
         let Some(new) = responses(company, &company.conclave, caller).await else {

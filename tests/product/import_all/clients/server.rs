@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 
 /// A client of Vault's API.
 #[derive(Clone)]
-pub struct Api {
+pub(super) struct Api {
     pub url: String,
     /// Empty for no token.
     pub token: String,
@@ -20,7 +20,7 @@ pub struct Api {
 }
 
 /// A running Vault. Dropping it kills the process.
-pub struct VaultServer {
+pub(super) struct VaultServer {
     /// The path of the `vault` binary.
     pub program: String,
     pub root: Api,
@@ -30,7 +30,7 @@ pub struct VaultServer {
 
 impl Api {
     /// A client of the cluster, with its root token.
-    pub fn of_cluster(cluster: &TestCluster) -> Self {
+    pub(super) fn of_cluster(cluster: &TestCluster) -> Self {
         Self {
             url: cluster.api(0),
             token: cluster.layout().root_token().expect("a root token").to_string(),
@@ -38,7 +38,7 @@ impl Api {
         }
     }
 
-    pub fn with_token(&self, token: &str) -> Self {
+    pub(super) fn with_token(&self, token: &str) -> Self {
         Self {
             token: token.to_owned(),
             ..self.clone()
@@ -46,7 +46,7 @@ impl Api {
     }
 
     /// A request to a path below `/v1/`. A `null` body is not sent.
-    pub fn request(&self, method: &str, path: &str, body: Value) -> RequestBuilder {
+    pub(super) fn request(&self, method: &str, path: &str, body: Value) -> RequestBuilder {
         let method = Method::from_bytes(method.as_bytes()).expect("a method");
         let mut request = self.http.request(method, format!("{}/v1/{path}", self.url));
         if !self.token.is_empty() {
@@ -59,30 +59,30 @@ impl Api {
         }
     }
 
-    pub async fn call(&self, method: &str, path: &str, body: Value) -> TestResponse {
+    pub(super) async fn call(&self, method: &str, path: &str, body: Value) -> TestResponse {
         send(self.request(method, path, body)).await
     }
 
     /// The status of a read.
-    pub async fn status(&self, path: &str) -> u16 {
+    pub(super) async fn status(&self, path: &str) -> u16 {
         self.call("GET", path, Value::Null).await.status
     }
 
     /// The `data` of a read, which must succeed.
-    pub async fn read(&self, path: &str) -> Value {
+    pub(super) async fn read(&self, path: &str) -> Value {
         self.succeed("GET", path, Value::Null).await["data"].take()
     }
 
-    pub async fn write(&self, path: &str, body: Value) -> Value {
+    pub(super) async fn write(&self, path: &str, body: Value) -> Value {
         self.succeed("POST", path, body).await
     }
 
-    pub async fn delete(&self, path: &str) {
+    pub(super) async fn delete(&self, path: &str) {
         self.succeed("DELETE", path, Value::Null).await;
     }
 
     /// Writes a policy with one capability per path.
-    pub async fn write_policy(&self, name: &str, rules: &[(&str, &str)]) {
+    pub(super) async fn write_policy(&self, name: &str, rules: &[(&str, &str)]) {
         let rules = rules
             .iter()
             .map(|(path, name)| format!("path {path:?} {{ capabilities = [{name:?}] }}"));
@@ -105,7 +105,7 @@ impl Api {
 impl VaultServer {
     /// Starts an empty Vault with the certificate of the cluster's node, so that its clients differ only in the address.
     /// Returns `None`, and reports the test as skipped, if Vault cannot be installed.
-    pub async fn start(cluster: &TestCluster) -> Option<Self> {
+    pub(super) async fn start(cluster: &TestCluster) -> Option<Self> {
         let installed = Command::new(repository().join("scripts/install-vault-server"))
             .output()
             .await;
@@ -158,7 +158,7 @@ impl VaultServer {
         Some(server)
     }
 
-    pub async fn unseal(&self) {
+    pub(super) async fn unseal(&self) {
         self.root
             .write("sys/unseal", json!({"key": self.unseal_key}))
             .await;

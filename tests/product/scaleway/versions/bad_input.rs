@@ -9,7 +9,7 @@ use conclave_testkit::{
 use serde_json::{Value, json};
 
 /// Checks that each error names the problem and that nothing changes.
-pub async fn check_invalid_requests(scaleway: &Scaleway) {
+pub(super) async fn check_invalid_requests(scaleway: &Scaleway) {
     let secret = scaleway.create("wrong", json!({})).await;
     let versions = versions_of(&secret);
     scaleway.add(id(&secret), b"kept").await;
@@ -128,7 +128,7 @@ pub async fn check_invalid_requests(scaleway: &Scaleway) {
 
 /// Asserts an error about this argument.
 #[track_caller]
-pub fn assert_argument_error(response: &TestResponse, argument: &str, of: &str) {
+pub(super) fn assert_argument_error(response: &TestResponse, argument: &str, of: &str) {
     assert_eq!(response.status, 400, "{of}: {}", response.text());
     let json = response.json();
     let detail = &json["details"][0];

@@ -44,7 +44,7 @@ use std::path::{Path, PathBuf};
 /// --secret can be repeated. An export by secret, mount, action, outcome and time is proven complete. With any
 /// other filter, only the entries themselves are proven, and `verify` needs --allow-partial.
 #[derive(Args, Debug)]
-pub struct Export {
+pub(super) struct Export {
     /// The file to write, or "-" for standard output. It names callers and secrets but contains no values
     #[arg(long, short, value_name = "FILE")]
     output: PathBuf,
@@ -99,7 +99,7 @@ type Written = Result<Option<NewFile>, CliError>;
 const ATTEMPTS_MAX: usize = 5;
 
 impl Export {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let selections = self.selection.selections()?;
         let selection = &selections[0];
         check_actions_and_outcome(selection)?;

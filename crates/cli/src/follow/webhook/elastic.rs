@@ -34,7 +34,7 @@ struct ItemResult {
 }
 
 /// Encodes a batch. It uses `create` and adds `@timestamp`, because data streams require both.
-pub fn encode(events: &[&Event]) -> String {
+pub(super) fn encode(events: &[&Event]) -> String {
     let mut body = String::new();
     for event in events {
         let (id, time) = (Value::from(event.unique_id()), Value::from(event.time.as_str()));
@@ -49,7 +49,7 @@ pub fn encode(events: &[&Event]) -> String {
 }
 
 /// Checks the body of a 2xx response to a batch, and warns about documents that are not searchable.
-pub fn check_response(body: &[u8], events: &[&Event]) -> Result<(), Rejection> {
+pub(super) fn check_response(body: &[u8], events: &[&Event]) -> Result<(), Rejection> {
     let unexpected = || {
         Rejection::from(format!(
             "the response is not a result of the bulk API: {}",

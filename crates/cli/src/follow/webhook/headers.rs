@@ -6,7 +6,7 @@ use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use std::path::{Path, PathBuf};
 
 /// Headers to add to every request, and the file that they came from.
-pub struct HeaderFile {
+pub(super) struct HeaderFile {
     path: PathBuf,
     headers: HeaderMap,
 }
@@ -29,7 +29,7 @@ const RESERVED: [&str; 10] = [
 ];
 
 impl HeaderFile {
-    pub fn read(path: &Path) -> Result<Self, CliError> {
+    pub(super) fn read(path: &Path) -> Result<Self, CliError> {
         secret_file::warn_if_public(path, "use its credentials");
         Ok(Self {
             path: path.to_owned(),
@@ -37,12 +37,12 @@ impl HeaderFile {
         })
     }
 
-    pub fn headers(&self) -> HeaderMap {
+    pub(super) fn headers(&self) -> HeaderMap {
         self.headers.clone()
     }
 
     /// Reads the file again, because the token in it may have been rotated.
-    pub fn reload(&mut self) {
+    pub(super) fn reload(&mut self) {
         // A pipe, such as `<(command)`, can be read only once.
         if !self.path.is_file() {
             return;

@@ -18,7 +18,7 @@ mod secret_file;
 mod signature;
 mod splunk;
 
-pub use options::WebhookOptions;
+pub(super) use options::WebhookOptions;
 
 use super::cursor_file::CursorFile;
 use crate::{CliError, output::print_stderr};
@@ -34,7 +34,7 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 /// An endpoint that events are posted to.
-pub struct Webhook {
+pub(super) struct Webhook {
     http: reqwest::Client,
     address: Url,
     format: BodyFormat,
@@ -88,7 +88,7 @@ impl Webhook {
     ///
     /// # Errors
     /// The stream fails, the cursor cannot be stored, or the receiver responds with 410 Gone.
-    pub async fn deliver_all(
+    pub(super) async fn deliver_all(
         mut self,
         follower: Follower,
         mut cursor: Option<CursorFile>,

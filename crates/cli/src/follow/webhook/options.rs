@@ -10,7 +10,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 /// The webhook options.
 #[derive(Args, Debug)]
 #[command(group(ArgGroup::new("webhook_credentials").multiple(true).requires("webhook")))]
-pub struct WebhookOptions {
+pub(crate) struct WebhookOptions {
     /// Post events to this HTTPS URL instead of printing them. A request is retried until it is accepted, and
     /// later events wait for it. Requires --webhook-secret, --webhook-headers or --webhook-client-cert
     #[arg(long, value_name = "URL", value_parser = parse_address, requires = "webhook_credentials")]
@@ -59,12 +59,12 @@ const BATCH_SIZE_DEFAULT: usize = 1000;
 
 impl WebhookOptions {
     /// Whether a URL is given.
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.webhook.is_some()
     }
 
     /// Creates the webhook client, if a URL is given. `timeout` applies to each request.
-    pub fn open(&self, timeout: Duration) -> Result<Option<Webhook>, CliError> {
+    pub(crate) fn open(&self, timeout: Duration) -> Result<Option<Webhook>, CliError> {
         let Some(address) = self.webhook.clone() else {
             return Ok(None);
         };

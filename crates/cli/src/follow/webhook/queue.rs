@@ -9,7 +9,7 @@ use tokio::{sync::mpsc, task::JoinHandle};
 
 /// A CloudEvent, with the fields that the formats need.
 #[derive(Debug)]
-pub struct Event {
+pub(super) struct Event {
     pub source: String,
     pub id: String,
     /// RFC 3339.
@@ -19,7 +19,7 @@ pub struct Event {
 }
 
 /// The events and heartbeats that were read but not yet delivered, in order. It holds at most two batches.
-pub struct EventQueue {
+pub(super) struct EventQueue {
     pending: Vec<Item>,
     batch_events_max: usize,
     incoming: mpsc::Receiver<Item>,
@@ -35,14 +35,14 @@ struct Item {
 
 impl Event {
     /// An ID that is also unique across clusters and streams.
-    pub fn unique_id(&self) -> String {
+    pub(super) fn unique_id(&self) -> String {
         format!("{}/{}", self.source, self.id)
     }
 }
 
 impl EventQueue {
     /// Starts reading. [`Follower::next`] is not cancel-safe, so it runs in a task of its own.
-    pub fn start(mut follower: Follower, batch_events_max: usize) -> Self {
+    pub(super) fn start(mut follower: Follower, batch_events_max: usize) -> Self {
         let (sender, incoming) = mpsc::channel(batch_events_max);
         let log_name = Arc::new(OnceLock::new());
         let shared_log_name = log_name.clone();
@@ -67,12 +67,12 @@ impl EventQueue {
     }
 
     /// The audit log that the events come from, once it is known.
-    pub fn log_name(&self) -> Option<&str> {
+    pub(super) fn log_name(&self) -> Option<&str> {
         self.log_name.get().map(String::as_str)
     }
 
     /// Waits until something is pending. Returns false once the stream has ended and everything was removed.
-    pub async fn fill(&mut self) -> bool {
+    pub(super) async fn fill(&mut self) -> bool {
         if self.pending.is_empty() {
             self.pending.extend(self.incoming.recv().await);
         }
@@ -88,7 +88,7 @@ impl EventQueue {
     ///
     /// It is empty if a heartbeat comes first. The stream's opening position is thus stored before the first
     /// request, and a crash during that request loses nothing even if the stream started at "now".
-    pub fn batch(&self, bytes_max: usize) -> Vec<&Event> {
+    pub(super) fn batch(&self, bytes_max: usize) -> Vec<&Event> {
         let mut batch = Vec::new();
         if self.pending.first().is_some_and(|item| item.event.is_none()) {
             return batch;
@@ -106,14 +106,14 @@ impl EventQueue {
 
     /// Removes this many events, and the heartbeats before the next event. Returns the position reached, if
     /// anything was removed.
-    pub fn remove(&mut self, events: usize) -> Option<u64> {
+    pub(super) fn remove(&mut self, events: usize) -> Option<u64> {
         let mut event_indexes = (0..self.pending.len()).filter(|&index| self.pending[index].event.is_some());
         let end = event_indexes.nth(events).unwrap_or(self.pending.len());
         self.pending.drain(..end).next_back().map(|item| item.after)
     }
 
     /// Returns the error that ended the stream, if any.
-    pub async fn finish(self) -> Result<(), CliError> {
+    pub(super) async fn finish(self) -> Result<(), CliError> {
         let result = self.reader.await;
         Ok(result.map_err(|error| CliError::Other(format!("cannot read the stream: {error}")))??)
     }
@@ -137,10 +137,10 @@ impl From<Followed> for Item {
 }
 
 #[cfg(test)]
-pub mod tests {
+pub(super) mod tests {
     use super::*;
 
-    pub fn event(id: u64) -> Event {
+    pub(crate) fn event(id: u64) -> Event {
         Event {
             source: "conclave/0f/audit".to_owned(),
             id: id.to_string(),

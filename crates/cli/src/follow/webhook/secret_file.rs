@@ -6,21 +6,21 @@ use std::{fs, os::unix::fs::MetadataExt, path::Path};
 use zeroize::Zeroizing;
 
 /// Reads a text file into memory that is wiped.
-pub fn read(path: &Path, limit_bytes: u64) -> Result<Zeroizing<String>, CliError> {
+pub(super) fn read(path: &Path, limit_bytes: u64) -> Result<Zeroizing<String>, CliError> {
     let text = text::read(path, limit_bytes).map(Zeroizing::new);
     text.map_err(|error| CliError::Invalid(error.to_string()))
 }
 
 /// Warns if every local user can access the file. For compatibility, this is not an error. `risk` is what its
 /// content permits.
-pub fn warn_if_public(path: &Path, risk: &str) {
+pub(super) fn warn_if_public(path: &Path, risk: &str) {
     if let Some(warning) = permission_warning(path, risk) {
         print_stderr(&warning);
     }
 }
 
 /// An error about the file's content. `reason` must not quote it.
-pub fn invalid(path: &Path, reason: &str) -> CliError {
+pub(super) fn invalid(path: &Path, reason: &str) -> CliError {
     CliError::Invalid(format!("{}: {reason}", path.display()))
 }
 

@@ -12,10 +12,10 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 /// The signing secret, shared with the receiver.
-pub struct SigningSecret(Zeroizing<Vec<u8>>);
+pub(super) struct SigningSecret(Zeroizing<Vec<u8>>);
 
 impl SigningSecret {
-    pub fn read(path: &Path) -> Result<Self, CliError> {
+    pub(super) fn read(path: &Path) -> Result<Self, CliError> {
         secret_file::warn_if_public(path, "sign events");
         let text = secret_file::read(path, 4096)?;
         Self::parse(credential::trim(&text))
@@ -23,7 +23,7 @@ impl SigningSecret {
     }
 
     /// Adds the signature headers for a message with this ID and body.
-    pub fn add_headers(&self, request: RequestBuilder, id: &str, body: &str) -> RequestBuilder {
+    pub(super) fn add_headers(&self, request: RequestBuilder, id: &str, body: &str) -> RequestBuilder {
         let time_s = Timestamp::now().as_second().to_string();
         request
             .header("webhook-id", id)

@@ -9,7 +9,7 @@ use serde_json::Value;
 use std::{collections::BTreeMap, fmt::Write as _};
 
 /// Identifies a client to HEC. A token with indexer acknowledgment requires it, and other tokens ignore it.
-pub const CHANNEL_HEADER: &str = "x-splunk-request-channel";
+pub(super) const CHANNEL_HEADER: &str = "x-splunk-request-channel";
 
 /// The codes of an accepted request: success, and two warnings that a queue is nearly full.
 const ACCEPTED_CODES: [u64; 3] = [0, 24, 25];
@@ -35,12 +35,12 @@ struct AckResponse {
 }
 
 /// Generates a channel ID.
-pub fn new_channel() -> String {
+pub(super) fn new_channel() -> String {
     Uuid::of_random(random_bytes()).to_string()
 }
 
 /// Encodes a batch. The index, source type and host are left to the token's settings.
-pub fn encode(events: &[&Event]) -> String {
+pub(super) fn encode(events: &[&Event]) -> String {
     let mut body = String::new();
     for event in events {
         body.push('{');
@@ -57,7 +57,7 @@ pub fn encode(events: &[&Event]) -> String {
 }
 
 /// Checks the body of a 2xx response. Returns the acknowledgment ID to wait for, if the token uses them.
-pub fn check_response(body: &[u8]) -> Result<Option<u64>, String> {
+pub(super) fn check_response(body: &[u8]) -> Result<Option<u64>, String> {
     let unexpected = || {
         format!(
             "the response is not a confirmation from Splunk HEC: {}",
@@ -75,7 +75,7 @@ pub fn check_response(body: &[u8]) -> Result<Option<u64>, String> {
 }
 
 /// The acknowledgment endpoint that belongs to an event endpoint. It keeps any path prefix of a proxy.
-pub fn ack_address(address: &Url) -> Url {
+pub(super) fn ack_address(address: &Url) -> Url {
     let prefix = address.path().rsplit_once("/services/collector");
     let mut ack = address.clone();
     ack.set_path(&format!(
@@ -86,12 +86,12 @@ pub fn ack_address(address: &Url) -> Url {
 }
 
 /// The body of an acknowledgment query.
-pub fn encode_ack_query(id: u64) -> String {
+pub(super) fn encode_ack_query(id: u64) -> String {
     format!(r#"{{"acks":[{id}]}}"#)
 }
 
 /// Whether the response to an acknowledgment query confirms this ID.
-pub fn is_acknowledged(body: &[u8], id: u64) -> Result<bool, String> {
+pub(super) fn is_acknowledged(body: &[u8], id: u64) -> Result<bool, String> {
     let response: AckResponse = serde_json::from_slice(body)
         .map_err(|_| format!("the response is not an acknowledgment status: {}", excerpt(body)))?;
     Ok(response.acks.get(&id.to_string()) == Some(&true))

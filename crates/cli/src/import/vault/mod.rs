@@ -65,7 +65,7 @@ use undelete::UndeleteJournal;
 /// That also requires an administrator. With only `put`, `create-version`, `activate` and `delete`,
 /// secrets are copied to `secret/`, and policies, roles and mount settings are skipped.
 #[derive(Args, Debug)]
-pub struct Vault {
+pub(super) struct Vault {
     /// The source server (https://host:port)
     #[arg(long = "from", alias = "address", value_name = "URL")]
     address: String,
@@ -120,7 +120,7 @@ const ADMINISTRATOR_NEEDED: &str = "copying them requires an administrator of th
 const MOUNT_CONFIG_ADVICE: &str = "Set them in this cluster before applications write, because a write destroys the versions beyond max_versions.";
 
 impl Vault {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         if self.whole.all {
             return self.copy_whole_server(format).await;
         }

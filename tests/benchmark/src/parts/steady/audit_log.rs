@@ -20,7 +20,7 @@ const CHECKPOINT_INTERVAL_MS: &str = "30000";
 ///
 /// # Errors
 /// Fails if it does not become ready.
-pub async fn start_with_audit_limit(
+pub(crate) async fn start_with_audit_limit(
     label: &'static str,
     program: &Path,
     folder: &Path,
@@ -40,7 +40,7 @@ pub async fn start_with_audit_limit(
 ///
 /// # Errors
 /// Fails if a get does, or the log is never pruned.
-pub async fn fill_audit_log(cluster: &Conclave, secrets: &Secrets) -> Result<(), BenchmarkError> {
+pub(crate) async fn fill_audit_log(cluster: &Conclave, secrets: &Secrets) -> Result<(), BenchmarkError> {
     let (label, mut gets) = (cluster.name(), 0);
     loop {
         let gauges = cluster.audit_gauges().await?;

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The rounds of each case on each contender that serves it.
-pub struct Comparison<'c> {
+pub(super) struct Comparison<'c> {
     clients: u32,
     series: Vec<Series<'c>>,
 }
@@ -35,7 +35,7 @@ impl<'c> Comparison<'c> {
     ///
     /// # Errors
     /// Fails if a round does.
-    pub async fn measure(
+    pub(super) async fn measure(
         contenders: &'c [Contender],
         schedule: &mut Schedule,
         cases: &[Case],
@@ -66,12 +66,12 @@ impl<'c> Comparison<'c> {
     }
 
     /// Returns the rounds of one case on one contender, if they were measured.
-    pub fn rounds(&self, role: Role, case: Case) -> Option<&Rounds> {
+    pub(super) fn rounds(&self, role: Role, case: Case) -> Option<&Rounds> {
         self.find(role, case).map(|series| &series.rounds)
     }
 
     /// Prints the current build's disk writes by column family.
-    pub fn show_writes(&self, case: Case) {
+    pub(super) fn show_writes(&self, case: Case) {
         if let Some(series) = self.find(Role::Current, case) {
             series.writes.show(case.scenario().name());
         }
@@ -105,7 +105,7 @@ impl Series<'_> {
 }
 
 /// Returns a table with a row for each series.
-pub fn rates_table(comparisons: &[Comparison<'_>]) -> Table {
+pub(super) fn rates_table(comparisons: &[Comparison<'_>]) -> Table {
     let mut table = Table::new(&HEADINGS);
     for comparison in comparisons {
         for series in &comparison.series {
@@ -117,7 +117,7 @@ pub fn rates_table(comparisons: &[Comparison<'_>]) -> Table {
 }
 
 /// Returns a table that divides the current build's figures by those of each other contender.
-pub fn ratios_table(comparisons: &[Comparison<'_>]) -> Table {
+pub(super) fn ratios_table(comparisons: &[Comparison<'_>]) -> Table {
     let mut table = Table::new(&[
         "work",
         "conclave ÷",

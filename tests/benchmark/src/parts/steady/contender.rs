@@ -18,7 +18,7 @@ use std::{
 const EXIT_TIME: Duration = Duration::from_secs(1);
 
 /// A running cluster with its data.
-pub struct Contender {
+pub(super) struct Contender {
     pub role: Role,
     servers: Servers,
     secrets: Secrets,
@@ -27,7 +27,7 @@ pub struct Contender {
 
 /// A contender's part in the comparison.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub(super) enum Role {
     /// The Conclave build that is being judged.
     Current,
     /// An earlier Conclave build.
@@ -39,7 +39,7 @@ pub enum Role {
 }
 
 /// The data that a contender starts with.
-pub struct DataSet {
+pub(super) struct DataSet {
     pub secrets: Secrets,
     /// The number of versions of each secret.
     pub versions: u32,
@@ -49,7 +49,7 @@ pub struct DataSet {
 
 /// A workload and its API.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Case {
+pub(super) enum Case {
     /// setec's API or etcd's, with a client certificate.
     Certificate(Scenario),
     /// Vault's API at the leader, with a service token.
@@ -67,7 +67,7 @@ impl Contender {
     ///
     /// # Errors
     /// Fails if it does not become ready, or a request fails.
-    pub async fn start(
+    pub(super) async fn start(
         role: Role,
         program: &Path,
         parent: &Path,
@@ -111,7 +111,7 @@ impl Contender {
     }
 
     /// Returns the label in tables.
-    pub fn label(&self) -> &str {
+    pub(super) fn label(&self) -> &str {
         match &self.servers {
             Servers::Conclave(cluster, _) => cluster.name(),
             Servers::Etcd(cluster) => cluster.name(),
@@ -120,7 +120,7 @@ impl Contender {
     }
 
     /// Returns the cluster if it is Conclave.
-    pub fn conclave(&self) -> Option<&Conclave> {
+    pub(super) fn conclave(&self) -> Option<&Conclave> {
         match &self.servers {
             Servers::Conclave(cluster, _) => Some(cluster.as_ref()),
             Servers::Etcd(_) | Servers::Vault(..) => None,
@@ -128,7 +128,7 @@ impl Contender {
     }
 
     /// Whether the program has the API of this case.
-    pub fn serves(&self, case: Case) -> bool {
+    pub(super) fn serves(&self, case: Case) -> bool {
         match self.servers {
             Servers::Conclave(..) => true,
             Servers::Etcd(_) => matches!(case, Case::Certificate(_)),
@@ -140,7 +140,7 @@ impl Contender {
     ///
     /// # Errors
     /// Fails if no operation succeeded, or the program does not serve the case.
-    pub async fn round(&self, case: Case, load: Load) -> Result<Round, BenchmarkError> {
+    pub(super) async fn round(&self, case: Case, load: Load) -> Result<Round, BenchmarkError> {
         let secrets = &self.secrets;
         match (&self.servers, case) {
             (Servers::Conclave(cluster, _), Case::Certificate(work)) => {
@@ -161,7 +161,7 @@ impl Contender {
     ///
     /// # Errors
     /// Fails if a Conclave node does not exit cleanly.
-    pub async fn stop(self) -> Result<(), BenchmarkError> {
+    pub(super) async fn stop(self) -> Result<(), BenchmarkError> {
         if let Servers::Conclave(mut cluster, _) = self.servers {
             cluster.stop_all().await?;
         }
@@ -172,7 +172,7 @@ impl Contender {
     ///
     /// # Errors
     /// Fails if the directory cannot be deleted.
-    pub async fn delete(self) -> Result<(), BenchmarkError> {
+    pub(super) async fn delete(self) -> Result<(), BenchmarkError> {
         drop(self.servers);
         tokio::time::sleep(EXIT_TIME).await;
         Ok(fs::remove_dir_all(&self.folder)?)
@@ -189,12 +189,12 @@ fn vault_workload(kind: Workload) -> Result<VaultWorkload, BenchmarkError> {
 
 impl Case {
     /// Requests with a certificate at the leader.
-    pub fn at_leader(kind: Workload) -> Self {
+    pub(super) fn at_leader(kind: Workload) -> Self {
         Self::Certificate(Scenario::at_leader(kind))
     }
 
     /// Requests with a certificate at all nodes.
-    pub fn at_all(kind: Workload) -> Self {
+    pub(super) fn at_all(kind: Workload) -> Self {
         Self::Certificate(Scenario {
             kind,
             at: TargetNodes::All,
@@ -202,7 +202,7 @@ impl Case {
     }
 
     /// Returns the kind of request and the nodes that receive it.
-    pub fn scenario(self) -> Scenario {
+    pub(super) fn scenario(self) -> Scenario {
         match self {
             Self::Certificate(work) => work,
             Self::Token(kind) => Scenario::at_leader(kind),

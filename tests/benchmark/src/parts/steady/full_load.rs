@@ -18,7 +18,7 @@ use conclave_load::Workload;
 /// The label of the etcd that the targets refer to begins with this.
 const TARGET_ETCD: &str = "etcd 3.4.";
 
-pub async fn run(
+pub(super) async fn run(
     options: &Options,
     data: &DataSet,
     contenders: &[Contender],

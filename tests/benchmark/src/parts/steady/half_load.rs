@@ -31,7 +31,7 @@ const HEADINGS: [&str; 9] = [
     "errors",
 ];
 
-pub async fn run(
+pub(super) async fn run(
     options: &Options,
     data: &DataSet,
     contenders: &[Contender],

@@ -40,7 +40,7 @@ use schedule::Schedule;
 const VERSIONS: u32 = 10;
 
 /// Runs the selected benchmarks, and writes each section as it finishes.
-pub async fn run(options: &Options, report: &Report<'_>) -> Result<(), BenchmarkError> {
+pub(super) async fn run(options: &Options, report: &Report<'_>) -> Result<(), BenchmarkError> {
     let data = DataSet {
         secrets: default_secrets(&options.setup),
         versions: VERSIONS,

@@ -13,13 +13,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
 /// The length of Conclave's retry window.
-pub const RETRY_WINDOW_S: u32 = 60;
+pub(super) const RETRY_WINDOW_S: u32 = 60;
 /// An allowance for the start and warm-up of a round.
 const MARGIN_S: u32 = 5;
 
 /// The deferred work of earlier rounds.
 #[derive(Default)]
-pub struct Schedule {
+pub(super) struct Schedule {
     /// When the last deferred deletion is due.
     busy_until: Option<Instant>,
 }
@@ -29,7 +29,7 @@ impl Schedule {
     ///
     /// # Errors
     /// Fails if the unmeasured round does.
-    pub async fn prepare(
+    pub(super) async fn prepare(
         &mut self,
         contender: &Contender,
         case: Case,
@@ -50,7 +50,7 @@ impl Schedule {
 }
 
 /// The unmeasured load that precedes a round of Conclave, if the round is long.
-pub fn lead_in(load: Load) -> Option<Load> {
+pub(crate) fn lead_in(load: Load) -> Option<Load> {
     (load.seconds >= RETRY_WINDOW_S).then_some(Load {
         seconds: RETRY_WINDOW_S,
         ..load

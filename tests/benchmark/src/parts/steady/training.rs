@@ -27,7 +27,7 @@ const AUDIT_MIB: u32 = 8;
 ///
 /// # Errors
 /// Fails if the cluster does not start or stop, or a round fails.
-pub async fn train(options: &Training) -> Result<(), BenchmarkError> {
+pub(crate) async fn train(options: &Training) -> Result<(), BenchmarkError> {
     let data = DataSet {
         secrets: secrets(FEW_SECRETS),
         versions: VERSIONS,

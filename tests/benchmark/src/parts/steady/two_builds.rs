@@ -16,7 +16,7 @@ use conclave_load::Workload;
 ///
 /// # Errors
 /// Fails if a cluster does not start or a round fails.
-pub async fn compare_builds(options: &Compare) -> Result<(), BenchmarkError> {
+pub(crate) async fn compare_builds(options: &Compare) -> Result<(), BenchmarkError> {
     let data = DataSet {
         secrets: secrets(options.in_use as usize),
         versions: options.versions,
