@@ -32,9 +32,6 @@ pub struct LatestBackup {
     pub file: Storage,
     pub contents: Contents,
     pub checkpoint: Checkpoint,
-    /// The IDs of the clusters that were passed over because this one was restored from their latest backups. Nothing in a
-    /// backup tells such a restore from a rehearsal.
-    pub replaced_clusters: Vec<String>,
 }
 
 /// An object that was passed over.
@@ -73,7 +70,7 @@ impl LatestSearch<'_> {
         for cluster_backups in backups.chunk_by(|a, b| a.cluster_id == b.cluster_id) {
             candidates.extend(self.latest_of_cluster(cluster_backups, &mut unusable_files)?);
         }
-        let latest = choose_cluster(candidates)?;
+        let latest = only_cluster(candidates, &unusable_files)?;
         let mut newer = unusable_files
             .iter()
             .filter(|file| self.may_have_more(file, &latest));
@@ -134,7 +131,6 @@ impl LatestSearch<'_> {
                 file: backup.file.clone(),
                 contents,
                 checkpoint,
-                replaced_clusters: Vec::new(),
             }),
             Err(reason) => Err(unusable_file(reason, check_signature(&contents, &[]).ok())),
         })
@@ -211,9 +207,6 @@ impl LatestSearch<'_> {
         let Some(checkpoint) = &file.checkpoint else {
             return file.backup.cluster_name == header.cluster_name || file.backup.time_ms > header.time_ms;
         };
-        if let Some(shared_count) = shared_entries(&latest.checkpoint, checkpoint) {
-            return checkpoint.roots.size > shared_count;
-        }
         let key_start = format!("{}+", checkpoint.origin);
         let is_related = file.backup.cluster_name == header.cluster_name
             || shared_entries(checkpoint, &latest.checkpoint).is_some();
@@ -227,47 +220,56 @@ impl LatestSearch<'_> {
     }
 }
 
-/// Chooses among the latest backups of several clusters. A restored cluster replaces its original only if it has all the
-/// entries of the original's latest backup. Otherwise it may be a rehearsal.
-fn choose_cluster(candidates: Vec<LatestBackup>) -> Result<LatestBackup, LatestError> {
-    let checkpoints: Vec<Checkpoint> = candidates
+/// Returns the only candidate. A restored cluster never replaces its original, whether or not the keys verify that, because
+/// nothing in a backup tells a restore from a rehearsal.
+fn only_cluster(
+    mut candidates: Vec<LatestBackup>,
+    unusable_files: &[UnusableFile<'_>],
+) -> Result<LatestBackup, LatestError> {
+    let mut clusters: Vec<String> = candidates
         .iter()
-        .map(|backup| backup.checkpoint.clone())
+        .map(|backup| describe_cluster(backup, &candidates))
         .collect();
-    let is_replaced = |LatestBackup { checkpoint, .. }: &LatestBackup| {
-        let mut shared_counts = checkpoints
-            .iter()
-            .filter_map(|successor| shared_entries(successor, checkpoint));
-        shared_counts.any(|shared_count| checkpoint.roots.size <= shared_count)
-    };
-    let (replaced_backups, mut candidates): (Vec<_>, Vec<_>) = candidates.into_iter().partition(is_replaced);
-    if candidates.len() <= 1 {
-        let mut latest = candidates.pop().ok_or(LatestError::NoneVerifies)?;
-        latest.replaced_clusters = replaced_backups
-            .iter()
-            .map(|backup| backup.contents.header.cluster_id.to_string())
-            .collect();
-        return Ok(latest);
+    let latest = candidates.pop().ok_or(LatestError::NoneVerifies)?;
+    if candidates.is_empty() {
+        let is_original = |file: &&UnusableFile<'_>| {
+            let checkpoint = file.checkpoint.as_ref();
+            checkpoint.is_some_and(|checkpoint| shared_entries(&latest.checkpoint, checkpoint).is_some())
+        };
+        let Some(UnusableFile { backup, .. }) = unusable_files.iter().find(is_original) else {
+            return Ok(latest);
+        };
+        clusters.push(format!(
+            "{} ({:?}, from which it was restored, and which the keys do not verify)",
+            backup.cluster_id, backup.cluster_name
+        ));
     }
-    let describe = |LatestBackup {
-                        contents, checkpoint, ..
-                    }: &LatestBackup| {
-        let header = &contents.header;
-        let time = format_time_ms(header.time_ms);
-        let is_copy = candidates
-            .iter()
-            .any(|other| shared_entries(checkpoint, &other.checkpoint).is_some());
-        let copy = if is_copy { ", a restored copy" } else { "" };
-        format!(
-            "{} ({:?}{copy}, latest of {time})",
-            header.cluster_id, header.cluster_name
-        )
-    };
-    let clusters: Vec<String> = candidates.iter().map(describe).collect();
     Err(LatestError::Diverged(format!(
-        "the keys verify backups of several clusters, each with entries that the others lack: {}. Choose one with --cluster ID",
+        "there are backups of several clusters: {}. Choose one with --cluster ID: the restored copy if it replaced its \
+         original, and the original if the restore was a rehearsal",
         clusters.join(", ")
     )))
+}
+
+/// Describes the cluster of `backup`, and how it is related to the other `candidates`.
+fn describe_cluster(backup: &LatestBackup, candidates: &[LatestBackup]) -> String {
+    let (header, checkpoint) = (&backup.contents.header, &backup.checkpoint);
+    let mut relations = String::new();
+    for other in candidates {
+        let other_id = &other.contents.header.cluster_id;
+        if shared_entries(checkpoint, &other.checkpoint).is_some() {
+            relations += &format!(", a restored copy of {other_id}");
+        }
+        if shared_entries(&other.checkpoint, checkpoint).is_some_and(|count| checkpoint.roots.size > count) {
+            relations += &format!(", with entries that {other_id} lacks");
+        }
+    }
+    format!(
+        "{} ({:?}{relations}, latest of {})",
+        header.cluster_id,
+        header.cluster_name,
+        format_time_ms(header.time_ms)
+    )
 }
 
 fn name_of(file: &Storage) -> Option<ScheduledName> {

@@ -124,20 +124,13 @@ async fn backups_are_pruned_and_the_latest_valid_one_is_restored() {
     assert_eq!(json_of(&cluster, &list_original), before);
     let both_keys = keys.clone() + &cluster.succeed(&["audit", "key"]);
     cluster.kill(0).await;
-    let latest_id = |keys: &str| {
-        let verify = [
-            "backup",
-            "verify",
-            to,
-            "--latest",
-            "--allow-older",
-            "--key",
-            keys.trim(),
-        ];
-        json_of(&cluster, &verify)[0]["cluster_id"].clone()
-    };
-    assert_eq!(latest_id(&keys), original_id);
-    assert_ne!(latest_id(&both_keys), original_id);
+    let verify = ["backup", "verify", to, "--latest", "--allow-older", "--key"];
+    let latest = json_of(&cluster, &[&verify[..], &[keys.trim()]].concat());
+    assert_eq!(latest[0]["cluster_id"], original_id);
+    assert_contains(
+        &expect_exit(&cluster, &[&verify[..], &[both_keys.trim()]].concat(), 2),
+        "--cluster ID",
+    );
 }
 
 #[tokio::test]

@@ -116,7 +116,7 @@ async fn latest_does_not_choose_the_history_that_a_rollback_abandoned() {
 }
 
 #[tokio::test]
-async fn a_restored_copy_is_the_latest_only_if_the_original_has_no_later_backup() {
+async fn latest_does_not_choose_between_a_restored_copy_and_its_original() {
     let (mut lab, mut original) = Lab::start().await;
     let original_id =
         json_of(&lab.cluster, &["backup", "verify", &original.newest()])[0]["cluster_id"].clone();
@@ -126,15 +126,24 @@ async fn a_restored_copy_is_the_latest_only_if_the_original_has_no_later_backup(
         &lab.latest(&[]).expect_err("the keys may be outdated"),
         "--allow-older",
     );
-    lab.keys += &keys;
-    assert_eq!(lab.latest(&[]), Ok(rehearsal.newest()));
-    let warning = String::from_utf8_lossy(&lab.verify_latest(&[]).stderr).into_owned();
-    assert_contains(&warning, &format!("was restored from {}", only_original[1]));
+    // The original has no later backup, as after a real restore.
+    let copy_id = json_of(&lab.cluster, &["backup", "verify", &rehearsal.newest()])[0]["cluster_id"].clone();
+    let only_copy = ["--cluster", copy_id.as_str().expect("an ID")];
+    let both_keys = lab.keys.clone() + &keys;
+    for keys in [keys, both_keys] {
+        lab.keys = keys;
+        let error = lab.latest(&["--allow-older"]).expect_err("it must not choose");
+        for part in ["--cluster ID", only_original[1], only_copy[1]] {
+            assert_contains(&error, part);
+        }
+        assert_eq!(lab.latest(&only_copy), Ok(rehearsal.newest()));
+    }
 
     lab.run(&mut original).await;
     lab.run(&mut rehearsal).await;
     let error = lab.latest(&[]).expect_err("it must not choose");
-    assert_contains(&error, "a restored copy");
+    assert_contains(&error, "a restored copy of");
+    assert_contains(&error, &format!("with entries that {} lacks", only_copy[1]));
     assert_contains(&error, "--cluster ID");
     assert_eq!(lab.latest(&only_original), Ok(original.newest()));
 

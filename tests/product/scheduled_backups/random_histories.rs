@@ -102,6 +102,7 @@ impl Sequence {
             Step::Rehearsal => {
                 let (copy, keys) = self.lab.rehearse(&self.original.newest()).await;
                 self.maybe_save(&keys);
+                self.check(&[step]);
                 self.run_original().await;
                 self.run_other(copy).await;
             }

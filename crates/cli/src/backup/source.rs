@@ -138,14 +138,6 @@ impl BackupSource {
             LatestError::Diverged(message) => CliError::Usage(message),
             LatestError::Outdated(message) => CliError::Invalid(message),
         })?;
-        if !latest.replaced_clusters.is_empty() {
-            format.print_stderr(&format!(
-                "Warning: the latest backup is of cluster {}, which was restored from {}. If that restore was a rehearsal, \
-                 give the original's ID in --cluster.",
-                latest.contents.header.cluster_id,
-                latest.replaced_clusters.join(", ")
-            ));
-        }
         Ok(VerifiedFile {
             file: latest.file,
             contents: latest.contents,
