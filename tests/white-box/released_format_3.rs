@@ -114,7 +114,11 @@ async fn retention_adopts_the_released_backups() {
     let _cluster = start_on_released_data(builder).await;
     eventually("new backups replace the released ones", TIMEOUT, async || {
         let names = backup_names(&backups);
-        let are_replaced = names.len() >= 2 && names.iter().all(|name| !released_names.contains(name));
+        // The newest may stay, because the whole cluster was restarted.
+        let (old_names, new_names): (Vec<_>, Vec<_>) =
+            names.iter().partition(|name| released_names.contains(*name));
+        let newest = released_names.iter().max();
+        let are_replaced = new_names.len() >= 2 && old_names.iter().all(|name| Some(*name) == newest);
         are_replaced.then_some(()).ok_or_else(|| format!("{names:?}"))
     })
     .await;

@@ -4,6 +4,9 @@
 //! from an earlier state. So each file has a random ID in its name, which the cluster records before it writes the file. A
 //! history knows the IDs up to the fork, and none that the other one chose afterwards.
 //!
+//! A snapshot of a stopped cluster knows every file, and cannot be told from the original after a restart. So the history also
+//! lists the restarts of the whole cluster, and retention keeps the newest backup from before each.
+//!
 //! Each backup ends with a signed copy of the record, so the same question can be answered without the cluster.
 
 use crate::catalog::ScheduledName;
@@ -22,6 +25,17 @@ pub(crate) struct History {
     forgotten_until: Option<Position>,
     /// The newest files of other histories that were seen, so that age does not make them this history's.
     foreign: Vec<FileId>,
+    /// The recent restarts of the whole cluster, oldest first.
+    restarts: Vec<Restart>,
+}
+
+/// A restart of the whole cluster, at which the history may have forked.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Restart {
+    /// The Raft index of the newest verified backup before it.
+    pub(crate) verified_entry: u64,
+    /// Where it was noticed.
+    pub(crate) position: Position,
 }
 
 /// A Raft index and the state time at it. Within one history, neither goes back.
@@ -45,6 +59,9 @@ pub(crate) struct FileId(pub(crate) u64);
 
 const WRITTEN_MAX: usize = 128;
 const FOREIGN_MAX: usize = 64;
+const RESTARTS_MAX: usize = 8;
+/// Old backups hold destroyed secrets and need old seal keys, so they are not kept permanently.
+const RESTART_AGE_MAX_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 /// Starts the line in a backup's statement.
 const LINE_START: &str = "history ";
 
@@ -66,8 +83,11 @@ impl History {
             || (self.forgotten_until.is_some_and(is_until) && !self.foreign.contains(&id))
     }
 
-    /// Does nothing if the file is known.
+    /// Adds a file unless it is known, and forgets the restarts that have expired by then.
     pub(crate) fn add(&mut self, file: PlannedFile) {
+        self.restarts.retain(|restart| {
+            file.after.time_ms.saturating_sub(restart.position.time_ms) < RESTART_AGE_MAX_MS
+        });
         if self.written.iter().any(|existing| existing.id == file.id) {
             return;
         }
@@ -76,6 +96,19 @@ impl History {
             self.written.remove(0);
             self.forgotten_until = self.written.first().map(|oldest| oldest.after);
         }
+    }
+
+    /// Restarts without a verified backup between them count once, so a crash loop does not displace earlier ones.
+    pub(crate) fn add_restart(&mut self, restart: Restart) {
+        self.restarts
+            .retain(|earlier| earlier.verified_entry != restart.verified_entry);
+        self.restarts.push(restart);
+        self.restarts
+            .drain(..self.restarts.len().saturating_sub(RESTARTS_MAX));
+    }
+
+    pub(crate) fn restarts(&self) -> &[Restart] {
+        &self.restarts
     }
 
     /// Remembers the files of other histories among `names`, which are oldest first.
@@ -107,6 +140,14 @@ impl History {
         // The signatures follow an empty line, and are not signed themselves.
         let mut signed_lines = statement.lines().take_while(|line| !line.is_empty());
         serde_json::from_str(signed_lines.find_map(|line| line.strip_prefix(LINE_START))?).ok()
+    }
+}
+
+impl Restart {
+    /// Whether the backup with this Raft index may be the newest from before the restart. A file can be complete although its
+    /// node stopped before it was verified.
+    pub(crate) fn protects(&self, entry: u64) -> bool {
+        (self.verified_entry..=self.position.entry).contains(&entry)
     }
 }
 
@@ -143,6 +184,28 @@ mod tests {
         let files = [name(None, 10, 10), name(None, 11, 5), name(None, 5, 11)];
         assert_eq!(files.map(|file| history.wrote(&file)), [true, false, false]);
         assert!(!History::begin(planned(10).after).wrote(&name(Some(1), 1, 1)));
+    }
+
+    #[test]
+    fn restarts_are_bounded_in_number_and_age() {
+        let mut history = History::default();
+        let verified_entries = |history: &History| -> Vec<u64> {
+            history
+                .restarts()
+                .iter()
+                .map(|restart| restart.verified_entry)
+                .collect()
+        };
+        for verified_entry in (1..=10).chain([10; 20]) {
+            let position = planned(verified_entry).after;
+            history.add_restart(Restart {
+                verified_entry,
+                position,
+            });
+        }
+        assert_eq!(verified_entries(&history), [3, 4, 5, 6, 7, 8, 9, 10]);
+        history.add(planned(RESTART_AGE_MAX_MS + 8));
+        assert_eq!(verified_entries(&history), [9, 10]);
     }
 
     #[test]

@@ -32,6 +32,9 @@ pub struct LatestBackup {
     pub file: Storage,
     pub contents: Contents,
     pub checkpoint: Checkpoint,
+    /// The newest backup from before each recent restart of the whole cluster, oldest first. If what started was a snapshot of
+    /// a stopped cluster, that is the original's newest.
+    pub before_restarts: Vec<Storage>,
 }
 
 /// An object that was passed over.
@@ -96,8 +99,18 @@ impl LatestSearch<'_> {
     ) -> Result<Option<LatestBackup>, LatestError> {
         for (position, backup) in backups.iter().enumerate().rev() {
             match self.verify(backup)? {
-                Ok(latest) => {
-                    self.require_one_history(&latest, &backups[..=position])?;
+                Ok(mut latest) => {
+                    let backups = &backups[..=position];
+                    let history = match History::of_statement(&latest.contents.statement) {
+                        Some(history) => Some(history),
+                        None => self.history_of_newest_scheduled(backups)?,
+                    };
+                    self.require_one_history(&latest, history.as_ref(), backups)?;
+                    let restarts = history.iter().flat_map(History::restarts);
+                    latest.before_restarts = restarts
+                        .filter_map(|restart| backups.iter().rfind(|backup| restart.protects(backup.entry)))
+                        .map(|backup| backup.file.clone())
+                        .collect();
                     return Ok(Some(latest));
                 }
                 Err(file) => {
@@ -131,19 +144,21 @@ impl LatestSearch<'_> {
                 file: backup.file.clone(),
                 contents,
                 checkpoint,
+                before_restarts: Vec::new(),
             }),
             Err(reason) => Err(unusable_file(reason, check_signature(&contents, &[]).ok())),
         })
     }
 
     /// Checks that all of `backups` precede `latest`, which is the last of them.
-    fn require_one_history(&self, latest: &LatestBackup, backups: &[FoundBackup]) -> Result<(), LatestError> {
-        let history = match History::of_statement(&latest.contents.statement) {
-            Some(history) => Some(history),
-            None => self.history_of_newest_scheduled(backups)?,
-        };
+    fn require_one_history(
+        &self,
+        latest: &LatestBackup,
+        history: Option<&History>,
+        backups: &[FoundBackup],
+    ) -> Result<(), LatestError> {
         let is_foreign = |file: &Storage| {
-            let name = name_of(file).zip(history.as_ref());
+            let name = name_of(file).zip(history);
             name.is_some_and(|(name, history)| !history.wrote(&name))
         };
         // A copy that was never upgraded writes no history, so the other one's must show the fork.

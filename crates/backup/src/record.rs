@@ -34,6 +34,9 @@ pub(crate) struct BackupRecord {
     /// The members' data directories, by Raft ID. From state machine version 13.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) data_directories: BTreeMap<u64, DirectoryStamp>,
+    /// The members that have started and wait for a witness, with their data directories. From state machine version 13.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) starts: BTreeMap<u64, Option<DirectoryStamp>>,
 }
 
 /// A node's notice that it is taking a backup. It only avoids duplicate work: concurrent backups are safe.
@@ -70,6 +73,11 @@ impl BackupRecord {
         }
         self.verified
             .drain(..self.verified.len().saturating_sub(VERIFIED_MAX));
+    }
+
+    /// The Raft index of the newest backup that was verified.
+    pub(crate) fn newest_verified(&self) -> Option<u64> {
+        self.verified.last().copied()
     }
 
     /// Whether the backup with this Raft index was verified. Those that are too old for the list count as verified.

@@ -1,9 +1,10 @@
 //! Deletes a cluster's old backups.
 //!
 //! Invariant: a file is deleted only if `keep` newer ones were verified, so the newest verified backup never is. A file
-//! that was never verified does not count, because it may be corrupt.
+//! that was never verified does not count, because it may be corrupt. The newest backup from before a recent restart of the
+//! whole cluster also stays, because this cluster may be a snapshot of the one that wrote it.
 
-use crate::catalog::ScheduledFile;
+use crate::{catalog::ScheduledFile, history::Restart};
 use conclave_object_storage::Storage;
 use std::io;
 
@@ -13,6 +14,7 @@ pub(crate) fn prune(
     directory: &Storage,
     files: Vec<ScheduledFile>,
     keep: u32,
+    restarts: &[Restart],
     is_verified: &dyn Fn(u64) -> bool,
 ) -> io::Result<()> {
     let mut backups: Vec<(u64, String)> = files
@@ -22,6 +24,7 @@ pub(crate) fn prune(
     backups.sort_unstable();
     let entries: Vec<u64> = backups.iter().map(|(entry, _)| *entry).collect();
     let cutoff_entry = oldest_kept(&entries, keep, is_verified).unwrap_or(0);
+    backups.retain(|(entry, _)| !restarts.iter().any(|restart| restart.protects(*entry)));
     for (_, name) in backups.iter().take_while(|(entry, _)| *entry < cutoff_entry) {
         let delete_result = directory.child(name).delete();
         delete_result
@@ -64,7 +67,7 @@ mod tests {
         }
         let storage = Storage::directory(directory.path().to_owned());
         let files = scheduled_files(&storage.list().unwrap());
-        prune(&storage, files, 2, &|entry| [2, 3, 5].contains(&entry)).unwrap();
+        prune(&storage, files, 2, &[], &|entry| [2, 3, 5].contains(&entry)).unwrap();
         let left: Vec<String> = storage
             .list()
             .unwrap()

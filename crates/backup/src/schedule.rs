@@ -3,6 +3,7 @@
 //! The leader does it. If the leader cannot, because it is sealed, has no schedule or keeps failing, another node takes over
 //! after a delay. The job belongs to no connection and no term, so it survives a reload and a leadership transfer.
 
+mod starts;
 mod survey;
 
 use crate::{
@@ -30,6 +31,7 @@ use conclave_service::{
     operations::{OperationError, Operations},
     proofs::Archiver,
 };
+use starts::StartState;
 use std::{
     convert::Infallible,
     io,
@@ -82,6 +84,8 @@ struct LocalState {
     logged_skips: Vec<String>,
     /// `None` before the first survey.
     next_survey: Option<Instant>,
+    start: StartState,
+    failed_start_writes: u32,
 }
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -195,6 +199,13 @@ impl ScheduledBackups {
 
     /// Takes backups and updates the metrics until `stop` is cancelled.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        tokio::select! {
+            () = self.clone().take_backups(stop) => {}
+            never = self.follow_starts() => match never {},
+        }
+    }
+
+    async fn take_backups(self: Arc<Self>, stop: CancellationToken) {
         let settings = self.settings.as_ref();
         let interval = settings.map_or(RETRY_PAUSE_MAX, |settings| settings.interval);
         let schedule = JobSchedule {
@@ -217,7 +228,7 @@ impl ScheduledBackups {
                 continue;
             };
             let is_due = run.is_due(*due_since.get_or_insert_with(Instant::now));
-            if !is_due || Instant::now() < not_before || stop.is_cancelled() {
+            if !is_due || Instant::now() < not_before || stop.is_cancelled() || self.awaits_witness(&record) {
                 continue;
             }
             let abort_timer = async {
@@ -269,11 +280,10 @@ impl ScheduledBackups {
         let now_ms = now_ms();
         // After an election, the new leader does not wait for the claim of a node that has probably died.
         let is_stale = |claim: &Claim| self.is_leader() && claim.term < self.term();
-        let is_claimed = record.claim.as_ref().is_some_and(|claim| {
-            claim.node != self.node_name
-                && (now_ms..=now_ms + 2 * CLAIM_TTL_MS).contains(&claim.until_ms)
-                && !is_stale(claim)
-        });
+        let is_claimed = record
+            .claim
+            .as_ref()
+            .is_some_and(|claim| claim.node != self.node_name && is_live(claim) && !is_stale(claim));
         let is_old = record.last_success.as_ref().is_none_or(|last| {
             let address = settings.storage.address().to_path();
             // After a change of `backup.to`, the new place gets its first backup without waiting.
@@ -300,7 +310,9 @@ impl ScheduledBackups {
             None => self.plan_file(),
         };
         let claim = |record: &mut BackupRecord| {
-            let is_due = self.is_due(settings, record);
+            // A file without an ID would look foreign to a history that has begun since it was planned.
+            let lacks_id = unverified_file.is_none() && planned_file.is_none() && record.history.is_some();
+            let is_due = self.is_due(settings, record) && !lacks_id;
             record.claim = Some(self.claim());
             self.extend_history(record, &files, planned_file);
             is_due
@@ -464,6 +476,12 @@ impl ScheduledBackups {
     fn local(&self) -> MutexGuard<'_, LocalState> {
         self.local.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether a claim has neither expired nor been dated by a wrong clock.
+fn is_live(claim: &Claim) -> bool {
+    let now_ms = now_ms();
+    (now_ms..=now_ms + 2 * CLAIM_TTL_MS).contains(&claim.until_ms)
 }
 
 fn now_ms() -> u64 {

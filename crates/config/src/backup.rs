@@ -15,8 +15,8 @@ pub struct BackupSection {
     pub to: Option<PathBuf>,
     /// The interval between backups, with a unit: `15m`, `1h` or `1d`. At least `1s`. Default: one hour.
     pub every: Option<BackupInterval>,
-    /// The number of this cluster's backups to keep. Older ones are deleted after each verified backup. Default:
-    /// none is deleted.
+    /// The number of this cluster's backups to keep. Older ones are deleted after each verified backup, but the
+    /// newest from before a restart of the whole cluster stays for up to 30 days. Default: none is deleted.
     pub keep: Option<u32>,
     /// The rate at which a backup is written and read back, in bytes per second. At least 65536. Default 8 MiB.
     pub bytes_per_s: u64,

@@ -7,7 +7,7 @@ use super::{
 };
 use conclave_testkit::{
     TestCluster,
-    node_files::{configure, section},
+    node_files::{configure, copy, section},
     programs::json_lines,
     requests::{log, metric},
 };
@@ -26,6 +26,89 @@ async fn wait_for_other_history(cluster: &TestCluster) -> String {
     assert_contains(&status, "retention is stopped");
     assert_contains(&status, &other.locations[0]);
     other.locations[0].clone()
+}
+
+/// Gives the first node a schedule that keeps one backup.
+fn schedule_on_first_node(cluster: &TestCluster, to: &Path) {
+    configure(cluster, 0, |config| {
+        let settings = [
+            ("to", text(to).into()),
+            ("every", "1s".into()),
+            ("keep", 1.into()),
+        ];
+        section(config, "backup")
+            .extend(settings.map(|(key, value): (&str, toml::Value)| (key.to_owned(), value)));
+    });
+}
+
+/// Starts two nodes, of which only the first takes backups. Returns once it has taken one with a history.
+async fn start_two_nodes() -> TestCluster {
+    let mut cluster = TestCluster::builder().nodes(2).start_only(&[]).launch();
+    schedule_on_first_node(&cluster, &cluster.path().join("backups"));
+    start_nodes(&mut cluster, &[0, 1]).await;
+    wait_for(&cluster, 0, "a backup has an ID", |status| {
+        status
+            .last_success
+            .clone()
+            .filter(|last| last.location.contains("-id."))
+    })
+    .await;
+    // The cluster has recorded that one once the next is complete.
+    next_backup(&cluster).await;
+    cluster
+}
+
+/// Starts nodes, and makes the first node the leader, because a follower takes a backup only after a delay.
+async fn start_nodes(cluster: &mut TestCluster, nodes: &[usize]) {
+    for node in nodes {
+        cluster.spawn(*node);
+    }
+    cluster.wait_until_serving().await;
+    if cluster.leader().await != 0 {
+        cluster.succeed(&["cluster", "transfer", "node-1"]);
+    }
+}
+
+/// Stops a node, and replaces its data directory with a copy.
+async fn move_to_new_disk(cluster: &mut TestCluster, node: usize) {
+    cluster.kill(node).await;
+    let (data_dir, old) = (
+        &cluster.node(node).data_dir,
+        cluster.path().join(format!("old-{node}")),
+    );
+    fs::rename(data_dir, &old).expect("it is renamed");
+    copy(&old, data_dir);
+    let permissions = fs::metadata(&old).expect("a directory").permissions();
+    fs::set_permissions(data_dir, permissions).expect("the mode is set");
+}
+
+#[tokio::test]
+async fn a_member_on_a_new_disk_is_neither_another_history_nor_a_restart() {
+    let mut cluster = start_two_nodes().await;
+    move_to_new_disk(&mut cluster, 0).await;
+    let backups = cluster.path().join("backups");
+    let earlier_backups = json_of(&cluster, &["backup", "list", text(&backups)]);
+    start_nodes(&mut cluster, &[0]).await;
+    // The second begins only after the retention of the first.
+    next_backup(&cluster).await;
+    next_backup(&cluster).await;
+    assert!(!log(&cluster, 0).contains("another history"));
+    for backup in earlier_backups {
+        assert!(!exists(backup["location"].as_str().expect("a location")));
+    }
+}
+
+#[tokio::test]
+async fn a_copy_of_every_member_is_another_history() {
+    let mut cluster = start_two_nodes().await;
+    for node in 0..2 {
+        move_to_new_disk(&mut cluster, node).await;
+    }
+    start_nodes(&mut cluster, &[0, 1]).await;
+    wait_for(&cluster, 0, "another history is found", |status| {
+        status.other_history.clone()
+    })
+    .await;
 }
 
 #[tokio::test]
@@ -71,24 +154,39 @@ async fn a_clone_deletes_nothing_and_both_histories_alert() {
     );
 
     lab.remove_all_but(&original);
-    let old = original.newest();
-    assert_eq!(lab.latest(&[]), Ok(old.clone()));
+    assert_eq!(lab.latest(&[]), Ok(original.newest()));
+    let old = lab.run_with(&mut original, next_backup).await;
+    assert!(!exists(&old.location), "retention resumes");
+}
+
+#[tokio::test]
+async fn a_snapshot_of_a_stopped_cluster_keeps_and_names_the_newest_backup_of_the_original() {
+    let (mut lab, mut original) = Lab::start().await;
+    let mut clone = lab.snapshot(&original);
+    for _ in 0..2 {
+        let own = lab.run_with(&mut clone, next_backup).await;
+        assert!(exists(&original.newest()) && !exists(&own.location));
+        assert_contains(&lab.warnings_of_latest(), &original.newest());
+    }
     lab.run(&mut original).await;
-    assert!(!exists(&old), "retention resumes");
+    assert_contains(
+        &lab.latest(&[]).expect_err("it must not choose"),
+        "more than one history",
+    );
 }
 
 #[tokio::test]
 async fn a_copy_of_a_stopped_cluster_leaves_it_its_newest_backup() {
     let (mut lab, original) = Lab::start().await;
-    let mut copy = lab.copy(&original);
-    lab.run(&mut copy).await;
+    let mut clone = lab.copy(&original);
+    lab.run(&mut clone).await;
     assert!(exists(&original.newest()));
     assert_contains(
         &lab.latest(&[]).expect_err("it must not choose"),
         &original.newest(),
     );
     assert_eq!(
-        lab.run_with(&mut copy, wait_for_other_history).await,
+        lab.run_with(&mut clone, wait_for_other_history).await,
         original.newest()
     );
 }
@@ -159,8 +257,8 @@ async fn latest_does_not_choose_between_a_restored_copy_and_its_original() {
 #[tokio::test]
 async fn outdated_keys_give_an_older_backup_only_with_a_flag() {
     let (mut lab, mut original) = Lab::start().await;
-    let old = format!("{}/old.backup", lab.address());
-    fs::copy(original.newest(), &old).expect("a copy");
+    // Retention keeps it, because the cluster is restarted.
+    let old = original.newest();
     let rotate = async |cluster: &TestCluster| {
         cluster.succeed(&["seal", "rotate", "--after-leak"]);
         cluster.succeed(&["audit", "key"])
@@ -209,15 +307,7 @@ async fn files_without_an_id_are_adopted_only_once() {
     let [time_ms, entry] = ["time_ms", "entry"].map(|field| summary[field].as_u64().expect("a number"));
     let adopted = store(time_ms, entry);
     cluster.stop(0).await;
-    configure(&cluster, 0, |config| {
-        let settings = [
-            ("to", text(&to).into()),
-            ("every", "1s".into()),
-            ("keep", 1.into()),
-        ];
-        section(config, "backup")
-            .extend(settings.map(|(key, value): (&str, toml::Value)| (key.to_owned(), value)));
-    });
+    schedule_on_first_node(&cluster, &to);
     cluster.restart(0).await;
     next_backup(&cluster).await;
     next_backup(&cluster).await;

@@ -165,6 +165,11 @@ impl Lab {
         }
     }
 
+    /// What `--latest` prints on standard error.
+    pub(super) fn warnings_of_latest(&self) -> String {
+        String::from_utf8_lossy(&self.verify_latest(&[]).stderr).into_owned()
+    }
+
     /// Deletes the backups that a disk's history did not write, as the runbook says.
     pub(super) fn remove_all_but(&self, disk: &Disk) {
         for backup in self

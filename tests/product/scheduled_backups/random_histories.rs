@@ -1,5 +1,6 @@
 //! Seeded random sequences of backups, clones, rollbacks, rehearsals and key rotations. After each step, the original's
-//! newest backup exists, and `--latest` gives it or stops.
+//! newest backup exists, and `--latest` gives it or stops. The exception is a snapshot of the stopped original, which looks like a
+//! restart until the original runs again: `--latest` then names that backup in a warning.
 
 use super::{
     fill,
@@ -15,6 +16,8 @@ enum Step {
     Backup,
     /// The volume of the running original is cloned.
     CloneVolume,
+    /// The volume of the original is cloned, and the original stays stopped.
+    CloneStoppedVolume,
     /// The files of the stopped original are copied.
     CopyFiles,
     /// A clone or a restored copy runs again.
@@ -26,9 +29,10 @@ enum Step {
     CleanUp,
 }
 
-const STEPS: [Step; 8] = [
+const STEPS: [Step; 9] = [
     Step::Backup,
     Step::CloneVolume,
+    Step::CloneStoppedVolume,
     Step::CopyFiles,
     Step::RunOther,
     Step::Rollback,
@@ -43,6 +47,8 @@ struct Sequence {
     others: Vec<Disk>,
     /// Audit keys that the operator has not saved.
     unsaved_keys: String,
+    /// The original's newest backup when its stopped volume was cloned.
+    newest_at_snapshot: Option<String>,
     random_state: [u8; 32],
 }
 
@@ -88,6 +94,11 @@ impl Sequence {
                 self.run_original().await;
                 self.run_other(clone).await;
             }
+            Step::CloneStoppedVolume => {
+                self.newest_at_snapshot = Some(self.original.newest());
+                let clone = self.lab.snapshot(&self.original);
+                self.run_other(clone).await;
+            }
             Step::CopyFiles => {
                 let copy = self.lab.copy(&self.original);
                 self.run_other(copy).await;
@@ -116,6 +127,7 @@ impl Sequence {
             }
             Step::CleanUp => {
                 self.others.clear();
+                self.newest_at_snapshot = None;
                 self.lab.remove_all_but(&self.original);
                 self.lab.keys += &mem::take(&mut self.unsaved_keys);
             }
@@ -131,6 +143,10 @@ impl Sequence {
             .iter()
             .all(|backup| self.original.backups.contains(backup));
         match self.lab.latest(&[]) {
+            Ok(_) if self.newest_at_snapshot.as_ref() == Some(&newest) => {
+                let warnings = self.lab.warnings_of_latest();
+                assert!(warnings.contains(&newest), "{done:?}: {warnings}");
+            }
             Ok(latest) => assert_eq!(latest, newest, "{done:?}"),
             Err(error) => assert!(
                 !is_only_history || !self.unsaved_keys.is_empty(),
@@ -148,6 +164,7 @@ async fn run_sequence(seed: u8) {
         original,
         others: Vec::new(),
         unsaved_keys: String::new(),
+        newest_at_snapshot: None,
         random_state: [seed; 32],
     };
     let (mut steps, mut done) = ([&STEPS[..], &[Step::CleanUp; 2]].concat(), Vec::new());

@@ -4,8 +4,7 @@
 use super::{ScheduledBackups, Settings, TIMEOUT, now_ms};
 use crate::{
     LOG_TARGET,
-    catalog::{ScheduledFile, parse_location, scheduled_files},
-    data_directory::DirectoryStamp,
+    catalog::{ScheduledFile, scheduled_files},
     history::{FileId, History, PlannedFile, Position},
     metric_definitions as metrics,
     record::BackupRecord,
@@ -49,12 +48,6 @@ impl ScheduledBackups {
         let Ok(survey) = self.survey(settings).await else {
             return false;
         };
-        if self.records_history() && self.register(&mut survey.record.clone()) {
-            let register = |record: &mut BackupRecord| self.register(record);
-            if let Err(error) = self.records.update(&register, Instant::now() + TIMEOUT).await {
-                tracing::debug!(target: LOG_TARGET, %error, "failed to update the record of backups; will retry");
-            }
-        }
         match last.filter(|last| self.is_gone(last, &survey)) {
             Some(last) => self.forget(&last).await,
             None => false,
@@ -92,18 +85,7 @@ impl ScheduledBackups {
         planned_file: Option<PlannedFile>,
     ) {
         let Some(planned_file) = planned_file else { return };
-        let is_fork = self.runs_on_copy(record) && !self.has_backup_since_start(record);
-        let verified_id = record
-            .last_success
-            .as_ref()
-            .and_then(|last| parse_location(&last.location)?.id);
-        self.stamp_data_directory(record);
-        let history = record
-            .history
-            .get_or_insert_with(|| History::begin(planned_file.after));
-        if is_fork {
-            history.disown_newest(verified_id);
-        }
+        let history = self.settle_start(record, planned_file.after);
         let unrecorded_file = self.local().unrecorded_file;
         for file in unrecorded_file.into_iter().chain([planned_file]) {
             history.add(file);
@@ -179,13 +161,16 @@ impl ScheduledBackups {
         if has_other_history || files.len() <= keep as usize {
             return Ok(());
         }
-        if record.history.is_none() {
+        let Some(history) = record.history.clone() else {
             return Err(io::Error::other(
                 "retention waits until every node is upgraded, because until then the backups of a copy cannot be recognized",
             ));
-        }
-        spawn_blocking(move || retention::prune(&directory, files, keep, &|entry| record.is_verified(entry)))
-            .await?
+        };
+        spawn_blocking(move || {
+            let is_verified = |entry| record.is_verified(entry);
+            retention::prune(&directory, files, keep, history.restarts(), &is_verified)
+        })
+        .await?
     }
 
     /// Only its writer can tell for a directory, because the nodes need not share it.
@@ -223,60 +208,12 @@ impl ScheduledBackups {
         true
     }
 
-    /// Begins the history, and records this node's data directory. Returns whether the record has changed.
-    fn register(&self, record: &mut BackupRecord) -> bool {
-        let is_new = record.history.is_none();
-        record
-            .history
-            .get_or_insert_with(|| History::begin(self.position()));
-        let is_unknown = self
-            .own_stamp()
-            .is_some_and(|(raft_id, _)| !record.data_directories.contains_key(&raft_id));
-        // If another member has taken a backup since, the directory was moved within a running cluster.
-        let has_moved = self.runs_on_copy(record) && self.has_backup_since_start(record);
-        if is_unknown || has_moved {
-            self.stamp_data_directory(record);
-        }
-        is_new || is_unknown || has_moved
-    }
-
-    fn runs_on_copy(&self, record: &BackupRecord) -> bool {
-        self.own_stamp().is_some_and(|(raft_id, stamp)| {
-            let stored_stamp = record.data_directories.get(&raft_id);
-            stored_stamp.is_some_and(|stored_stamp| stamp.is_copy_of(*stored_stamp))
-        })
-    }
-
-    fn has_backup_since_start(&self, record: &BackupRecord) -> bool {
-        record
-            .last_success
-            .as_ref()
-            .is_some_and(|last| last.time_ms > self.started_ms)
-    }
-
-    fn stamp_data_directory(&self, record: &mut BackupRecord) {
-        record.data_directories.extend(self.own_stamp());
-        let members = self.records.cluster.current_status().raft.members;
-        record
-            .data_directories
-            .retain(|raft_id, _| members.keys().any(|member| member.0 == *raft_id));
-    }
-
-    /// This node's Raft ID and data directory.
-    fn own_stamp(&self) -> Option<(u64, DirectoryStamp)> {
-        let raft_id = self.records.cluster.status().borrow().raft.raft_id?;
-        let stamp = self
-            .data_dir_stamp
-            .get_or_init(|| DirectoryStamp::read(&self.data_dir));
-        Some((raft_id.0, (*stamp)?))
-    }
-
     /// Whether every member keeps the history when it rewrites the record.
-    fn records_history(&self) -> bool {
+    pub(super) fn records_history(&self) -> bool {
         self.records.cluster.state_machine_version() >= RECORDED_GAPS
     }
 
-    fn position(&self) -> Position {
+    pub(super) fn position(&self) -> Position {
         let view = self.records.cluster.view();
         Position {
             entry: view.applied_index().unwrap_or_default(),

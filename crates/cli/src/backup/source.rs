@@ -138,6 +138,13 @@ impl BackupSource {
             LatestError::Diverged(message) => CliError::Usage(message),
             LatestError::Outdated(message) => CliError::Invalid(message),
         })?;
+        for file in &latest.before_restarts {
+            format.print_stderr(&format!(
+                "Warning: the whole cluster was restarted after {}. If a snapshot of its volumes was started instead, that \
+                 file is the original's newest backup.",
+                file.address()
+            ));
+        }
         Ok(VerifiedFile {
             file: latest.file,
             contents: latest.contents,
