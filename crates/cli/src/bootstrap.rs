@@ -10,6 +10,7 @@ pub(crate) use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck, slots_to_jso
 
 use super::{CliError, config::ConfigOptions, output::Format};
 use conclave_audit::format_time_ms;
+use conclave_backup::SkippedBackup;
 use conclave_cluster::disaster_recovery::{RecoveryNode, RestoreReport};
 use conclave_config::{self as config, create_data_dir};
 use rustix::process::geteuid;
@@ -70,19 +71,33 @@ pub(crate) fn report(
     counts: &CredentialCounts,
     format: Format,
 ) -> Result<(), CliError> {
+    report_with_skipped(restore_report, seal, counts, &[], format)
+}
+
+/// Like [`report`], and adds the files that `--latest` passed over to the JSON.
+pub(crate) fn report_with_skipped(
+    restore_report: &RestoreReport,
+    seal: &SealCheck,
+    counts: &CredentialCounts,
+    skipped: &[SkippedBackup],
+    format: Format,
+) -> Result<(), CliError> {
     let cluster_id = restore_report.cluster_id.to_string();
     let digest = hex::encode(restore_report.digest);
     let set_aside = restore_report
         .set_aside
         .as_ref()
         .map(|path| path.display().to_string());
-    let summary = json!({
+    let mut summary = json!({
         "cluster_id": cluster_id, "entry": restore_report.entry, "time_ms": restore_report.time_ms, "digest": digest,
         "living_leases": restore_report.living_leases, "set_aside": set_aside,
         "seal_key_id": seal.seal_key_id, "seal_key_verified": seal.keyring().is_some(),
         "seal_slot_keys": slots_to_json(&seal.slots),
         "credentials": counts.to_json()
     });
+    if !skipped.is_empty() {
+        summary["skipped"] = json!(skipped);
+    }
     format.print(&summary, || {
         let mut text = format!(
             "created cluster {cluster_id} on this node, with the data up to log index {} ({})\ndigest {digest}\n",

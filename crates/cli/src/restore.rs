@@ -80,6 +80,6 @@ impl Restore {
         })??;
         let (seal, counts) = review_outcome.expect("a restore is reviewed before it takes effect");
         seal.warn_about_earlier_keys(format);
-        bootstrap::report(&restore_report, &seal, &counts, format)
+        bootstrap::report_with_skipped(&restore_report, &seal, &counts, &chosen_file.skipped, format)
     }
 }

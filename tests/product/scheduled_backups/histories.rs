@@ -283,6 +283,8 @@ async fn outdated_keys_give_an_older_backup_only_with_a_flag() {
     let older = &json_lines(&lab.verify_latest(&["--allow-older"]))[0];
     assert_eq!(older["location"], old);
     assert_eq!(older["skipped"][0]["location"], original.newest());
+    let restored = &json_of(&lab.cluster, &[&restore[..], &["--allow-older"]].concat())[0];
+    assert_eq!(restored["skipped"], older["skipped"]);
     lab.keys += &new_keys;
     assert_eq!(lab.latest(&[]), Ok(original.newest()));
 }

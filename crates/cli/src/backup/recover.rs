@@ -72,11 +72,11 @@ impl Recover {
                 source
                     .check(&chosen_file, &contents)
                     .map_err(BackupError::Unsound)?;
-                Ok((contents, rows))
+                Ok((contents, rows, chosen_file.skipped.clone()))
             };
             extract().map_err(|error| backup_error(&chosen_file.file.address().to_path(), error))
         });
-        let (contents, rows) = extraction
+        let (contents, rows, skipped) = extraction
             .await
             .map_err(|error| CliError::Other(error.to_string()))??;
         let header = &contents.header;
@@ -97,10 +97,13 @@ impl Recover {
         (request.force, request.activate) = (self.force, self.activate);
         let response = target.client.recover_from_backup(&request).await?;
         let (from, version) = (old.version().get(), response.version);
-        let summary = json!({
+        let mut summary = json!({
             "name": self.name, "version": version, "is_active": response.is_active, "from_version": from,
             "backup_entry": header.position.index, "backup_time_ms": header.time_ms,
         });
+        if !skipped.is_empty() {
+            summary["skipped"] = json!(skipped);
+        }
         format.print(&summary, || {
             let message =
                 format!("version {from} of {target}, from the backup of {time}, is now version {version}");

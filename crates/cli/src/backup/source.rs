@@ -50,6 +50,8 @@ pub(crate) struct VerifiedFile {
 pub(crate) struct ChosenFile {
     pub file: Storage,
     sha256: Option<[u8; 32]>,
+    /// What was passed over in the search for it.
+    pub skipped: Vec<SkippedBackup>,
 }
 
 impl BackupSource {
@@ -75,8 +77,11 @@ impl BackupSource {
         format: Format,
     ) -> Result<ChosenFile, CliError> {
         if !self.is_directory(&storage)? {
-            let (file, sha256) = (storage, None);
-            return Ok(ChosenFile { file, sha256 });
+            return Ok(ChosenFile {
+                file: storage,
+                sha256: None,
+                skipped: Vec::new(),
+            });
         }
         if !self.latest {
             return Err(CliError::Usage(format!(
@@ -89,6 +94,7 @@ impl BackupSource {
         Ok(ChosenFile {
             file: latest.file,
             sha256: Some(latest.contents.sha256),
+            skipped: latest.skipped,
         })
     }
 
