@@ -131,6 +131,22 @@ impl Call {
         })
     }
 
+    /// Rewords the denial of an operation that also needs all permissions on all secrets, if the caller has `operate`.
+    pub(super) fn explain_secrets_denial(&self, operation: &str, error: NativeError) -> NativeError {
+        let grants = self.caller.current_grants();
+        let lacks_only_secrets =
+            grants.allows_cluster(conclave_types::grants::Action::Operate) && !grants.allows_every_secret();
+        if error.code != ErrorCode::Denied || !lacks_only_secrets {
+            return error;
+        }
+        let message = format!(
+            "access denied: {} has `operate`, but `{operation}` can give access to any secret, so it also needs `get`, `info`, \
+             `put`, `create-version`, `activate` and `delete` on every secret (\"*\"); check the caller's grants",
+            self.caller.principal
+        );
+        NativeError::new(ErrorCode::Denied, message)
+    }
+
     /// Parses the body.
     pub(super) fn parse_body<'m, T: Deserialize<'m>>(&'m self) -> Result<T, NativeError> {
         parse_message(&self.body)

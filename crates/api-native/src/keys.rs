@@ -102,7 +102,8 @@ async fn create(
         allows,
         lifetime: ttl_ms.map(Duration::from_millis),
     };
-    let new_key = call.app.operator.make_tailnet_key(&call.caller, new).await?;
+    let new_key = call.app.operator.make_tailnet_key(&call.caller, new).await;
+    let new_key = new_key.map_err(|error| call.explain_secrets_denial("keys create", error.into()))?;
     Ok(Json(CreatedKey {
         id: new_key.lease.handle.to_string(),
         key: new_key.bearer,

@@ -44,9 +44,10 @@ pub(super) async fn add(call: Call) -> Result<Json<SlotChange>, NativeError> {
     call.require_unlimited_root("seal add").await?;
     let request: AddSlot = call.parse_body()?;
     let (operator, shares) = (&call.app.operator, parse_unseal_keys(&request.unseal_keys)?);
+    let explain = |error| call.explain_secrets_denial("seal add", to_error(error));
     if request.shares.is_none() && request.threshold.is_none() && request.pgp_keys.is_empty() {
         let pending = operator.add_seal_slot(&call.caller, &request.name, shares).await;
-        return Ok(Json(change_response(&call, pending.map_err(to_error)?).await));
+        return Ok(Json(change_response(&call, pending.map_err(explain)?).await));
     }
     if request.name != SHARES_SLOT || !shares.is_empty() {
         return Err(invalid(
@@ -58,7 +59,7 @@ pub(super) async fn add(call: Call) -> Result<Json<SlotChange>, NativeError> {
     let deal_result = operator
         .deal_slot_shares(&call.caller, parameters, request.pgp_keys.clone())
         .await;
-    let (keys, progress) = deal_result.map_err(to_error)?;
+    let (keys, progress) = deal_result.map_err(explain)?;
     let mut response = change_response(&call, Some(progress)).await;
     response.unseal_keys = keys
         .iter()
@@ -76,7 +77,8 @@ pub(super) async fn remove(call: Call) -> Result<Json<SlotChange>, NativeError> 
         .operator
         .remove_seal_slot(&call.caller, &request.name, shares)
         .await;
-    Ok(Json(change_response(&call, pending.map_err(to_error)?).await))
+    let pending = pending.map_err(|error| call.explain_secrets_denial("seal remove", to_error(error)))?;
+    Ok(Json(change_response(&call, pending).await))
 }
 
 fn parse_unseal_keys(keys: &[String]) -> Result<Vec<Share>, NativeError> {

@@ -17,7 +17,7 @@ pub(super) async fn root_token(call: Call) -> Result<Json<RootToken>, NativeErro
     {
         return Err(NativeError::new(ErrorCode::Unavailable, reason));
     }
-    let token = token?;
+    let token = token.map_err(|error| call.explain_secrets_denial("vault root-token", error.into()))?;
     Ok(Json(RootToken {
         token: token.bearer,
         accessor: token.lease.handle.to_string(),

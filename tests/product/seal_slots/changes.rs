@@ -118,8 +118,15 @@ async fn a_change_needs_every_permission_and_a_working_key() {
     for denied in [
         operator.add_seal_slot(&add_request("kms")).await.err(),
         operator.remove_seal_slot(&remove).await.err(),
+        operator.make_root_token().await.err(),
     ] {
-        assert!(matches!(denied, Some(ClientError::Denied(_))), "{denied:?}");
+        let Some(ClientError::Denied(message)) = denied else {
+            panic!("{denied:?}")
+        };
+        assert!(
+            message.contains("has `operate`") && message.contains("on every secret"),
+            "{message}"
+        );
     }
 
     expect(&cluster, &["seal", "list"], 0, "Run `conclave seal add kms`");
