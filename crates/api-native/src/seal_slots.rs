@@ -20,15 +20,12 @@ pub(super) async fn list(
     PartitionTolerantCall(call): PartitionTolerantCall,
 ) -> Result<Json<SealSlots>, NativeError> {
     let overview = call.app.operator.seal_slots(&call.caller).await?;
-    Ok(Json(with_key_warnings(&call, to_message(&overview))))
+    Ok(Json(with_key_warnings(&call, &overview)))
 }
 
 pub(super) async fn test(call: Call) -> Result<Json<SealSlots>, NativeError> {
     let overview = call.app.operator.test_seal_slots(&call.caller).await;
-    Ok(Json(with_key_warnings(
-        &call,
-        to_message(&overview.map_err(to_error)?),
-    )))
+    Ok(Json(with_key_warnings(&call, &overview.map_err(to_error)?)))
 }
 
 pub(super) async fn test_keys(call: Call) -> Result<Json<UnsealKeysTest>, NativeError> {
@@ -96,8 +93,9 @@ fn parse_unseal_keys(keys: &[String]) -> Result<Vec<Share>, NativeError> {
     (1..).zip(keys).map(parse).collect()
 }
 
-fn with_key_warnings(call: &Call, mut message: SealSlots) -> SealSlots {
-    message.warnings.extend(call.app.sealer.key_warnings());
+fn with_key_warnings(call: &Call, overview: &SlotOverview) -> SealSlots {
+    let mut message = to_message(overview);
+    message.warnings.extend(call.app.sealer.key_warnings(overview));
     message
 }
 

@@ -11,6 +11,7 @@ use conclave_testkit::{
     node_files::{configure, section},
     stand_in::{MockProviderServer, ProviderRequest, Reply},
 };
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::{
     collections::VecDeque,
@@ -93,7 +94,11 @@ impl MockState {
 
 /// Sets the slot `main` of a stopped node.
 fn configure_slot(cluster: &TestCluster, kind: &str, settings: &Value) {
-    configure(cluster, 0, |config| {
+    configure_slot_of(cluster, 0, kind, settings);
+}
+
+fn configure_slot_of(cluster: &TestCluster, node: usize, kind: &str, settings: &Value) {
+    configure(cluster, node, |config| {
         let settings = toml::Value::try_from(settings).expect("TOML");
         section(section(config, "seal"), kind).insert("main".to_owned(), settings);
     });
@@ -178,6 +183,30 @@ async fn seal_test_reports_a_transit_token_that_will_expire() {
             "{printed}"
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn seal_test_reports_the_transit_token_of_every_member() {
+    let vault = MockKeyService::start().await;
+    vault.state().token = json!({"ttl": 600, "explicit_max_ttl": 900});
+    let mut cluster = TestCluster::builder().nodes(2).start().await;
+    let token_file = file(&cluster, "token");
+    write_private(Path::new(&token_file), "token");
+    let settings = json!({"address": vault.server.url, "key": "seal", "token_file": token_file});
+    for node in 0..2 {
+        configure_slot_of(&cluster, node, "transit", &settings);
+        cluster.signal(node, Signal::HUP);
+    }
+    eventually("both nodes have a warning", TIMEOUT, async || {
+        let printed = String::from_utf8_lossy(&cluster.run(&["seal", "test"]).stdout).into_owned();
+        let has_warning = |node: &&str| printed.contains(&format!("the seal slot main on {node}: "));
+        ["node-1", "node-2"]
+            .iter()
+            .all(has_warning)
+            .then_some(())
+            .ok_or(printed)
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -167,7 +167,7 @@ pub(super) fn now_ms() -> u64 {
 pub(crate) async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
     let mut last_trigger = None;
     let (mut check_at, mut report_at, mut retry_at) = (Instant::now(), Instant::now(), Instant::now());
-    let mut pending_report = None;
+    let (mut pending_report, mut last_warning_count) = (None, 0);
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(sealer) = sealer.upgrade() else { return };
@@ -186,6 +186,10 @@ pub(crate) async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
             let Some((report, has_changed)) = check_result else {
                 continue;
             };
+            // The text of a warning changes with every check, because it has a remaining TTL.
+            let warning_count = report.key_warnings.as_ref().map_or(0, Vec::len);
+            let has_changed = has_changed || warning_count != last_warning_count;
+            last_warning_count = warning_count;
             let has_failure =
                 (report.checks.iter()).any(|check| matches!(check.outcome, CheckOutcome::Failed(_)));
             check_at = Instant::now()
@@ -220,13 +224,14 @@ pub(crate) async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
 
 impl Sealer {
     /// The warnings about this node's keys that still work, such as a token that will expire.
-    pub fn key_warnings(&self) -> Vec<String> {
+    pub(super) fn own_key_warnings(&self) -> Vec<String> {
         let node = self
             .slot_state
             .as_ref()
             .map_or("this node", |state| &state.node_name);
         let describe = |key: crate::ConfiguredSlot| {
             let warning = key.provider.ok()?.warning()?;
+            let warning: String = warning.chars().take(keys::ERROR_CHARACTERS_MAX).collect();
             Some(format!("the seal slot {} on {node}: {warning}", key.name))
         };
         self.source.slots().into_iter().filter_map(describe).collect()
@@ -307,6 +312,7 @@ impl Sealer {
             index,
             checked_ms: state.latest().checked_ms.unwrap_or_default(),
             checks,
+            key_warnings: Some(self.own_key_warnings()),
         };
         Some((report, has_changed))
     }

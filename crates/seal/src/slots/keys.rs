@@ -10,7 +10,7 @@ use std::{future::Future, sync::Arc, time::Duration};
 
 /// The limit on one use of a slot's key. The providers' own timeouts are shorter, and say more.
 pub(super) const KEY_TIMEOUT: Duration = Duration::from_secs(12);
-const ERROR_CHARACTERS_MAX: usize = 500;
+pub(super) const ERROR_CHARACTERS_MAX: usize = 500;
 const WRONG_KEY: &str = "it returned a different key than the one that it wrapped";
 
 /// Finds the configured key of a slot. The error is [`CheckOutcome::NotConfigured`] or [`CheckOutcome::Failed`].

@@ -140,6 +140,37 @@ impl Sealer {
         Ok(overview)
     }
 
+    /// The warnings about keys that still work, such as a token that will expire, of this node and of each member that has
+    /// results in `overview`. The last one names the members whose transit tokens are unknown.
+    pub fn key_warnings(&self, overview: &SlotOverview) -> Vec<String> {
+        let mut warnings = self.own_key_warnings();
+        let (Some(state), Ok(keyring), Some(cluster_id)) =
+            (&self.slot_state, self.keyring(), self.cluster.cluster_id())
+        else {
+            return warnings;
+        };
+        let (view, cluster_id) = (self.cluster.view(), cluster_id.to_string());
+        let mut unchecked_names = Vec::new();
+        for member in &overview.members {
+            if member.name == state.node_name || member.checked_ms.is_none() {
+                continue;
+            }
+            let report = reports::read(&view, &keyring, &cluster_id, &member.name);
+            match report.ok().flatten().and_then(|report| report.key_warnings) {
+                Some(member_warnings) => warnings.extend(member_warnings),
+                None => unchecked_names.push(member.name.as_str()),
+            }
+        }
+        if !unchecked_names.is_empty() && overview.slots.iter().any(|slot| slot.kind == SlotKind::Transit) {
+            warnings.push(format!(
+                "it is unknown whether a transit token of {} will expire; once every member is upgraded, `conclave seal test` \
+                 checks that",
+                unchecked_names.join(", ")
+            ));
+        }
+        warnings
+    }
+
     /// The other members that should have reported by now. A sealed node cannot read their reports, and names none.
     fn overdue_members(&self, members: &[MemberChecks]) -> Vec<String> {
         let Some(state) = self.slot_state.as_ref().filter(|_| self.keyring().is_ok()) else {

@@ -8,6 +8,7 @@
 use super::SlotCheck;
 use crate::{Keyring, SYSTEM_NAMESPACE, SealError, Sealer, unseal::unreadable_keyring_reason};
 use conclave_cluster::{
+    apply::RECORDED_GAPS,
     command::{Activation, Command, Create, NumberChoice, Operation, Outcome, Put, SameValue, Step},
     model::{Ciphertext, NameHmac, NameKey, SecretId, SecretSettings, Version},
     state::StateView,
@@ -29,6 +30,10 @@ pub(super) struct SlotReport {
     /// The node's time in milliseconds since 1970.
     pub checked_ms: u64,
     pub checks: Vec<SlotCheck>,
+    /// The warnings about keys that still work. They follow the encoded report, and only from state machine version 13, because
+    /// earlier builds reject trailing bytes.
+    #[serde(skip)]
+    pub key_warnings: Option<Vec<String>>,
 }
 
 /// The unseal keys of which a threshold was entered. A restored cluster has another ID, and may have older keys.
@@ -78,7 +83,13 @@ pub(super) fn read(
     cluster_id: &str,
     node: &str,
 ) -> io::Result<Option<SlotReport>> {
-    let report = read_record::<SlotReport>(view, keyring, node)?;
+    let report = match read_record::<(SlotReport, Vec<String>)>(view, keyring, node)? {
+        Some((report, warnings)) => Some(SlotReport {
+            key_warnings: Some(warnings),
+            ..report
+        }),
+        None => read_record(view, keyring, node)?,
+    };
     Ok(report.filter(|report| report.cluster_id == cluster_id && report.node == node))
 }
 
@@ -110,7 +121,13 @@ pub(super) async fn publish_entered_keys(sealer: &Sealer, keys: &EnteredKeys) ->
 
 pub(super) async fn publish(sealer: &Sealer, report: &SlotReport) -> Result<(), SealError> {
     let deadline = Instant::now() + Sealer::QUORUM_TIMEOUT;
-    let write_result = write(sealer, &report.node, codec::encode(report), deadline).await;
+    let content = match &report.key_warnings {
+        Some(warnings) if sealer.cluster.state_machine_version() >= RECORDED_GAPS => {
+            codec::encode(&(report, warnings))
+        }
+        _ => codec::encode(report),
+    };
+    let write_result = write(sealer, &report.node, content, deadline).await;
     write_result.map(drop)
 }
 
