@@ -9,7 +9,7 @@
 //! file alone wraps the keyring, it also stays sealed across restarts.
 
 use super::{
-    attempt::{AttemptResult, NextAction},
+    attempt::{AttemptResult, NextAction, UnsealError},
     cache_eviction::{self, PlaintextCache},
     keyring::Keyring,
     keyring_lock::KeyringLock,
@@ -96,6 +96,9 @@ pub struct Sealer {
     attempt: tokio::sync::Mutex<()>,
     /// Whether this node has applied all that was committed when it started.
     pub(super) has_caught_up: AtomicBool,
+    /// Whether an unseal attempt has read the keyring since then. Until it has, the keys in memory may come from a slot that the
+    /// cluster has removed.
+    pub(super) has_read_current_keyring: AtomicBool,
     /// Set when an operator seals the node, so that the key file or an unseal in flight does not unseal it
     /// again.
     is_closed: AtomicBool,
@@ -159,6 +162,7 @@ impl Sealer {
             reencrypt_trigger: Arc::default(),
             attempt: tokio::sync::Mutex::new(()),
             has_caught_up: AtomicBool::new(false),
+            has_read_current_keyring: AtomicBool::new(false),
             is_closed: AtomicBool::new(is_closed),
             operator_waits: Notify::new(),
             slot_state,
@@ -326,7 +330,14 @@ impl Sealer {
         // A manually sealed node still runs the attempt, without a key, so that its status says what unseals
         // it.
         let key = key.filter(|_| !is_closed);
+        let had_caught_up = self.has_caught_up.load(Ordering::Acquire);
         let outcome = self.try_unseal(key).await;
+        if had_caught_up && !matches!(outcome, Err(UnsealError::Unread(_))) {
+            self.has_read_current_keyring.store(true, Ordering::Release);
+        } else if outcome.is_ok() && self.keyring().is_err() {
+            // The unseal loop must catch up now, or it would take a later removal for one that this node had missed.
+            self.retry.notify_one();
+        }
         let AttemptResult {
             keys,
             warning,

@@ -8,7 +8,7 @@ use super::{
     provider::SealProvider,
     reason::SealedReason,
     sealer::Sealer,
-    slots::{self, CheckOutcome, SlotCheck, SlotList},
+    slots::{self, CheckOutcome, Slot, SlotCheck, SlotList},
     stored_keyring::{KeyringLookup, KeyringSlot, StoredKeyring},
 };
 use std::{
@@ -65,8 +65,33 @@ impl Sealer {
             status.seal_key_id = id;
             has_changed
         });
+        if let (Some(loaded_keyring), Some(KeyringLock::Slots(slots)), None) =
+            (&loaded_keyring, stored_keyring.lock(), key)
+            && self.may_have_used_removed_slot(loaded_keyring, &slots)
+            && stored_keyring.verify_writer(&loaded_keyring.keyring)
+            && !stored_keyring.is_older_than(&loaded_keyring.keyring)
+        {
+            let keyring = self.open_slots(&stored_keyring, &slots).await;
+            return accept(
+                &stored_keyring,
+                Some(loaded_keyring),
+                keyring.map_err(UnsealError::Sealed)?,
+            );
+        }
         self.decrypt_stored(&stored_keyring, loaded_keyring.as_ref(), key)
             .await
+    }
+
+    /// Whether this node unsealed before it had caught up, from a keyring with a slot that `current_slots` lack. It must then open
+    /// a current slot, because the keys in memory would decrypt every later keyring.
+    fn may_have_used_removed_slot(&self, loaded_keyring: &LoadedKeyring, current_slots: &SlotList) -> bool {
+        // A rekey of the unseal keys does not seal a node.
+        let remains = |slot: &Slot| {
+            let current_slot = current_slots.get(&slot.name);
+            current_slot
+                .is_some_and(|current_slot| !slot.is_automatic() || current_slot.key_id == slot.key_id)
+        };
+        !self.has_read_current_keyring.load(Ordering::Acquire) && !loaded_keyring.slots().iter().all(remains)
     }
 
     /// Decrypts the stored keyring, which must not be older than `loaded_keyring`. `key` overrides the seal

@@ -27,7 +27,7 @@ use conclave_cluster::{
 use futures::FutureExt;
 use std::{
     panic::AssertUnwindSafe,
-    sync::{Arc, Weak},
+    sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
 use tokio::{sync::broadcast, time::Instant};
@@ -59,7 +59,13 @@ async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::R
     let mut backoff = Backoff::new(RETRY_INTERVAL, BACKOFF_MAX);
     loop {
         let Some(sealer) = sealer.upgrade() else { return };
+        let had_caught_up = sealer.has_caught_up.load(Ordering::Acquire);
         let next_action = sealer.unseal().await;
+        // The local state may lack the removal of the slot that has just opened.
+        let must_catch_up = !had_caught_up && sealer.keyring().is_ok();
+        if must_catch_up && sealer.catch_up().await {
+            continue;
+        }
         if next_action != NextAction::HoldsLost {
             lost_since = None;
         }
@@ -87,7 +93,7 @@ async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::R
             Ok(stored_id) => stored_id.is_none_or(|stored_id| stored_id == secret),
             Err(_) => false,
         };
-        let pause = pause.or_else(|| keyring_secret.is_err().then_some(RETRY_INTERVAL));
+        let pause = pause.or_else(|| (keyring_secret.is_err() || must_catch_up).then_some(RETRY_INTERVAL));
         let wake = pause.map(|pause| Instant::now() + pause);
         let retry = sealer.retry.clone();
         drop(sealer);

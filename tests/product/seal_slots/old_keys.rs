@@ -2,9 +2,10 @@
 
 use super::{
     ScriptKey, expect, file, forget_key_file, forget_script_key, initialize, json_of, run,
-    start_with_only_a_script_key, wait_for_output,
+    start_with_only_a_script_key, wait_for_output, wait_until_sealed,
 };
-use conclave_testkit::TestCluster;
+use conclave_testkit::{TIMEOUT, TestCluster, eventually};
+use rustix::process::Signal;
 use std::fs;
 
 #[tokio::test]
@@ -112,4 +113,30 @@ async fn replacing_a_key_says_what_the_disks_hold_and_gives_advice_that_works() 
     cluster.succeed(&add);
     cluster.stop(0).await;
     cluster.restart(0).await;
+}
+
+#[tokio::test]
+async fn a_node_that_unseals_with_a_removed_key_is_sealed_when_it_catches_up() {
+    let mut cluster = TestCluster::builder().start().await;
+    let keys = file(&cluster, "keys");
+    cluster.succeed(&["seal", "add", "shares", "--output", &keys]);
+    cluster.wait_until_converged().await;
+    cluster.stop(2).await;
+    cluster.succeed(&["seal", "remove", "file", "--yes", "--unseal-keys", &keys]);
+
+    // Without the others, the node has only its own disk, on which the slot exists.
+    for node in 0..2 {
+        cluster.signal(node, Signal::STOP);
+    }
+    cluster.spawn(2);
+    eventually("the node unseals", TIMEOUT, async || {
+        let status = cluster.status(2).await.ok_or("no status")?;
+        (!status.sealed).then_some(()).ok_or(format!("{status:?}"))
+    })
+    .await;
+    for node in 0..2 {
+        cluster.signal(node, Signal::CONT);
+    }
+    wait_until_sealed(&cluster, 2, "unseal keys").await;
+    assert!(cluster.status(0).await.is_some_and(|status| !status.sealed));
 }
