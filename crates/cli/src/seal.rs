@@ -20,7 +20,11 @@ use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{Rekey, SealStatus};
 use conclave_seal::KeyFile;
 use serde_json::json;
-use std::{future::Future, path::PathBuf, time::Duration};
+use std::{
+    future::Future,
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 /// Initialize, unseal and seal nodes, manage seal slots, and rotate keys
 #[derive(Args, Debug)]
@@ -127,25 +131,7 @@ impl Seal {
             Action::Add(command) => command.run(format).await,
             Action::Remove(command) => command.run(format).await,
             Action::GenerateKey { output, file } => {
-                let file = output.or(file).expect("clap requires one of them");
-                let (id, stream) = match NewFile::special(&file)? {
-                    Some(mut special) => {
-                        let id = KeyFile::generate_into(&mut special)?;
-                        let stream = special.summary_stream();
-                        special.finish()?;
-                        (id, stream)
-                    }
-                    None => {
-                        let key_id = KeyFile::generate(&file);
-                        (
-                            key_id.map_err(|error| CliError::Other(error.to_string()))?,
-                            Stream::Output,
-                        )
-                    }
-                };
-                format.print_to(stream, &json!({"file": file, "seal_key_id": id}), || {
-                    format!("wrote the seal key {id} to {}", file.display())
-                })
+                generate_key(&output.or(file).expect("clap requires one of them"), format)
             }
             Action::Status { connection } => {
                 let responses =
@@ -173,69 +159,94 @@ impl Seal {
                 connection,
             } => {
                 let client = connection.client()?;
-                let mut status = if after_leak {
-                    client
-                        .seal_rotate_after_leak()
-                        .await
-                        .map_err(explain_missing_route)?
-                } else {
-                    client.seal_rotate().await?
+                let status = match after_leak {
+                    true => rotate_after_leak(&client, format).await?,
+                    false => client.seal_rotate().await?,
                 };
-                if after_leak && format == Format::Text {
-                    eprintln!(
-                        "The new keys are encrypted with the seal key {}. If that is the key that leaked, \
-                         run `conclave seal rekey` (or remove its slot), and then this command again.",
-                        status.seal_key_id.as_deref().unwrap_or("?")
-                    );
-                }
-                if wait {
-                    status = wait_until_reencrypted(&client, &status, format).await?;
-                }
-                format.print(&status, || {
-                    let term = status
-                        .key_term
-                        .map_or_else(|| "?".to_owned(), |term| term.to_string());
-                    format!(
-                        "rotated the data key to term {term}; {}",
-                        describe_reencryption(&status)
-                    )
-                })
-            }
-            Action::Rekey { key_file, connection } => {
-                let key_file = key_file
-                    .into_os_string()
-                    .into_string()
-                    .map_err(|_| CliError::Usage("the key file's path must be UTF-8".into()))?;
-                let client = connection.client()?;
-                let mut addresses = client
-                    .addresses()
-                    .map(|url| url.as_str().trim_end_matches('/').to_owned());
-                let (Some(address), None) = (addresses.next(), addresses.next()) else {
-                    // The path is local to one node, so the request must not fail over to another.
-                    let message =
-                        "the key file is read on one node: specify exactly that node with --addresses";
-                    return Err(CliError::Usage(message.into()));
+                let status = match wait {
+                    true => wait_until_reencrypted(&client, &status, format).await?,
+                    false => status,
                 };
-                let before = client.seal_status().await.ok();
-                let previous = before.and_then(|status| status.seal_key_id);
-                let status = client.seal_rekey(&Rekey { key_file }).await?;
-                let warning =
-                    earlier_backups_warning(previous.filter(|id| Some(id) != status.seal_key_id.as_ref()));
-                if format == Format::Text {
-                    format.print_stderr(&format!("Warning: {warning}"));
-                }
-                format.print(
-                    &json!({"address": address, "seal": status, "warning": warning}),
-                    || {
-                        format!(
-                            "{address}: the keyring is now encrypted with the seal key {}",
-                            status.seal_key_id.as_deref().unwrap_or("?")
-                        )
-                    },
-                )
+                format.print(&status, || describe_rotation(&status))
             }
+            Action::Rekey { key_file, connection } => rekey(key_file, &connection, format).await,
         }
     }
+}
+
+fn generate_key(file: &Path, format: Format) -> Result<(), CliError> {
+    let (id, stream) = match NewFile::special(file)? {
+        Some(mut special) => {
+            let id = KeyFile::generate_into(&mut special)?;
+            let stream = special.summary_stream();
+            special.finish()?;
+            (id, stream)
+        }
+        None => {
+            let id = KeyFile::generate(file).map_err(|error| CliError::Other(error.to_string()))?;
+            (id, Stream::Output)
+        }
+    };
+    format.print_to(stream, &json!({"file": file, "seal_key_id": id}), || {
+        format!("wrote the seal key {id} to {}", file.display())
+    })
+}
+
+async fn rotate_after_leak(client: &Client, format: Format) -> Result<SealStatus, CliError> {
+    let status = client
+        .seal_rotate_after_leak()
+        .await
+        .map_err(explain_missing_route)?;
+    if format == Format::Text {
+        eprintln!(
+            "The new keys are encrypted with the seal key {}. If that is the key that leaked, \
+             run `conclave seal rekey` (or remove its slot), and then this command again.",
+            status.seal_key_id.as_deref().unwrap_or("?")
+        );
+    }
+    Ok(status)
+}
+
+fn describe_rotation(status: &SealStatus) -> String {
+    let term = status
+        .key_term
+        .map_or_else(|| "?".to_owned(), |term| term.to_string());
+    format!(
+        "rotated the data key to term {term}; {}",
+        describe_reencryption(status)
+    )
+}
+
+async fn rekey(key_file: PathBuf, connection: &Connection, format: Format) -> Result<(), CliError> {
+    let key_file = key_file
+        .into_os_string()
+        .into_string()
+        .map_err(|_| CliError::Usage("the key file's path must be UTF-8".into()))?;
+    let client = connection.client()?;
+    let mut addresses = client
+        .addresses()
+        .map(|url| url.as_str().trim_end_matches('/').to_owned());
+    let (Some(address), None) = (addresses.next(), addresses.next()) else {
+        // The path is local to one node, so the request must not fail over to another.
+        let message = "the key file is read on one node: specify exactly that node with --addresses";
+        return Err(CliError::Usage(message.into()));
+    };
+    let before = client.seal_status().await.ok();
+    let previous = before.and_then(|status| status.seal_key_id);
+    let status = client.seal_rekey(&Rekey { key_file }).await?;
+    let warning = earlier_backups_warning(previous.filter(|id| Some(id) != status.seal_key_id.as_ref()));
+    if format == Format::Text {
+        format.print_stderr(&format!("Warning: {warning}"));
+    }
+    format.print(
+        &json!({"address": address, "seal": status, "warning": warning}),
+        || {
+            format!(
+                "{address}: the keyring is now encrypted with the seal key {}",
+                status.seal_key_id.as_deref().unwrap_or("?")
+            )
+        },
+    )
 }
 
 /// The Raft log, snapshots and free blocks keep earlier versions of the keyring for an unknown time. The remedy follows this text.
