@@ -31,6 +31,8 @@ pub struct Survivor {
     last: LogPosition,
     /// The audit files that the new cluster records as lost.
     lost_files: Vec<FileId>,
+    /// Whether to record that loss even if it may change the hashes of other audit entries.
+    allows_changed_hashes: bool,
 }
 
 impl Survivor {
@@ -86,12 +88,17 @@ impl Survivor {
             directory,
             old_formation,
             lost_files: Vec::new(),
+            allows_changed_hashes: false,
         })
     }
 
     /// Has the recovery record these audit files as lost.
-    pub(crate) fn with_lost_files(self, lost_files: Vec<FileId>) -> Self {
-        Self { lost_files, ..self }
+    pub(crate) fn with_lost_files(self, lost_files: Vec<FileId>, allows_changed_hashes: bool) -> Self {
+        Self {
+            lost_files,
+            allows_changed_hashes,
+            ..self
+        }
     }
 
     /// The ID of the old cluster.
@@ -135,15 +142,23 @@ impl Survivor {
             log,
             last,
             lost_files,
+            allows_changed_hashes,
         } = self;
         let staged_cluster = StagedCluster::begin(&directory)?;
         let state = staged_cluster.folder().join(state::DIRECTORY);
         state::copy(&node.data_dir.join(state::DIRECTORY), &state)?;
         let loss = state::record_loss(&state, &lost_files)?;
         let mut store = Store::open(&state)?;
+        let flushed_view = store.view();
         log.apply_to(&store)?;
         // Close the log before its directory is moved.
         drop(log);
+        let first_replayed_leaf = flushed_view.audit_tree()?.size();
+        let keeps_hashes = loss.keeps_hashes(&flushed_view, &store.view())?;
+        drop(flushed_view);
+        if !keeps_hashes && !allows_changed_hashes {
+            return Err(changed_hashes_error(first_replayed_leaf).into());
+        }
         if let Some(leaf) = loss.unknown_before {
             store.flush()?;
             drop(store);
@@ -165,10 +180,21 @@ impl Survivor {
                 "; {entries} audit entries from leaf {first_leaf} to leaf {last_leaf} recorded as lost"
             );
         }
+        if !keeps_hashes {
+            note += &format!("; the hashes from leaf {first_replayed_leaf} on may have changed");
+        }
         if let Some(before) = read_note(&node.data_dir)? {
             note = format!("{before}, then {note}");
         }
         let leases = review(&store.view())?;
         Ok(node.bootstrap(staged_cluster, store, &leases, old_formation.dev, &note)?)
     }
+}
+
+fn changed_hashes_error(first_leaf: u64) -> io::Error {
+    io::Error::other(format!(
+        "nothing was recorded as lost, because that may change the hashes of the audit entries from {first_leaf} on: \
+         the node stopped before it stored them, and they depend on the lost files. Checkpoints that cover them would \
+         no longer match. Use a member that stopped cleanly, or accept this with --allow-changed-hashes"
+    ))
 }

@@ -1,16 +1,16 @@
-//! Repairs the audit files of a stopped node from its snapshots, other members, directories and backups, or has the
-//! remaining ones recorded as lost.
+//! Repairs the audit files of a stopped node from its snapshots, its Raft log, other members, directories and
+//! backups, or has the remaining ones recorded as lost.
 
 use super::transfer::{FetchOutcome, FileSource, find_corruption};
 use crate::{
     backup::{self, BackupError, Part},
     disaster_recovery::{RecoveryNode, Survivor},
-    state::{self, OfflineAudit},
+    state::{self, OfflineAudit, Store},
 };
 use conclave_audit_files::{AuditFile, FileCache, FileKind, FileRecord, FileWriter, is_corrupt_file_error};
 use conclave_raft::{
-    formation::finish_staged_cluster,
-    storage::directory_lock::DirectoryLock,
+    formation::{StagedCluster, finish_staged_cluster},
+    storage::{directory_lock::DirectoryLock, offline_log::OfflineLog, segments::SegmentDisk},
     transport::{
         standalone::{StandaloneConnection, StandalonePeer},
         tls::{CertifiedName, NodeTls, TlsFiles},
@@ -28,6 +28,8 @@ use std::{
 
 /// How deep a directory is searched for copies. A data directory has them at `before-ID/state/generation-N`.
 const DEPTH_MAX: usize = 4;
+/// The snapshots' subdirectory of the data directory.
+const SNAPSHOTS_DIRECTORY: &str = "snapshots";
 
 /// The node to repair.
 #[derive(Clone, Debug)]
@@ -47,7 +49,7 @@ pub struct StoppedNodeRepair {
     repaired_files: Vec<RepairedFile>,
     /// Each other node's reply to the last request for the corrupt files.
     replies: BTreeMap<String, MemberReply>,
-    _lock: DirectoryLock,
+    lock: Arc<DirectoryLock>,
 }
 
 /// An audit file that is missing, or differs from its record.
@@ -100,7 +102,7 @@ impl StoppedNodeRepair {
             corrupt: Vec::new(),
             repaired_files: Vec::new(),
             replies: BTreeMap::new(),
-            _lock: lock,
+            lock: Arc::new(lock),
         };
         if hashes_all || !repair.passes_quick_check()? {
             for file in repair.files() {
@@ -127,17 +129,12 @@ impl StoppedNodeRepair {
         &self.replies
     }
 
-    /// The index of the last Raft entry in the flushed state. After a crash, the log has later ones.
-    pub fn flushed_index(&self) -> u64 {
-        self.state.applied().map_or(0, |position| position.index)
-    }
-
     /// Uses what the node has itself: the links in its snapshots, and the files from which the heads file follows.
     ///
     /// # Errors
     /// The data directory cannot be read or written.
     pub fn repair_locally(&mut self) -> io::Result<()> {
-        let snapshots = self.options.node.data_dir.join("snapshots");
+        let snapshots = self.options.node.data_dir.join(SNAPSHOTS_DIRECTORY);
         if snapshots.exists() {
             self.copy_from_directory(&snapshots)?;
         }
@@ -153,6 +150,40 @@ impl StoppedNodeRepair {
         Ok(())
     }
 
+    /// Applies the Raft log again to a copy of each snapshot, and then to an empty state. Files are a pure function of the
+    /// state, so that writes all those again that are newer than the starting point.
+    ///
+    /// # Errors
+    /// The log is corrupt, or the data directory cannot be read or written.
+    pub fn rebuild_from_log(&mut self) -> io::Result<()> {
+        if self.corrupt.is_empty() {
+            return Ok(());
+        }
+        let (data_dir, lock) = (self.options.node.data_dir.clone(), self.lock.clone());
+        let log = OfflineLog::read(SegmentDisk::within(&data_dir).open_to_read()?)?;
+        let snapshots = snapshot_directories(&data_dir)?;
+        for snapshot in snapshots.iter().map(|path| Some(path.as_path())).chain([None]) {
+            // It is never committed, so it is removed even after a crash.
+            let scratch = StagedCluster::begin(&lock)?;
+            let root = scratch.folder().join(state::DIRECTORY);
+            match replay(&log, snapshot, &root) {
+                Ok(store) => self.copy_from(store.view().directory(), "the Raft log")?,
+                // The snapshot is corrupt too, or the log does not reach back to it.
+                Err(error) if error.kind() == io::ErrorKind::InvalidData || is_corrupt_file_error(&error) => {
+                }
+                Err(error) => {
+                    let start = snapshot.map_or("an empty state".into(), Path::to_string_lossy);
+                    let message = format!("cannot apply the Raft log to {start}: {error}");
+                    return Err(io::Error::new(error.kind(), message));
+                }
+            }
+            if self.corrupt.is_empty() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Looks for copies in a directory and its subdirectories, such as another node's data directory.
     ///
     /// # Errors
@@ -160,16 +191,7 @@ impl StoppedNodeRepair {
     pub fn copy_from_directory(&mut self, directory: &Path) -> io::Result<()> {
         let mut pending: Vec<(PathBuf, usize)> = vec![(directory.to_owned(), 0)];
         while let Some((directory, depth)) = pending.pop().filter(|_| !self.corrupt.is_empty()) {
-            for record in self.corrupt_records() {
-                let path = directory.join(record.id.name());
-                if fs::metadata(&path).is_ok_and(|copy| copy.is_file() && copy.len() == record.size_bytes) {
-                    let mut writer = FileWriter::create(self.state.directory(), record.id)?;
-                    io::copy(&mut File::open(&path)?.take(record.size_bytes), &mut writer)?;
-                    if writer.finish_if_matches(&record)? {
-                        self.mark_repaired(record, &directory.display().to_string());
-                    }
-                }
-            }
+            self.copy_from(&directory, &directory.display().to_string())?;
             for entry in fs::read_dir(&directory)? {
                 let entry = entry?;
                 // A volume's root has this directory, which only root can read.
@@ -239,12 +261,13 @@ impl StoppedNodeRepair {
         Ok(())
     }
 
-    /// Gives the corrupt files up. Recovering the returned survivor records them as lost.
+    /// Gives the corrupt files up. Recovering the returned survivor records them as lost. It fails if that may change
+    /// the hashes of other audit entries, unless `allows_changed_hashes` is set.
     ///
     /// # Errors
     /// Another node may have a copy or is running. Each must have replied that it has none, or be one of those that the
     /// operator listed in `lost_nodes`.
-    pub fn into_survivor(self, lost_nodes: &[String]) -> io::Result<Survivor> {
+    pub fn into_survivor(self, lost_nodes: &[String], allows_changed_hashes: bool) -> io::Result<Survivor> {
         let others = self.other_nodes()?;
         if let Some(name) = lost_nodes.iter().find(|name| !others.contains_key(*name)) {
             return Err(io::Error::other(format!(
@@ -269,7 +292,8 @@ impl StoppedNodeRepair {
         }
         let (node, lost_records) = (self.options.node.clone(), self.corrupt_records());
         drop(self);
-        Ok(Survivor::find(node)?.with_lost_files(lost_records.iter().map(|record| record.id).collect()))
+        let lost_files = lost_records.iter().map(|record| record.id).collect();
+        Ok(Survivor::find(node)?.with_lost_files(lost_files, allows_changed_hashes))
     }
 
     /// The files that the state names.
@@ -318,6 +342,21 @@ impl StoppedNodeRepair {
         Ok(true)
     }
 
+    /// Looks for copies directly in a directory, which `source` describes.
+    fn copy_from(&mut self, directory: &Path, source: &str) -> io::Result<()> {
+        for record in self.corrupt_records() {
+            let path = directory.join(record.id.name());
+            if fs::metadata(&path).is_ok_and(|copy| copy.is_file() && copy.len() == record.size_bytes) {
+                let mut writer = FileWriter::create(self.state.directory(), record.id)?;
+                io::copy(&mut File::open(&path)?.take(record.size_bytes), &mut writer)?;
+                if writer.finish_if_matches(&record)? {
+                    self.mark_repaired(record, source);
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn fetch_from(
         &mut self,
         name: &str,
@@ -351,6 +390,28 @@ impl StoppedNodeRepair {
         let source = source.to_owned();
         self.repaired_files.push(RepairedFile { name, source });
     }
+}
+
+fn snapshot_directories(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths: Vec<PathBuf> = match fs::read_dir(data_dir.join(SNAPSHOTS_DIRECTORY)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        entries => entries?
+            .map(|entry| Ok(entry?.path()))
+            .collect::<io::Result<_>>()?,
+    };
+    paths.retain(|path| path.is_dir());
+    Ok(paths)
+}
+
+/// Builds a state in `root` from a snapshot, or from nothing, and the log. It is never flushed, so it keeps the files
+/// that it no longer names.
+fn replay(log: &OfflineLog, snapshot: Option<&Path>, root: &Path) -> io::Result<Store> {
+    if let Some(snapshot) = snapshot {
+        state::copy_checkpoint(snapshot, root)?;
+    }
+    let store = Store::open(root)?;
+    log.apply_to(&store)?;
+    Ok(store)
 }
 
 impl fmt::Display for MemberReply {

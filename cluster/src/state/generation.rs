@@ -61,11 +61,15 @@ pub(super) fn replace(root: &Path, current: &Path, directory: &Path) -> io::Resu
 /// Copies the flushed state in `root` to a new state in `to`, on the same file system. `root` must not be
 /// open, and is not changed.
 pub(crate) fn copy(root: &Path, to: &Path) -> io::Result<()> {
-    let directory = current(root)?;
+    copy_checkpoint(&current(root)?, to)
+}
+
+/// Like [`copy`], from the directory of a RocksDB checkpoint, such as a snapshot.
+pub(crate) fn copy_checkpoint(directory: &Path, to: &Path) -> io::Result<()> {
     create_directory_durably(to)?;
     let name = format!("{PREFIX}1");
     let destination = to.join(&name);
-    link_or_copy_files(&directory, &destination)?;
+    link_or_copy_files(directory, &destination)?;
     sync_files(&destination)?;
     write_pointer(to, &name)
 }

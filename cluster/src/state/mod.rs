@@ -69,7 +69,7 @@ pub(crate) use database::Cursor;
 #[cfg(test)]
 pub(crate) use database::ROWS_READ_BY_THREAD;
 pub(crate) use digest::{Digest, DigestTerm};
-pub(crate) use generation::copy;
+pub(crate) use generation::{copy, copy_checkpoint};
 #[cfg(test)]
 pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
 pub(crate) use inline_secret::{InlineSecret, NameKeyRow, inline_location};

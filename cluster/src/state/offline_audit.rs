@@ -6,20 +6,25 @@ use super::{
     database::Database,
     digest::{Digest, DigestTerm},
     generation,
-    meta::{AUDIT_TREE_KEY, AuditTreeMeta, MEMBERSHIP_KEY, META_KEY, Meta},
+    key_range::KeyRange,
+    meta::{
+        AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditRetentionState, AuditTreeMeta, MEMBERSHIP_KEY,
+        META_KEY, Meta,
+    },
     table::Table,
     transaction::RUNNING_DIGEST_KEY,
-    view::stored_meta,
+    view::{StateView, stored_meta},
 };
 use crate::{
     apply::{self, RECORDED_GAPS},
     audit::{
-        LOST_RANGES_KEY, LostRange,
+        LOST_RANGES_KEY, LostRange, SavedRoots,
         segments::{
             AuditDirectory, Extent, RebuiltHeads, SEGMENTS_KEY, Segment, SegmentRecord, SegmentsMeta,
-            TableRecord, open_table, write_empty_pruned,
+            TableRecord, chain_head, open_table, write_empty_pruned,
         },
     },
+    model::NameKey,
 };
 use bytes::Bytes;
 use conclave_audit_files::{FileId, FileKind, FileRecord, FileWriter, write_file};
@@ -61,11 +66,6 @@ impl OfflineAudit {
     /// The directory of the audit files.
     pub(crate) fn directory(&self) -> &Path {
         self.database.directory()
-    }
-
-    /// The last Raft entry that the state includes.
-    pub(crate) fn applied(&self) -> Option<LogPosition> {
-        self.meta.applied
     }
 
     /// The files that the state names.
@@ -133,6 +133,49 @@ pub(crate) struct RecordedLoss {
     pub(crate) ranges: Vec<LostRange>,
     /// The chain head of a name key without an entry from this leaf on is unknown. `None` if all heads are known.
     pub(crate) unknown_before: Option<u64>,
+    /// The name keys whose last entry may be lost.
+    unknown_name_keys: Vec<NameKey>,
+    /// The oldest segment that was lost before it was wholly pruned.
+    unpruned_extent: Option<Extent>,
+    /// Whether pruning had begun on that segment.
+    is_partly_pruned: bool,
+    retention_state: AuditRetentionState,
+}
+
+impl RecordedLoss {
+    /// Whether the audit entries that the rest of the Raft log writes are certain to have the hashes that they had
+    /// before the loss. `before` and `after` are the states on either side of that replay.
+    ///
+    /// The files affect an entry's hash in two ways only: through its name key's chain head, and through pruning.
+    pub(crate) fn keeps_hashes(&self, before: &StateView, after: &StateView) -> io::Result<bool> {
+        if before.applied_index() == after.applied_index() {
+            return Ok(true);
+        }
+        for &name_key in &self.unknown_name_keys {
+            if chain_head(before, name_key)? != chain_head(after, name_key)? {
+                return Ok(false);
+            }
+        }
+        Ok(!self.may_prune_differently(after)?)
+    }
+
+    /// Pruning takes a lost segment whole, but took its blocks one by one. That changes the gap entries, and whether the
+    /// log is full.
+    fn may_prune_differently(&self, after: &StateView) -> io::Result<bool> {
+        let Some(extent) = self.unpruned_extent else {
+            return Ok(false);
+        };
+        let audit = after.meta().audit;
+        if self.is_partly_pruned || audit.is_pruned(extent.first_index) {
+            return Ok(true);
+        }
+        // The age limit and the archive's progress can select a part of a segment, of which the replay prunes nothing.
+        let is_oldest = after.audit_tree()?.size().saturating_sub(audit.records) >= extent.first_leaf;
+        let retention_state = after.audit_retention_state()?.unwrap_or_default();
+        let is_partly_archived =
+            (extent.first_index + 1..=extent.last_index).contains(&retention_state.archived_before);
+        Ok(is_oldest && (is_partly_archived || retention_state != self.retention_state))
+    }
 }
 
 /// Changes the state in `root` so that it no longer needs these files. The Merkle tree stays as it is.
@@ -145,6 +188,14 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedL
     }
     let mut state = OfflineAudit::open_to_write(root)?;
     let is_lost = |table: Option<TableRecord>| table.is_some_and(|table| files.contains(&table.file.id));
+    let audit = state.meta.audit;
+    let lost_records = state
+        .adopted_records
+        .iter()
+        .filter(|record| files.contains(&record.file.id));
+    let unpruned_extent = lost_records
+        .map(|record| record.extent)
+        .find(|extent| !audit.is_pruned(extent.last_index));
     let mut lost_ranges = state.lose_segments(files)?;
     if is_lost(state.segments.pruned) {
         lost_ranges.extend(state.lose_pruned_file()?);
@@ -160,6 +211,12 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedL
     let intact_heads = state.segments.heads.filter(|_| !are_heads_lost);
     let last_lost = all_ranges.last().map(|range| range.end_leaf);
     let unknown_before = last_lost.filter(|leaf| *leaf > end_leaf(intact_heads));
+    let unknown_name_keys = match unknown_before {
+        Some(leaf) if !state.do_saved_roots_prove_heads(intact_heads, leaf)? => state
+            .heads_after_loss(intact_heads, leaf)?
+            .unknown_name_keys(&state.database)?,
+        _ => Vec::new(),
+    };
     if are_heads_lost || unknown_before.is_some() {
         let heads = state.known_heads(intact_heads)?;
         state.replace_heads(&heads)?;
@@ -173,6 +230,10 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedL
     Ok(RecordedLoss {
         ranges: LostRange::join(lost_ranges),
         unknown_before,
+        unknown_name_keys,
+        unpruned_extent,
+        is_partly_pruned: unpruned_extent.is_some_and(|extent| audit.is_pruned(extent.first_index)),
+        retention_state: state.get(AUDIT_RETENTION_STATE_KEY)?.unwrap_or_default(),
     })
 }
 
@@ -182,12 +243,7 @@ pub(crate) fn record_loss(root: &Path, files: &[FileId]) -> io::Result<RecordedL
 /// so they must get the same hashes as before wherever the last known head is the true one.
 pub(crate) fn skip_unknown_heads(root: &Path, leaf: u64) -> io::Result<()> {
     let mut state = OfflineAudit::open_to_write(root)?;
-    let mut heads = state.known_heads(state.segments.heads)?;
-    heads.add_loss();
-    state.add_adopted(&mut heads, leaf, u64::MAX)?;
-    for extent in state.unadopted() {
-        heads.add_segment(&load_blocks(&state.database, extent)?)?;
-    }
+    let mut heads = state.heads_after_loss(state.segments.heads, leaf)?;
     let lost_ranges: Vec<LostRange> = state.get(LOST_RANGES_KEY)?.unwrap_or_default();
     let lost_entries = lost_ranges
         .iter()
@@ -263,19 +319,63 @@ impl OfflineAudit {
 
     /// The last known chain heads as of the last adopted segment. `intact` is the heads file, unless that is lost.
     fn known_heads(&self, intact: Option<TableRecord>) -> io::Result<RebuiltHeads> {
-        let mut heads = match intact {
-            Some(table) => self.heads_in(table)?,
-            None => self.heads_without_file()?,
-        };
-        self.add_adopted(&mut heads, end_leaf(intact.or(self.segments.pruned)), u64::MAX)?;
+        let (mut heads, first_leaf) = self.oldest_heads(intact)?;
+        self.add_adopted(&mut heads, first_leaf, u64::MAX)?;
         Ok(heads)
     }
 
-    fn heads_in(&self, table: TableRecord) -> io::Result<RebuiltHeads> {
+    /// Like [`Self::known_heads`], and notes which name keys have an entry after the loss that ends at `leaf`.
+    fn heads_after_loss(&self, intact: Option<TableRecord>, leaf: u64) -> io::Result<RebuiltHeads> {
+        let mut heads = self.known_heads(intact)?;
+        heads.add_loss();
+        self.add_adopted(&mut heads, leaf, u64::MAX)?;
+        for extent in self.unadopted() {
+            heads.add_segment(&load_blocks(&self.database, extent)?)?;
+        }
+        Ok(heads)
+    }
+
+    /// Whether the newest saved roots follow the loss that ends at `leaf`, and commit to the heads that the remaining
+    /// entries give. Then no lost entry was the last of its name key.
+    fn do_saved_roots_prove_heads(&self, intact: Option<TableRecord>, leaf: u64) -> io::Result<bool> {
+        let Some(roots) = self.newest_roots()?.filter(|roots| roots.size >= leaf) else {
+            return Ok(false);
+        };
+        let (mut heads, first_leaf) = self.oldest_heads(intact)?;
+        let directory = AuditDirectory::new(self.directory());
+        for record in self
+            .adopted_records
+            .iter()
+            .filter(|record| first_leaf < record.extent.end_leaf)
+        {
+            heads.add_entries(&Segment::adopted(&directory, record), roots.size)?;
+        }
+        for extent in self.unadopted() {
+            heads.add_entries(&load_blocks(&self.database, extent)?, roots.size)?;
+        }
+        Ok(heads.map_root() == roots.places)
+    }
+
+    fn newest_roots(&self) -> io::Result<Option<SavedRoots>> {
+        let mut cursor = self
+            .database
+            .scan_uncached(Table::AuditRoots, &KeyRange::default());
+        let mut newest = None;
+        while let Some((_, row)) = cursor.next()? {
+            newest = Some(self.database.decode(Table::AuditRoots, row)?);
+        }
+        Ok(newest)
+    }
+
+    /// The chain heads in the heads file, or else as of the pruned file, and the first leaf that they do not cover.
+    fn oldest_heads(&self, intact: Option<TableRecord>) -> io::Result<(RebuiltHeads, u64)> {
+        let Some(table) = intact else {
+            return Ok((self.heads_without_file()?, end_leaf(self.segments.pruned)));
+        };
         let file = open_table(&AuditDirectory::new(self.directory()), table)?;
         let mut heads = RebuiltHeads::default();
         heads.add_heads(&file)?;
-        Ok(heads)
+        Ok((heads, table.file.id.end_leaf))
     }
 
     /// Writes a heads file that covers all adopted segments, so that no start needs a lost one.

@@ -30,7 +30,8 @@ use std::{
 /// Replace this node's missing or corrupt audit files with intact copies
 ///
 /// Run it on the node's host while the node is stopped. It hashes every audit file, and looks for copies in the node's
-/// snapshots, on the other members and in each --from. Only a copy with the recorded hash is used.
+/// snapshots, on the other members and in each --from. It then writes recent files again from the Raft log. Only a copy
+/// with the recorded hash is used.
 ///
 /// If no copy is left, --record-lost brings the secrets back without those audit entries.
 #[derive(Args, Debug)]
@@ -46,6 +47,10 @@ pub(crate) struct Repair {
     /// A node that cannot confirm that, because its data is permanently lost. Can be repeated
     #[arg(long, value_name = "NAME", requires = "record_lost")]
     gone: Vec<String>,
+    /// Record the loss even if that may change the hashes of the audit entries just before a crash. Checkpoints that cover
+    /// them may no longer match
+    #[arg(long, requires = "record_lost")]
+    allow_changed_hashes: bool,
     #[command(flatten)]
     confirmation: Confirmation,
     #[command(flatten)]
@@ -114,6 +119,7 @@ impl Repair {
             };
             search_notes.push(format!("{} {result}", source.display()));
         }
+        repair.rebuild_from_log()?;
         repair.repair_locally()?;
         for file in repair.repaired() {
             let summary = json!({"repaired": file.name, "source": file.source});
@@ -189,8 +195,8 @@ impl Repair {
         seal: &ConfiguredSeal,
         format: Format,
     ) -> Result<(), CliError> {
-        let (shares, flushed_index) = (self.credentials.unseal_keys()?, repair.flushed_index());
-        let survivor = repair.into_survivor(&self.gone)?;
+        let shares = self.credentials.unseal_keys()?;
+        let survivor = repair.into_survivor(&self.gone, self.allow_changed_hashes)?;
         let (last, cluster_id) = (survivor.last_entry(), survivor.cluster_id());
         if format == Format::Text {
             eprintln!(
@@ -198,13 +204,6 @@ impl Repair {
                  this on the one with the highest term and entry, and never start the others on their old data.",
                 last.index, last.term
             );
-        }
-        if last.index > flushed_index {
-            format.print_stderr(&format!(
-                "Warning: the node had not stored the results of its last {} log entries. If one follows a lost audit \
-                 entry of the same secret, or prunes one, hashes change, and checkpoints since then no longer match.",
-                last.index - flushed_index
-            ));
         }
         let retention = self
             .credentials

@@ -4,7 +4,7 @@ use crate::{
     audit_files::audit_files_below,
     corruption::{Corruption, log_of},
 };
-use conclave_testkit::TestCluster;
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, node_files};
 use std::{
     collections::BTreeMap,
     fs,
@@ -50,8 +50,16 @@ impl Damage {
 }
 
 impl Fixture {
-    /// A stopped cluster without pending jobs, which has segments before and after its heads file.
+    /// A stopped cluster without pending jobs, which has segments before and after its heads file. Its Raft log no longer
+    /// has their entries.
     pub async fn stopped(nodes: usize) -> Self {
+        let mut fixture = Self::with_whole_log(nodes).await;
+        fixture.purge_logs().await;
+        fixture
+    }
+
+    /// Like [`Self::stopped`], but the Raft log has every entry.
+    pub async fn with_whole_log(nodes: usize) -> Self {
         let builder = TestCluster::builder().nodes(nodes).with_faults();
         let builder = builder.setting("audit.limit_bytes", &PRUNING_LIMIT_BYTES.to_string());
         let cluster = builder.start().await;
@@ -89,6 +97,49 @@ impl Fixture {
         fixture.cluster.succeed(&["backup", "-o", text(&fixture.backup)]);
         fixture.stop_all().await;
         fixture
+    }
+
+    /// Has each stopped node take a snapshot and purge its log, so that it cannot write any of its files again.
+    pub async fn purge_logs(&mut self) {
+        const SETTINGS: [(&str, i64); 2] = [("snapshot_log_bytes", 1), ("snapshot_keep_log_bytes", 65_536)];
+        let nodes = 0..self.cluster.len();
+        let original_configs: Vec<_> = nodes
+            .clone()
+            .map(|node| self.cluster.node(node).config.clone())
+            .map(|path| (fs::read(&path).unwrap(), path))
+            .collect();
+        for node in nodes.clone() {
+            node_files::configure(&self.cluster, node, |config| {
+                let settings = SETTINGS.map(|(key, bytes)| (key.to_owned(), bytes.into()));
+                node_files::section(config, "cluster").extend(settings);
+            });
+        }
+        self.start_all().await;
+        for node in nodes {
+            let applied_index = self.cluster.status(node).await.expect("a status").applied_index;
+            eventually("the log is purged", TIMEOUT, async || {
+                let status = self.cluster.status(node).await.ok_or("no status")?;
+                let is_purged = status.snapshot_index >= applied_index && status.purged_index.is_some();
+                is_purged.then_some(()).ok_or(format!("{status:?}"))
+            })
+            .await;
+        }
+        self.stop_all().await;
+        for (config, path) in original_configs {
+            fs::write(path, config).unwrap();
+        }
+    }
+
+    /// Fills a segment on the only node, and returns its file. It has the only entry about a new secret.
+    pub async fn add_segment_about(&mut self, secret: &str) -> PathBuf {
+        let file_count = self.files(0, "segment").len();
+        self.cluster.client().put(secret, b"value").await.expect("a put");
+        // Segments of 64 KiB, and no pruning.
+        self.set_limit(1 << 20);
+        self.read(BUSY_SECRET, GETS_PER_ROUND / 2).await;
+        self.set_limit(FINAL_LIMIT_BYTES);
+        self.finish_jobs().await;
+        self.files(0, "segment").remove(file_count)
     }
 
     pub async fn start_all(&mut self) {

@@ -123,19 +123,16 @@ async fn a_lost_segment_shows_in_searches_exports_streams_and_the_archive() {
 async fn entries_that_are_applied_again_after_a_crash_keep_their_hashes() {
     let mut fixture = Fixture::stopped(1).await;
     fixture.cluster.restart(0).await;
-    // Nothing that remains shows that this secret has no entry in the lost segment.
-    fixture.read(IDLE_SECRET, 1).await;
-    let (previous, old_keys) = (
-        path(&fixture, "previous"),
-        fixture.cluster.succeed(&["audit", "key"]),
-    );
-    fs::write(&previous, fixture.cluster.succeed(&["audit", "checkpoint"])).unwrap();
-    fixture.cluster.kill(0).await;
-    fixture.damage(0, &fixture.file(0, "segment"), Damage::Missing);
-    let printed = fixture.repair(0, &RECORD_LOST).unwrap();
-    assert!(printed.contains("had not stored the results"), "{printed}");
+    // Only this stored checkpoint shows that the third secret has no entry in the lost segment.
+    for secret in [BUSY_SECRET, RECENT_SECRET] {
+        fixture.read(secret, 1).await;
+    }
+    fixture.cluster.succeed(&["audit", "checkpoint"]);
+    fixture.cluster.stop(0).await;
     fixture.cluster.restart(0).await;
-    fixture.assert_serving().await;
+    let (previous, old_keys) = crash_after_reading(&mut fixture, IDLE_SECRET).await;
+    fixture.damage(0, &fixture.file(0, "segment"), Damage::Missing);
+    record_loss(&mut fixture).await;
 
     let (bundle, keys) = (
         path(&fixture, "bundle"),
@@ -146,6 +143,69 @@ async fn entries_that_are_applied_again_after_a_crash_keep_their_hashes() {
         .cluster
         .succeed(&[&["audit", "export", "-o", text(&bundle)][..], &extends].concat());
     assert_verifies_only_with_loss(&fixture, &bundle, &keys, &extends);
+}
+
+#[tokio::test]
+async fn nothing_is_lost_while_the_raft_log_can_write_the_file_again() {
+    let mut fixture = Fixture::with_whole_log(1).await;
+    let assert_rebuilt = |fixture: &Fixture, file: &Path| {
+        let intact = fixture.damage(0, file, Damage::Missing);
+        let printed = fixture.repair(0, &RECORD_LOST).unwrap();
+        assert!(printed.contains("from the Raft log"), "{printed}");
+        assert!(fs::read(file).unwrap() == intact);
+    };
+    assert_rebuilt(&fixture, &fixture.file(0, "pruned"));
+
+    // Now the log begins at a snapshot.
+    fixture.purge_logs().await;
+    fixture.cluster.restart(0).await;
+    let file = fixture.add_segment_about("new").await;
+    let (previous, old_keys) = crash_after_reading(&mut fixture, "new").await;
+    assert_rebuilt(&fixture, &file);
+    fixture.cluster.restart(0).await;
+    assert!(extends_checkpoint(&fixture, &previous, &old_keys));
+}
+
+#[tokio::test]
+async fn a_loss_that_may_change_hashes_needs_a_flag_and_is_audited() {
+    let mut fixture = Fixture::with_whole_log(1).await;
+    fixture.cluster.restart(0).await;
+    let file = fixture.add_segment_about("new").await;
+    fixture.stop_all().await;
+    fixture.purge_logs().await;
+    fixture.cluster.restart(0).await;
+    let (previous, old_keys) = crash_after_reading(&mut fixture, "new").await;
+    fixture.damage(0, &file, Damage::Missing);
+
+    let error = fixture.repair(0, &RECORD_LOST).unwrap_err();
+    assert!(error.contains("--allow-changed-hashes"), "{error}");
+    fixture
+        .repair(0, &[&RECORD_LOST[..], &["--allow-changed-hashes"]].concat())
+        .unwrap();
+    fixture.cluster.restart(0).await;
+    fixture.assert_serving().await;
+    // The read now refers to another entry.
+    assert!(!extends_checkpoint(&fixture, &previous, &old_keys));
+    eventually("the change is audited", TIMEOUT, async || {
+        let listed = fixture
+            .cluster
+            .succeed(&["audit", "list", "--action", "operate", "--limit", "0", "--json"]);
+        listed.contains("may have changed").then_some(()).ok_or(listed)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_loss_that_a_replay_prunes_needs_the_flag_too() {
+    let mut fixture = Fixture::stopped(1).await;
+    fixture.cluster.restart(0).await;
+    // The heads file covers it, so every chain head stays known.
+    let file = fixture.files(0, "segment").remove(2);
+    fixture.set_limit(PRUNING_LIMIT_BYTES / 2);
+    crash_after_reading(&mut fixture, BUSY_SECRET).await;
+    fixture.damage(0, &file, Damage::Missing);
+    let error = fixture.repair(0, &RECORD_LOST).unwrap_err();
+    assert!(error.contains("--allow-changed-hashes"), "{error}");
 }
 
 #[tokio::test]
@@ -309,6 +369,34 @@ async fn record_loss(fixture: &mut Fixture) -> Vec<Range<u64>> {
     fixture.assert_serving().await;
     let leaves = |range: &Value| range["first_leaf"].as_u64().unwrap()..range["end_leaf"].as_u64().unwrap();
     first["lost"].as_array().unwrap().iter().map(leaves).collect()
+}
+
+/// Kills the only node before it has flushed a read. Returns a checkpoint that covers the read, and the audit keys.
+async fn crash_after_reading(fixture: &mut Fixture, secret: &str) -> (PathBuf, String) {
+    fixture.read(secret, 1).await;
+    let (previous, keys) = (
+        path(fixture, "previous"),
+        fixture.cluster.succeed(&["audit", "key"]),
+    );
+    fs::write(&previous, fixture.cluster.succeed(&["audit", "checkpoint"])).unwrap();
+    fixture.cluster.kill(0).await;
+    (previous, keys)
+}
+
+/// Whether an export of the log verifies as an extension of a checkpoint that `old_keys` signed.
+fn extends_checkpoint(fixture: &Fixture, previous: &Path, old_keys: &str) -> bool {
+    let (bundle, keys) = (
+        path(fixture, "bundle"),
+        fixture.cluster.succeed(&["audit", "key"]) + old_keys,
+    );
+    let options = ["--allow-lost", "--previous", text(previous)];
+    fixture
+        .cluster
+        .succeed(&[&["audit", "export", "-o", text(&bundle)][..], &options[1..]].concat());
+    let command = ["audit", "verify", text(&bundle), "--key", &keys, "--allow-pruned"];
+    let verify = |options: &[&str]| fixture.run(&[&command[..], options].concat());
+    verify(&options[..1]).expect("the bundle itself is intact");
+    verify(&options).is_ok()
 }
 
 /// Starts a node that lacks a file, and returns once it responds to other members.

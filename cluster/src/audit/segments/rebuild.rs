@@ -6,7 +6,10 @@
 use super::{
     ChainHead, HeadsFile, NameKeyRows, PrunedFile, Segment, heads::HEAD_ROW_BYTES, merge::PRUNED_ROW_BYTES,
 };
-use crate::audit::{HASH_BYTES, NameKeyPath, leaf_hash, parse_preimage};
+use crate::{
+    audit::{HASH_BYTES, NameKeyPath, leaf_hash, name_key_map::subtree_hash, parse_preimage},
+    model::NameKey,
+};
 use conclave_audit_files::SortedTableWriter;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -63,14 +66,18 @@ impl RebuiltHeads {
 
     /// Adds a segment. One that is not adopted is newer than the heads file, so it only shows which heads are known.
     pub(crate) fn add_segment(&mut self, segment: &Segment) -> io::Result<()> {
-        let is_adopted = segment.file().is_some();
+        self.add_entries(segment, if segment.file().is_some() { u64::MAX } else { 0 })
+    }
+
+    /// Adds a segment, of which only the entries before `end_leaf` advance the heads.
+    pub(crate) fn add_entries(&mut self, segment: &Segment, end_leaf: u64) -> io::Result<()> {
         segment.visit_blocks(&mut |block| {
-            for entry in block.entries() {
+            for (leaf, entry) in (block.summary().first_leaf..).zip(block.entries()) {
                 let entry = entry?;
                 let Some(path) = entry.record.place.map(NameKeyPath::of) else {
                     continue;
                 };
-                if is_adopted {
+                if leaf < end_leaf {
                     self.heads
                         .insert(path, ChainHead::of_entry(block.key(&entry), &entry.record));
                 }
@@ -82,21 +89,36 @@ impl RebuiltHeads {
         })
     }
 
+    /// The name keys that have no entry after the last loss, and so may have had their last one in it.
+    pub(crate) fn unknown_name_keys(&self, name_keys: &dyn NameKeyRows) -> io::Result<Vec<NameKey>> {
+        let mut unknown_keys = Vec::new();
+        if let Some(seen_paths) = &self.seen_since_loss {
+            // A name key's first entry creates its row, so the rows include those that only lost entries named.
+            name_keys.visit(&mut |name_key, _| {
+                if !seen_paths.contains(&NameKeyPath::of(name_key)) {
+                    unknown_keys.push(name_key);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(unknown_keys)
+    }
+
     /// Advances each unknown head by `lost_entries`.
     pub(crate) fn skip_lost(&mut self, name_keys: &dyn NameKeyRows, lost_entries: u64) -> io::Result<()> {
-        let Some(seen_paths) = self.seen_since_loss.take() else {
-            return Ok(());
-        };
-        // A name key's first entry creates its row, so the rows include those that only lost entries named.
-        name_keys.visit(&mut |name_key, _| {
-            let path = NameKeyPath::of(name_key);
-            if !seen_paths.contains(&path) {
-                let head = self.heads.entry(path).or_default();
-                head.count += lost_entries;
-                head.last_leaf = leaf_hash(UNKNOWN_PREDECESSOR);
-            }
-            Ok(())
-        })
+        for name_key in self.unknown_name_keys(name_keys)? {
+            let head = self.heads.entry(NameKeyPath::of(name_key)).or_default();
+            head.count += lost_entries;
+            head.last_leaf = leaf_hash(UNKNOWN_PREDECESSOR);
+        }
+        self.seen_since_loss = None;
+        Ok(())
+    }
+
+    /// The root of the Merkle map over these heads.
+    pub(crate) fn map_root(&self) -> [u8; HASH_BYTES] {
+        let leaves = self.heads.iter().map(|(path, head)| head.map_leaf(*path));
+        subtree_hash(&leaves.collect::<Vec<_>>(), 0)
     }
 
     /// Writes a heads file, and returns the number of rows.
