@@ -1,5 +1,6 @@
 //! The paths of all current and deleted mounts. Audit entries record only a mount's store.
 
+use conclave_audit::redact_tokens;
 use conclave_proto::audit_gap::{AuditGap, GapKind};
 use conclave_service::{
     mounts::{Engine, LocatedMount, Mounts, Namespace},
@@ -172,6 +173,12 @@ impl MountDirectory {
     /// A secret's full path, such as `secret/team/prod/db`.
     pub fn path_of(&self, name: &FullName) -> String {
         self.mount_path(&name.store_path()) + name.name.as_str()
+    }
+
+    /// Like [`Self::path_of`], without tokens. Reports and notices use it, because their readers may not be permitted to
+    /// list the secret.
+    pub fn redacted_path_of(&self, name: &FullName) -> String {
+        self.mount_path(&name.store_path()) + &*redact_tokens(name.name.as_str())
     }
 
     /// The name of a store's mount in canonical URIs. Only KV version 2 mounts in the root namespace whose path has one

@@ -25,7 +25,7 @@ pub(crate) fn notices(log: &LogSnapshot, selector: &Selector) -> io::Result<Vec<
             continue;
         };
         used_names += 1;
-        let path = selector.mounts.path_of(name);
+        let path = selector.mounts.redacted_path_of(name);
         notices.extend(later_names(log, selector, name)?);
         match row.secret {
             Some(secret) => notices.extend(earlier_names(log, selector, name, secret)?),
@@ -88,8 +88,14 @@ fn later_names(log: &LogSnapshot, selector: &Selector, name: &FullName) -> io::R
         let description = log.view.secret_description(&secret)?;
         let now =
             description.and_then(|description| log.keyring.decrypt_name(secret, &description.name).ok());
-        let now = now.map_or_else(|| "deleted".to_owned(), |now| selector.mounts.path_of(&now));
-        let (path, time) = (selector.mounts.path_of(name), format_time_ms(record.time_ms));
+        let now = now.map_or_else(
+            || "deleted".to_owned(),
+            |now| selector.mounts.redacted_path_of(&now),
+        );
+        let (path, time) = (
+            selector.mounts.redacted_path_of(name),
+            format_time_ms(record.time_ms),
+        );
         notices.push(format!(
             "{path} was renamed at {time} and is now {now}; entries under other names are not included"
         ));
@@ -116,8 +122,11 @@ fn earlier_names(
     records.truncate(NAMES_MAX);
     let notices = log.decrypt(&records)?.into_iter().filter_map(|entry| {
         let earlier = entry.plain.as_ref().ok()?.as_ref()?.full_name()?;
-        let (path, time) = (selector.mounts.path_of(name), format_time_ms(entry.time_ms));
-        let earlier_path = selector.mounts.path_of(&earlier);
+        let (path, time) = (
+            selector.mounts.redacted_path_of(name),
+            format_time_ms(entry.time_ms),
+        );
+        let earlier_path = selector.mounts.redacted_path_of(&earlier);
         (earlier != *name).then(|| {
             format!("{path} was named {earlier_path} until {time}; entries under that name are not included")
         })

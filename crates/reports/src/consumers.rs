@@ -261,7 +261,7 @@ impl Consumers {
         for (consumer, last_uses) in readers {
             for ((address, _), last_use) in last_uses {
                 let mut row = ConsumerRow::default();
-                row.path = self.reads.mounts().path_of(name);
+                row.path = self.reads.mounts().redacted_path_of(name);
                 row.consumer.clone_from(&consumer.name);
                 row.address = address;
                 row.principal = last_use.principal;

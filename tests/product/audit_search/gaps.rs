@@ -369,3 +369,31 @@ async fn a_token_that_is_used_as_a_name_is_not_shown() {
         ["secret/[redacted]"; 3]
     );
 }
+
+#[tokio::test]
+async fn a_token_that_is_a_secrets_name_is_not_in_reports() {
+    let (cluster, root) = start().await;
+    let (leaked, _) = root.create_token(json!({"policies": ["default"]})).await;
+    let (writer, accessor) = root.create_token(json!({"policies": ["root"]})).await;
+    let name = format!("app/{}", leaked.token());
+    writer.put(&name, json!({"password": "x"})).await;
+    writer.get(&format!("secret/data/{name}")).await.expect(200);
+    let expiring = json!({"delete_version_after": "1h"});
+    writer
+        .post(&format!("secret/metadata/{name}"), expiring)
+        .await
+        .expect(204);
+    writer.put(&name, json!({"password": "y"})).await;
+    for report in [
+        &["exposure", &accessor][..],
+        &["consumers", "app/*"],
+        &["access", "app/*"],
+        &["stale"],
+    ] {
+        let text = printed(&cluster, &[&["--json", "report"], report].concat());
+        assert!(
+            text.contains("secret/app/[redacted]") && !text.contains(leaked.token()),
+            "{report:?}: {text}"
+        );
+    }
+}

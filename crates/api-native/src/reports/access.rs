@@ -8,6 +8,7 @@ use conclave_api::{
     ApiResponse, AppState,
     secret_access::{AccessTarget, AllowedAccess, access_rows},
 };
+use conclave_audit::redact_tokens;
 use conclave_audit_search::Selector;
 use conclave_cluster::model::NameHmac;
 use conclave_proto::{
@@ -69,7 +70,10 @@ fn report(
     let (mut principal_count, mut output_error) = (0, None);
     let mut visit = |rows: Vec<AccessRow>| {
         principal_count += 1;
-        let write_result = rows.iter().try_for_each(|row| output.row(row));
+        let write_result = rows.into_iter().try_for_each(|mut row| {
+            row.path = redact_tokens(&row.path).into_owned();
+            output.row(&row)
+        });
         write_result
             .and_then(|()| output.progress(principal_count, 0))
             .map_err(|error| {

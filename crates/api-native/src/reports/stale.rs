@@ -84,7 +84,7 @@ fn write_report(
             .map_err(OperationError::from)?;
         examined_count += page.examined;
         for secret in &page.secrets {
-            let path = mounts.path_of(&secret.name);
+            let path = mounts.redacted_path_of(&secret.name);
             rows.extend(secret.findings.iter().map(|finding| row(&path, secret, *finding)));
             unknown += usize::from(secret.findings.contains(&Finding::Unknown));
         }

@@ -6,7 +6,7 @@ use super::{
     wrapping::WrappingTokens,
 };
 use crate::{ReportError, ReportOutput, current_state::CurrentSecret};
-use conclave_audit::{PlainRecord, action_name};
+use conclave_audit::{PlainRecord, action_name, redact_tokens};
 use conclave_audit_search::{FoundEntry, LogSnapshot, MountDirectory};
 use conclave_cluster::model::{Action, LeaseId, SecretId, Version};
 use conclave_proto::{
@@ -248,16 +248,17 @@ impl<'a> Tally<'a> {
             _ => {}
         }
         let renamed_secret = current.filter(|secret| Some(&secret.name) != requests.name.as_ref());
-        row.current_path = renamed_secret.map(|secret| self.mounts.path_of(&secret.name));
+        row.current_path = renamed_secret.map(|secret| self.mounts.redacted_path_of(&secret.name));
         row.kind = key.kind;
         row.action = action_name(key.action).to_owned();
-        row.path = key.path;
+        // The key has the real path, so that two redacted names do not share a row.
+        row.path = key.path.map(|path| redact_tokens(&path).into_owned());
         row.version = key.version.map(Version::get);
         row.count = requests.count;
         row.first_ms = requests.first_ms;
         row.last_ms = requests.last_ms;
         row.principal = requests.principal;
-        row.detail = requests.detail;
+        row.detail = requests.detail.map(|detail| redact_tokens(&detail).into_owned());
         Ok(row)
     }
 }
