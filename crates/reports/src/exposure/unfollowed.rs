@@ -31,7 +31,7 @@ impl Unfollowed {
     /// The actions of the entries that [`Self::add_auth_request`] needs.
     pub(super) const ACTIONS: [Action; 3] = [Action::Put, Action::Configure, Action::Info];
 
-    /// Notes a request to an auth method that can give a way to log in.
+    /// Notes a request to an auth method that can give a credential.
     pub(super) fn add_auth_request(&mut self, hit: &FoundEntry, details: &PlainRecord) {
         let Some(request) = &details.asked else {
             return;
