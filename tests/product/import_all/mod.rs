@@ -121,6 +121,33 @@ async fn a_revoked_token_is_reported_even_if_its_record_lacks_the_local_accessor
 }
 
 #[tokio::test]
+async fn a_revoked_token_can_be_kept_while_the_credentials_file_lists_it() {
+    let (old, new) = start().await;
+    let source = Vault::root(&old);
+    let import = Import::new(&new, &old.api(0), source.token()).trusting(&old);
+    let (token, accessor) = source
+        .create_token(json!({"policies": ["default"], "ttl": "1h"}))
+        .await;
+    let credentials = import.file(&json!({"auth/token": {"tokens": [token.token()]}}).to_string());
+    let with_file = ["--credentials", &credentials];
+    import.report(&with_file, 0).await;
+    token.post("auth/token/revoke-self", json!({})).await.expect(204);
+
+    let (row, path) = ("auth/token (token 1)", format!("auth/token/{accessor}"));
+    let report = import.report(&with_file, 5).await;
+    assert_eq!(report.status(row), "still_active");
+    let advice = report.entry("objects", row).to_string();
+    assert!(advice.contains(&format!("--keep {path}")), "{advice}");
+    let report = import
+        .report(&[&with_file[..], &["--keep", &path]].concat(), 0)
+        .await;
+    assert_eq!(report.status(row), "kept");
+    // The choice is remembered, with and without the file.
+    assert_eq!(import.report(&with_file, 0).await.status(row), "kept");
+    assert_eq!(import.report(&[], 0).await.status(&path), "kept");
+}
+
+#[tokio::test]
 async fn a_terminal_gets_progress_and_a_table_and_a_ticket_gets_markdown() {
     if !Terminal::is_available() {
         return;

@@ -186,11 +186,12 @@ impl NamespaceCopy<'_> {
             }
         };
         let local_accessor = destination_entry.map(|destination_entry| destination_entry.secret_id_accessor);
-        let is_in_destination = local_accessor.is_some();
         self.checked_accessors.extend(local_accessor.clone());
         let source_entry = match self.source_server.query::<SecretId>(&lookup, &request).await {
             Ok(Some(source_entry)) => source_entry,
-            Ok(None) | Err(ClientError::Invalid(_)) => return Ok(invalid_at_source(is_in_destination)),
+            Ok(None) | Err(ClientError::Invalid(_)) => {
+                return Ok(self.invalid_at_source(local_accessor.as_deref()));
+            }
             Err(ClientError::Denied(_)) => {
                 return Ok((
                     Status::Unreadable,
@@ -206,7 +207,7 @@ impl NamespaceCopy<'_> {
             .filter(|_| source_entry.secret_id_ttl > 0)
             .map(|expiry| expiry.as_second() - Timestamp::now().as_second());
         if ttl_s.is_some_and(|ttl_s| ttl_s <= 0) {
-            return Ok(invalid_at_source(is_in_destination));
+            return Ok(self.invalid_at_source(local_accessor.as_deref()));
         }
         let limits = json!({
             "metadata": source_entry.metadata.map(|metadata| json!(metadata).to_string()),
@@ -237,7 +238,6 @@ impl NamespaceCopy<'_> {
             Err(ClientError::Denied(_) | ClientError::Invalid(_)) => None,
             destination_token => destination_token?.map(|destination_token| destination_token.accessor),
         };
-        let is_in_destination = local_accessor.is_some();
         self.checked_accessors.extend(local_accessor.clone());
         let source_token = match self.source_server.query::<Token>(LOOKUP, &request).await {
             Ok(Some(source_token)) => source_token,
@@ -248,7 +248,7 @@ impl NamespaceCopy<'_> {
                 ));
             }
             Ok(None) | Err(ClientError::Denied(_) | ClientError::Invalid(_)) => {
-                return Ok(invalid_at_source(is_in_destination));
+                return Ok(self.invalid_at_source(local_accessor.as_deref()));
             }
             Err(error) => return Err(error),
         };
@@ -412,19 +412,6 @@ fn body<'a>(name: &'static str, value: &'a str, fields: Value) -> CredentialBody
     CredentialBody {
         credential: [(name, value)].into(),
         fields,
-    }
-}
-
-fn invalid_at_source(is_in_destination: bool) -> Verdict {
-    match is_in_destination {
-        true => (
-            Status::StillActive,
-            "it is no longer valid at the source; revoke it in Conclave too".to_owned(),
-        ),
-        false => (
-            Status::Rejected,
-            "it is not valid at the source; remove it from the credentials file".to_owned(),
-        ),
     }
 }
 

@@ -43,22 +43,50 @@ impl NamespaceCopy<'_> {
             .buffer_unordered(copy.run.options.concurrency)
             .try_collect()
             .await?;
-        for (mut credential, (mut status, detail)) in problems.into_iter().flatten() {
-            if credential.record.kept.is_some()
-                || self.run.options.choices.of(&credential.label) == Some(Choice::Keep)
-            {
-                // Without an answer from the source, there is nothing to accept permanently.
-                if status == Status::StillActive {
-                    credential.record.kept = Some(ACCEPTED.to_owned());
-                    self.ledger
-                        .set(format!("#{}", credential.label), Some(credential.record));
-                }
-                status = Status::Kept;
-            }
+        for (credential, (status, detail)) in problems.into_iter().flatten() {
+            let status = self.keep_if_accepted(&credential.label, credential.record, status);
             self.report
                 .record(Kind::Credential, credential.label, status, detail);
         }
         self.ledger.save().await
+    }
+
+    /// The result for a credential of the credentials file that the source does not accept. `local_accessor` is its accessor
+    /// if it is valid in Conclave.
+    pub(super) fn invalid_at_source(&mut self, local_accessor: Option<&str>) -> (Status, String) {
+        const ENDED: &str = "it is no longer valid at the source; revoke it in Conclave too";
+        if local_accessor.is_none() {
+            let detail = "it is not valid at the source; remove it from the credentials file";
+            return (Status::Rejected, detail.to_owned());
+        }
+        // `--keep` names it as the ledger does, because its position in the file can change.
+        let imported_credential = self
+            .ledger
+            .below("#")
+            .find(|(_, record)| record.local_accessor.as_deref() == local_accessor)
+            .map(|(label, record)| (label.to_owned(), record.clone()));
+        let Some((label, record)) = imported_credential else {
+            return (Status::StillActive, ENDED.to_owned());
+        };
+        let status = self.keep_if_accepted(&label, record, Status::StillActive);
+        (
+            status,
+            format!("{ENDED}, or accept that with --keep {}", quote(&label)),
+        )
+    }
+
+    /// The status of a credential with a problem: `Kept` if the operator accepts it in this run or did so before.
+    fn keep_if_accepted(&mut self, label: &str, mut record: Record, status: Status) -> Status {
+        let is_chosen = self.run.options.choices.of(label) == Some(Choice::Keep);
+        if !is_chosen && record.kept.is_none() {
+            return status;
+        }
+        // Without an answer from the source, there is nothing to accept permanently.
+        if status == Status::StillActive {
+            record.kept = Some(ACCEPTED.to_owned());
+            self.ledger.set(format!("#{label}"), Some(record));
+        }
+        Status::Kept
     }
 
     /// Those of this namespace, except the ones that this run has looked up by value.
