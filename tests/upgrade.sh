@@ -104,12 +104,16 @@ write_what_version_13_extends() {
   token=$(vault "$api/auth/approle/login" --data "{\"role_id\": \"job\", \"secret_id\": $secret_id}" | jq -r .auth.client_token)
   echo "$token" >"$folder/batch-token"
   as_batch_token --output /dev/null "$api/secret/data/denied/[1-16]"
+  # The released nodes would let an imported batch token create tokens.
+  expect 503 "$(vault --no-fail --output /dev/null --write-out '%{http_code}' "$api/sys/import/token" \
+    --data '{"token": "hvb.a-batch-token-of-another-server", "settings": {"ttl": 600, "batch": true}}')"
 }
 
 read_it_after_the_rollback() {
   local api=${CONCLAVE_ADDRESSES%%,*}/v1
   expect moved "$(vault "$api/third/db" | jq -r .data.password)"
   expect job "$(as_batch_token "$api/auth/token/lookup-self" | jq -r .data.meta.role_name)"
+  expect 400 "$(as_batch_token --output /dev/null --write-out '%{http_code}' --data '{}' "$api/auth/token/renew-self")"
   "$released" audit list --outcome denied | grep -F denied/1 >/dev/null
   "$released" cluster verify
 }

@@ -41,7 +41,8 @@ pub(super) struct Record {
     pub(super) source_accessor: Option<String>,
     /// For a secret that was overwritten: the version that the import wrote.
     pub(super) version: Option<u32>,
-    /// For a token or a secret ID: its accessor in Conclave. Older imports did not record it.
+    /// For a token or a secret ID: its accessor in Conclave. Older imports ignore it and do not record it. The cluster does
+    /// not interpret records, so it needs no state machine version.
     pub(super) local_accessor: Option<String>,
     /// For an object that was pruned: the body of the request that restores it.
     pub(super) pruned: Option<Value>,

@@ -22,8 +22,8 @@ pub struct Token {
     pub is_orphan: bool,
     /// Whether it can be renewed.
     pub is_renewable: bool,
-    /// Whether it substitutes for a batch token, and so creates no tokens. Such a token is not renewable, so a node that
-    /// does not know this field never rewrites it.
+    /// Whether it substitutes for a batch token, and so creates no tokens. Logins store this at any state machine version,
+    /// because it only restricts. Such a token is not renewable, so an older node neither renews nor rewrites it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_batch: bool,
     /// Its TTL in milliseconds, at creation and at renewal. 0: it does not expire.

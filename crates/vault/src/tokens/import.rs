@@ -11,7 +11,7 @@ use crate::{
     token_namespace::{namespace_for_audit, token_names},
 };
 use conclave_api::ApiResponse;
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::RECORDED_GAPS, model::Action};
 use conclave_service::{
     leases::{LeaseIdentifiers, NewLease, Subgroup, Token},
     operations::OperationError,
@@ -73,6 +73,13 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let settings =
         fields.deserialized::<TokenSettings>(SETTINGS, "an object with the settings of a token")?;
     let mut new = settings.unwrap_or_default().into_lease()?;
+    if new.content.is_batch {
+        // Nodes of an older release would let it create tokens, which its issuer does not.
+        call.app
+            .operations
+            .wait_briefly_for_version(RECORDED_GAPS, call.deadline())
+            .await?;
+    }
     let mut audit_identity = Token::child_identity(&call.caller, None);
     audit_identity.auth_namespace = namespace_for_audit(&call.address.namespace);
     audit_identity.entity_id.clone_from(&new.content.entity);
