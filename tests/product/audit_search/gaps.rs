@@ -30,7 +30,7 @@ async fn search(cluster: &TestCluster, selection: Value) -> SearchResult {
     all_pages(cluster, request(selection)).await.expect("a search")
 }
 
-fn file(cluster: &TestCluster, name: &str) -> String {
+pub(super) fn file(cluster: &TestCluster, name: &str) -> String {
     cluster.path().join(name).display().to_string()
 }
 

@@ -3,22 +3,25 @@
 
 use super::{
     all_pages,
-    gaps::{back_up, restore, start},
+    gaps::{back_up, file, restore, start},
     request,
 };
 use conclave_proto::{
-    audit_gap::GapKind,
-    audit_search::AuditCoverage,
-    reports::{ExposureRow, ReportLine, ReportRequest},
+    audit_gap::{AuditGap, GapKind},
+    reports::{ConsumerRow, ExposureRow, ReportLine, ReportRequest, ReportRow},
 };
-use conclave_testkit::{TestCluster, setec::send, vault::Vault};
+use conclave_testkit::{
+    TestCluster,
+    setec::{TestResponse, send},
+    vault::Vault,
+};
 use serde_json::{Value, json};
 
 const POLICY: &str = r#"
     path "+/open/*" { capabilities = ["read"] }
     path "auth/token/create" { capabilities = ["update"] }
     path "auth/approle/role/app/secret-id" { capabilities = ["update"] }"#;
-const STEPS_PER_PHASE: usize = 12;
+const STEP_KINDS: usize = 8;
 /// Of the many denials, every fifth is also searched for by its name.
 const SEARCHED_DENIALS_STEP: usize = 5;
 
@@ -131,12 +134,13 @@ impl History {
 
     /// Takes every kind of step twice, in a random order. Each is followed by a read.
     async fn run_phase(&mut self) {
-        let mut steps: Vec<usize> = (0..STEPS_PER_PHASE).collect();
+        let mut steps: Vec<usize> = (0..2 * STEP_KINDS).collect();
         while !steps.is_empty() {
             let (step, mut token) = (self.below(steps.len()), self.below(self.state.tokens.len()));
-            match steps.swap_remove(step) % 6 {
+            match steps.swap_remove(step) % STEP_KINDS {
                 0 | 1 => self.move_mount().await,
                 2 => self.send_burst(token).await,
+                3 => self.unwrap_secret(token).await,
                 kind => {
                     let obtained = self.obtain_token(token, kind).await;
                     token = self.state.tokens.len();
@@ -172,32 +176,55 @@ impl History {
         }
     }
 
-    /// Uses a token to create a child, to log in with a new secret ID, or to unwrap a token of the administrator's.
+    /// Uses a token to create a child, to log in with a new or an unwrapped secret ID, or to unwrap a token.
     async fn obtain_token(&self, token: usize, kind: usize) -> Value {
+        const SECRET_ID: &str = "auth/approle/role/app/secret-id";
         let token = &self.state.tokens[token];
         let response = match kind {
-            3 => token.post("auth/token/create", json!({})).await,
-            4 => {
-                let created = token.post("auth/approle/role/app/secret-id", json!({})).await;
+            4 => token.post("auth/token/create", json!({})).await,
+            5 | 6 => {
+                let created = match kind {
+                    5 => token.post(SECRET_ID, json!({})).await,
+                    _ => self.unwrap(token, "POST", SECRET_ID, "{}").await,
+                };
                 let secret_id = &created.expect(200).json()["data"]["secret_id"];
                 let login = json!({"role_id": self.role_id, "secret_id": secret_id});
                 token.with("").post("auth/approle/login", login).await
             }
             _ => {
-                let create = self.root.request("POST", "auth/token/create");
-                let create = create
-                    .header("X-Vault-Wrap-TTL", "1h")
-                    .body(r#"{"policies":["app"]}"#);
-                let wrapping = &send(create).await.expect(200).json()["wrap_info"]["token"];
-                token
-                    .post("sys/wrapping/unwrap", json!({"token": wrapping}))
+                self.unwrap(token, "POST", "auth/token/create", r#"{"policies":["app"]}"#)
                     .await
             }
         };
         response.expect(200).json()["auth"]["client_token"].clone()
     }
 
+    /// Has the administrator wrap the response to a request, and `token` unwrap it.
+    async fn unwrap(&self, token: &Vault, method: &str, path: &str, body: &'static str) -> TestResponse {
+        let request = self.root.request(method, path).header("X-Vault-Wrap-TTL", "1h");
+        let wrapping_token = &send(request.body(body)).await.expect(200).json()["wrap_info"]["token"];
+        token
+            .post("sys/wrapping/unwrap", json!({"token": wrapping_token}))
+            .await
+    }
+
+    async fn unwrap_secret(&mut self, token: usize) {
+        let path = self.add_fact(token, false).await;
+        self.unwrap(&self.state.tokens[token], "GET", &path, "")
+            .await
+            .expect(200);
+    }
+
     async fn read(&mut self, token: usize, is_denied: bool) {
+        let path = self.add_fact(token, is_denied).await;
+        self.state.tokens[token]
+            .get(&path)
+            .await
+            .expect(if is_denied { 403 } else { 200 });
+    }
+
+    /// Returns the path of a new secret, which the caller must then request with `token`.
+    async fn add_fact(&mut self, token: usize, is_denied: bool) -> String {
         let position = self.below(self.state.mounts.len());
         let mount = self.state.mounts[position].clone();
         let name = self.new_name(if is_denied { "closed/" } else { "open/" });
@@ -205,10 +232,6 @@ impl History {
         if !is_denied {
             self.root.post(&path, json!({"a": "1"})).await.expect(204);
         }
-        self.state.tokens[token]
-            .get(&path)
-            .await
-            .expect(if is_denied { 403 } else { 200 });
         self.facts.push(Fact {
             mount,
             name,
@@ -216,6 +239,7 @@ impl History {
             is_direct: token == 0,
             may_be_lost: false,
         });
+        path
     }
 
     async fn check(&self) {
@@ -223,17 +247,23 @@ impl History {
         let by_identity = all_pages(&self.cluster, request(selection))
             .await
             .expect("a search");
-        let (exposed, exposure_coverage) = self.exposure().await;
+        let exposure = self.report(json!({"identity": self.accessor}), |row: ExposureRow| row.path);
+        let all_secrets = json!({"secret": "*", "all_mounts": true});
+        let consumers = self.report(all_secrets, |row: ConsumerRow| Some(row.path));
+        // No gap excuses a credential here: the exposure report must follow every one of this history.
+        let results_of_reads = [exposure.await, consumers.await, self.export()];
         for (position, fact) in self.facts.iter().enumerate() {
-            fact.check(&by_identity.all_paths(), &by_identity.coverage, true);
+            fact.check(&by_identity.all_paths(), &by_identity.coverage.gaps, true);
             if !fact.is_denied {
-                fact.check(&exposed, &exposure_coverage, true);
+                for (paths, gaps) in &results_of_reads {
+                    fact.check(paths, gaps, false);
+                }
             } else if position % SEARCHED_DENIALS_STEP != 0 {
                 continue;
             }
             let selection = json!({"mount": fact.mount, "secret": fact.name, "actions": ["get"]});
             match all_pages(&self.cluster, request(selection)).await {
-                Ok(result) => fact.check(&result.all_paths(), &result.coverage, false),
+                Ok(result) => fact.check(&result.all_paths(), &result.coverage.gaps, false),
                 // The restore also discarded the move to this path.
                 Err(error) => assert!(
                     fact.may_be_lost && error.to_string().contains("mount:"),
@@ -243,44 +273,67 @@ impl History {
         }
     }
 
-    /// The paths in the leaked token's exposure report, and its coverage.
-    async fn exposure(&self) -> (Vec<String>, AuditCoverage) {
+    /// The paths in a report, and its gaps.
+    async fn report<Row: ReportRow>(
+        &self,
+        selection: Value,
+        path_of: fn(Row) -> Option<String>,
+    ) -> (Vec<String>, Vec<AuditGap>) {
         let mut request = ReportRequest::default();
-        request.selection.identity = Some(self.accessor.clone());
+        request.selection = serde_json::from_value(selection).expect("a selection");
         let mut report = self
             .cluster
             .client()
-            .report::<ExposureRow>(&request)
+            .report::<Row>(&request)
             .await
             .expect("the report starts");
         let (mut paths, mut coverage) = (Vec::new(), None);
         while let Some(line) = report.next().await.expect("the report completes") {
             match line {
-                ReportLine::Row(row) => paths.extend(row.path),
+                ReportLine::Row(row) => paths.extend(path_of(row)),
                 ReportLine::Summary(summary) => coverage = summary.coverage,
                 _ => {}
             }
         }
-        (paths, coverage.expect("a coverage"))
+        (paths, coverage.expect("a coverage").gaps)
+    }
+
+    /// The names that were read in an export of the whole log, each after a slash, and the gaps that its verifier finds.
+    fn export(&self) -> (Vec<String>, Vec<AuditGap>) {
+        let bundle = file(&self.cluster, "bundle");
+        let _ = std::fs::remove_file(&bundle);
+        self.cluster.succeed(&["audit", "export", "-o", &bundle]);
+        let keys = self.cluster.succeed(&["audit", "key"]);
+        let verdict = self
+            .cluster
+            .succeed(&["--json", "audit", "verify", &bundle, "--key", &keys]);
+        let mut verdict: Value = serde_json::from_str(&verdict).expect("JSON");
+        let entries = self.cluster.succeed(&["--json", "audit", "show", &bundle]);
+        let entries = entries
+            .lines()
+            .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+        let reads = entries.filter(|entry| entry["action"] == "get");
+        let names = reads.filter_map(|entry| Some(format!("/{}", entry["secret"].as_str()?)));
+        (
+            names.collect(),
+            serde_json::from_value(verdict["gaps"].take()).expect("gaps"),
+        )
     }
 }
 
 impl Fact {
-    /// Checks that the fact is among the paths, or that the coverage has a gap of a kind that can hide it.
+    /// Checks that the fact is among the paths, or that a gap is of a kind that can hide it.
     #[track_caller]
-    fn check(&self, paths: &[String], coverage: &AuditCoverage, is_by_identity: bool) {
+    fn check(&self, paths: &[String], gaps: &[AuditGap], is_by_identity: bool) {
         let is_listed = paths
             .iter()
             .any(|path| path.ends_with(&format!("/{}", self.name)));
-        let is_hidden = coverage.gaps.iter().any(|gap| match gap.kind {
+        let is_hidden = gaps.iter().any(|gap| match gap.kind {
             GapKind::Restore => self.may_be_lost,
             GapKind::Aggregated => self.is_denied,
             GapKind::CredentialNotFollowed => is_by_identity && !self.is_direct,
             _ => false,
         });
-        assert!(
-            is_listed || is_hidden,
-            "{self:?} is not in {paths:?}: {coverage:?}"
-        );
+        assert!(is_listed || is_hidden, "{self:?} is not in {paths:?}: {gaps:?}");
     }
 }
