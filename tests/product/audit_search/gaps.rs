@@ -42,7 +42,7 @@ fn printed(cluster: &TestCluster, arguments: &[&str]) -> String {
     String::from_utf8([output.stdout, output.stderr].concat()).expect("text")
 }
 
-pub(super) fn back_up(cluster: &TestCluster) -> String {
+pub(crate) fn back_up(cluster: &TestCluster) -> String {
     let backup = file(cluster, "backup");
     let _ = fs::remove_file(&backup);
     cluster.succeed(&["backup", &backup]);
@@ -50,7 +50,7 @@ pub(super) fn back_up(cluster: &TestCluster) -> String {
 }
 
 /// Replaces the only node's data with a backup.
-pub(super) async fn restore(cluster: &mut TestCluster, backup: &str) {
+pub(crate) async fn restore(cluster: &mut TestCluster, backup: &str) {
     cluster.kill(0).await;
     fs::remove_dir_all(&cluster.node(0).data_dir).expect("the disk is wiped");
     let config = cluster.node(0).config.display().to_string();

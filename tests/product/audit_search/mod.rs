@@ -3,7 +3,7 @@
 mod archive;
 mod benchmark;
 mod filters;
-mod gaps;
+pub(crate) mod gaps;
 mod random_gaps;
 
 use conclave_client::ClientError;

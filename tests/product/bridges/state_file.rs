@@ -1,6 +1,7 @@
 //! A `--state` file is valid only for the audit log that it was written for.
 
 use super::put;
+use crate::audit_search::gaps::{back_up, restore};
 use conclave_testkit::{TestCluster, programs::json_lines};
 use std::{fs, path::Path, process::Output};
 
@@ -47,4 +48,21 @@ async fn a_position_of_another_cluster_is_rejected() {
         assert_eq!(events.len(), 40, "{events:?}");
         assert!(follow(&replacement, stream, &state, "*").status.success());
     }
+}
+
+#[tokio::test]
+async fn a_position_stays_valid_after_a_restore() {
+    let mut cluster = TestCluster::builder().nodes(1).start().await;
+    let state = cluster.path().join("position");
+    put(&cluster, "a", 1..=1).await;
+    let backup = back_up(&cluster);
+    put(&cluster, "a", 2..=3).await;
+    assert_eq!(json_lines(&follow(&cluster, "events", &state, "*")).len(), 3);
+
+    restore(&mut cluster, &backup).await;
+    cluster.client().put("b", b"x").await.expect("a put");
+    let output = follow(&cluster, "events", &state, "*");
+    assert!(output.status.success(), "{output:?}");
+    let events = json_lines(&output);
+    assert_eq!(events.last().expect("an event")["subject"], "b", "{events:?}");
 }
