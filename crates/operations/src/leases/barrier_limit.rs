@@ -10,7 +10,7 @@ use std::{
 
 /// The counts of waiting callers.
 #[derive(Default)]
-pub(crate) struct BarrierLimiter(Mutex<Counts>);
+pub struct BarrierLimiter(Mutex<Counts>);
 
 #[derive(Default)]
 struct Counts {
@@ -19,7 +19,7 @@ struct Counts {
 }
 
 /// One waiting caller's slot, released on drop.
-pub(crate) struct WaitSlot<'a> {
+pub struct WaitSlot<'a> {
     limiter: &'a BarrierLimiter,
     source: IpAddr,
 }
@@ -31,7 +31,7 @@ impl BarrierLimiter {
     const PER_SOURCE_MAX: usize = 64;
 
     /// Takes a slot for a caller at this address. `None`: a limit is reached.
-    pub(crate) fn acquire(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
+    pub fn acquire(&self, address: IpAddr) -> Option<WaitSlot<'_>> {
         let source = source_of(address);
         let mut counts = self.counts();
         let source_count = counts.per_source.get(&source).copied().unwrap_or(0);

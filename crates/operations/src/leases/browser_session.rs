@@ -3,7 +3,10 @@
 //! It is a child of its token's lease. That alone does not tie it to the token, because `revoke-orphan` releases children, so
 //! a request needs both leases to be valid.
 
-use super::{Lease, LeaseContent, LeaseIdentifiers, Leases, NewLease, PathIndexed, Quota, Subgroup, Token};
+use super::{
+    Lease, LeaseContent, LeaseIdentifiers, Leases, NewLease, PathIndexed, Quota, Subgroup, Token,
+    root_token_lease,
+};
 use crate::{
     mounts::Namespace,
     operations::{Caller, OperationError},
@@ -116,7 +119,7 @@ impl Leases {
         if token.is_none() {
             let new = NewLease {
                 parent: Some(session.id),
-                ..crate::operator::root_token_lease(caller)
+                ..root_token_lease(caller)
             };
             self.grant_as(caller, Action::Grant, &root, spare, new, deadline)
                 .await?;

@@ -26,6 +26,7 @@
 //! | `capacity` | limits on the number of API keys and access tokens |
 //! | `random_text` | random bearers and handles |
 //! | `token` | the stored form of Vault tokens |
+//! | `root_token` | the lease of a root token |
 //! | `browser_session` | the sessions of the web console |
 //! | `barrier_limit` | the limit on unknown callers that wait for a read barrier |
 //!
@@ -54,6 +55,7 @@ mod private_entries;
 mod quota;
 mod random_text;
 mod redeem;
+mod root_token;
 mod tailnet_key;
 mod token;
 
@@ -63,6 +65,8 @@ pub use api_key::{
     ApiKey, DescriptionError, ExpiredKeyMarker, KeyPermissions, OauthClient, ProjectPermissions,
     TailnetPrefix,
 };
+pub use audit_identity::issuing;
+pub use barrier_limit::BarrierLimiter;
 pub use browser_session::{BrowserSession, SessionTtls};
 pub use change::{GrantedLease, LeaseIdentifiers, NewLease};
 pub use find::{LeasePage, LeaseSelector};
@@ -74,12 +78,11 @@ pub use path_scan::PathScan;
 pub use private_entries::EntryOwner;
 pub use quota::Quota;
 pub use random_text::random_characters;
+pub use root_token::{ROOT_TOKEN_PATH, root_token_lease};
 pub use tailnet_key::AccessToken;
 pub use token::{IssuingRole, Token};
 
 use crate::operations::Operations;
-pub(crate) use audit_identity::issuing;
-pub(crate) use barrier_limit::BarrierLimiter;
 use cache::LeaseCache;
 use capacity::{CapacityLimiter, ClientShares};
 use conclave_cluster::{model::LeaseId, node::Cluster};

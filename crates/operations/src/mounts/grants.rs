@@ -34,7 +34,7 @@ impl Mounts {
     }
 
     /// The store of the KV mount that has exactly this path.
-    pub(crate) async fn store_at(
+    pub async fn store_at(
         &self,
         mount: &MountPath,
         deadline: Instant,
@@ -57,11 +57,7 @@ impl Mounts {
     }
 
     /// Whether a rule with this scope applies to any store.
-    pub(crate) async fn has_store_for(
-        &self,
-        scope: &RuleScope,
-        deadline: Instant,
-    ) -> Result<bool, OperationError> {
+    pub async fn has_store_for(&self, scope: &RuleScope, deadline: Instant) -> Result<bool, OperationError> {
         let rule = match scope {
             RuleScope::Everywhere => return Ok(true),
             RuleScope::Mount(path) => return Ok(self.store_at(path, deadline).await?.is_some()),

@@ -33,7 +33,7 @@ const SCAN_PAUSE: Duration = Duration::from_millis(10);
 /// The timeout of one command.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timing of clean-up jobs. Nothing in them is urgent, so other nodes leave them to the leader for a day.
-pub(crate) const CLEAN_UP_TIMING: JobSchedule = JobSchedule {
+pub const CLEAN_UP_TIMING: JobSchedule = JobSchedule {
     interval: RUN_INTERVAL,
     takeover_delay: Duration::from_secs(24 * 60 * 60),
 };

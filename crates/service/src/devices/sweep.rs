@@ -7,9 +7,10 @@
 use super::{Device, Devices, ca::sync_node_keys};
 use crate::operations::{
     Caller, OperationError,
-    sweep::{BATCH_PAUSE, CLEAN_UP_TIMING, COMMAND_TIMEOUT},
+    sweep::{BATCH_PAUSE, COMMAND_TIMEOUT},
 };
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_operations::operations::sweep::CLEAN_UP_TIMING;
 use conclave_types::grants::Grants;
 use std::{
     sync::{Arc, Weak},

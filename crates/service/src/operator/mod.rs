@@ -29,7 +29,6 @@ pub use certificates::{KnownCertificates, RevocationRequest};
 pub use cluster::{MemberHealth, Members};
 pub use error::OperatorError;
 pub use keys::{ApiKeys, NewScalewayKey, NewTailnetKey};
-pub(crate) use root_token::root_token_lease;
 pub use seal::SealReport;
 pub use shares::{InitResult, RootTokenProgress, SharesError};
 

@@ -2,12 +2,12 @@
 
 use super::Operator;
 use crate::{
-    leases::{GrantedLease, NewLease, Token},
+    leases::{GrantedLease, Token},
     operations::{AuditMode, Caller, OperationError},
 };
+use conclave_operations::leases::{ROOT_TOKEN_PATH, root_token_lease};
 use conclave_types::name::NamespacePath;
 
-const ROOT_TOKEN_PATH: &str = "auth/token/root";
 /// Counting stops at this number.
 const COUNTED_MAX: u32 = 100;
 
@@ -50,23 +50,5 @@ impl Operator {
                 deadline,
             )
             .await
-    }
-}
-
-/// The lease of a root token without an expiry, which `creator` creates.
-pub(crate) fn root_token_lease(creator: &Caller) -> NewLease<Token> {
-    NewLease {
-        parent: None,
-        lifetime_ms: None,
-        last_ms: None,
-        uses: None,
-        content: Token {
-            policies: vec![Token::ROOT.to_owned()],
-            display_name: Token::ROOT.to_owned(),
-            path: ROOT_TOKEN_PATH.to_owned(),
-            is_orphan: true,
-            identity: Some(Token::child_identity(creator, None).into()),
-            ..Token::default()
-        },
     }
 }

@@ -4,9 +4,9 @@
 //! cancelling a procedure requires `operate`. What happens while the node is sealed is audited once it is
 //! unsealed.
 
-use super::{Operator, root_token};
+use super::Operator;
 use crate::{
-    leases::{LeaseContent, LeaseIdentifiers, Token, issuing, random_characters},
+    leases::{LeaseContent, LeaseIdentifiers, Token, random_characters},
     operations::{AuditMode, Caller, OperationError},
 };
 use conclave_audit::Subject;
@@ -15,6 +15,7 @@ use conclave_cluster::{
     command::{MetadataRead, Operation},
     model::Action,
 };
+use conclave_operations::leases::{issuing, root_token_lease};
 use conclave_seal::{
     Delivery, Keyring, PgpKey, PgpMessage, RekeyRequest, RekeyResult, RekeyStatus, RootTokenRequest,
     ShamirSealState, Share, ShareError, ShareProgress, SplitRequest, VerificationResult,
@@ -109,7 +110,7 @@ impl Operator {
         let token_subject = format!("{} {}", Token::KIND, names.handle.as_str());
         let root_token_steps = |keyring: &Keyring| {
             let root = NamespacePath::root();
-            let token = root_token::root_token_lease(caller);
+            let token = root_token_lease(caller);
             let (_, grant) = self.leases.granting(keyring, &root, &names, &token);
             let issuer = issuing(caller, &token.content, &names);
             let audit_only = Operation::Look(MetadataRead::Other);
@@ -267,7 +268,7 @@ impl Operator {
                 (names, RootTokenProgress::Encrypted(ciphertext))
             }
         };
-        let (root, token) = (NamespacePath::root(), root_token::root_token_lease(caller));
+        let (root, token) = (NamespacePath::root(), root_token_lease(caller));
         self.leases
             .grant_as(caller, Action::Grant, &root, names, token, deadline)
             .await?;

@@ -5,12 +5,13 @@
 //! joined at another node.
 
 use super::{DeviceCaSet, Devices};
-use crate::{devices::Device, leases::BarrierLimiter, operations::OperationError};
+use crate::{devices::Device, operations::OperationError};
 use conclave_cluster::command::Precondition;
 use conclave_identity::{
     AuthenticatedCaller, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, DeviceRegistry, Identity,
     PreconditionGranularity, PresentedDeviceCertificate,
 };
+use conclave_operations::leases::BarrierLimiter;
 use conclave_types::{
     grants::{ConfiguredGrants, Grants, Principal, PrincipalKind},
     name::NamespacePath,

@@ -1,0 +1,20 @@
+//! The operations that every API maps to. Each authorizes the caller, encrypts, proposes a Raft command with its audit
+//! entry, and decrypts the result.
+//!
+//! | module | job |
+//! |---|---|
+//! | `operations` | reads and writes of secrets and registry records |
+//! | `leases` | tokens, API keys and other credentials that expire |
+//! | `mounts` | namespaces, secrets engines and auth methods by path |
+//!
+//! An `async fn` is compiled again in each crate that awaits it. So a large one that several crates use only awaits a
+//! boxed, non-generic function, which is compiled here. setec's put, get and poll are exempt, to save the allocation.
+//!
+//! This crate is internal. The APIs use it through `conclave-service`, which re-exports its items by name.
+//!
+//! May depend on `conclave-audit`, `conclave-catalog`, `conclave-usage` and the crates below them. It knows no API and no
+//! HTTP server.
+
+pub mod leases;
+pub mod mounts;
+pub mod operations;

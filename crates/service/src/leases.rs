@@ -1,0 +1,13 @@
+//! Credentials that can expire, re-exported from [`conclave_operations::leases`].
+
+pub use conclave_operations::leases::{
+    AccessToken, Anchor, ApiKey, AuthKey, BrowserSession, DescriptionError, EntryOwner, ExpiredKeyMarker,
+    GrantedLease, IssuingRole, KeyEndReason, KeyHolder, KeyPermissions, KnownKey, Lease, LeaseContent,
+    LeaseIdentifiers, LeasePage, LeaseSelector, LeaseUpdate, Leases, NewLease, OauthClient, PathIndexed,
+    PathScan, ProjectPermissions, Quota, SessionTtls, Subgroup, TailnetPrefix, Token, random_characters,
+};
+
+/// Serializes plaintext objects in lease content.
+pub mod objects {
+    pub use conclave_operations::leases::objects::{deserialize, serialize};
+}
