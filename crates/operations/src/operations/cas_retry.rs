@@ -4,6 +4,7 @@
 //! Conflicts between nodes are retried after a random delay.
 
 use super::OperationError;
+use conclave_backoff::Backoff;
 use conclave_cluster::model::NameKey;
 use conclave_types::random::random_bytes;
 use std::{
@@ -66,22 +67,24 @@ impl StripedLocks {
     }
 }
 
-/// The backoff state of one change.
-#[derive(Default)]
-pub(super) struct Backoff(u32);
+/// The pauses between the attempts of one change.
+pub(super) struct ConflictBackoff(Backoff);
 
-impl Backoff {
-    /// The longest delay is two to this power, in milliseconds.
-    const PAUSE_EXPONENT_MAX: u32 = 6;
+impl Default for ConflictBackoff {
+    fn default() -> Self {
+        Self(Backoff::new(Duration::from_millis(1), Duration::from_millis(64)))
+    }
+}
 
-    /// Waits before the next attempt, with exponential backoff and jitter.
+impl ConflictBackoff {
+    /// Waits before the next attempt, for a random number of milliseconds below the backoff's next pause. So the first
+    /// retry is immediate.
     ///
     /// # Errors
     /// `Overloaded`: the deadline would pass. Nothing was changed.
     pub(super) async fn wait(&mut self, deadline: Instant) -> Result<(), OperationError> {
-        let most_ms = 1 << self.0.min(Self::PAUSE_EXPONENT_MAX);
-        self.0 += 1;
-        let pause = Duration::from_millis(u64::from_be_bytes(random_bytes()) % most_ms);
+        let limit_ms = self.0.pause().as_millis() as u64;
+        let pause = Duration::from_millis(u64::from_be_bytes(random_bytes()) % limit_ms);
         if Instant::now() + pause >= deadline {
             return Err(OperationError::Overloaded);
         }

@@ -4,7 +4,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::{Call, LogPosition},
-    cas_retry::Backoff,
+    cas_retry::ConflictBackoff,
 };
 use conclave_audit::Subject;
 use conclave_catalog::registry::{
@@ -99,7 +99,7 @@ impl Operations {
         call.require(Right::Operate, None).await?;
         self.wait_briefly_for_version(FETCH, deadline).await?;
         let _guard = self.changes.lock_subject(subject, deadline).await?;
-        let mut tries = Backoff::default();
+        let mut backoff = ConflictBackoff::default();
         let mut namespace_guard = None;
         loop {
             let index = self.cluster.read_barrier(deadline).await?.index;
@@ -171,7 +171,7 @@ impl Operations {
                 } => {}
                 Outcome::Refused { refusal, .. } => return Err(refusal.into()),
             }
-            tries.wait(deadline).await?;
+            backoff.wait(deadline).await?;
         }
     }
 

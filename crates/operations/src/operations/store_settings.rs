@@ -6,7 +6,7 @@
 use super::{
     Caller, OperationError, Operations, SecretMetadata, WriteRules,
     call::{Call, LogPosition, single_step_result},
-    cas_retry::Backoff,
+    cas_retry::ConflictBackoff,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -76,7 +76,7 @@ impl Operations {
             }
         }
         let name_key = settings_name_key(call.keyring.store_name_key(store));
-        let mut tries = Backoff::default();
+        let mut backoff = ConflictBackoff::default();
         loop {
             self.cluster.read_barrier(deadline).await?;
             let stored_settings = StoredSettings::read(&self.cluster.view(), &name_key)?;
@@ -123,7 +123,7 @@ impl Operations {
                 ) => {}
                 Err(rejection) => return Err(rejection.into()),
             }
-            tries.wait(deadline).await?;
+            backoff.wait(deadline).await?;
         }
     }
 

@@ -6,7 +6,7 @@
 use super::{
     Caller, OperationError, Operations,
     call::Call,
-    cas_retry::Backoff,
+    cas_retry::ConflictBackoff,
     resolved_target::{ResolvedTarget, SecretById},
 };
 use conclave_audit::Subject;
@@ -44,7 +44,7 @@ pub(super) struct TargetResolver<'a> {
     caller: &'a Caller,
     target: Target<'a>,
     deadline: Instant,
-    tries: Option<Backoff>,
+    backoff: Option<ConflictBackoff>,
 }
 
 impl<'a> TargetResolver<'a> {
@@ -59,16 +59,16 @@ impl<'a> TargetResolver<'a> {
             caller,
             target,
             deadline,
-            tries: None,
+            backoff: None,
         }
     }
 
     /// Resolves the target. Retries start with a backoff.
     pub(super) async fn next(&mut self) -> Result<ResolvedTarget<'a>, OperationError> {
-        let is_again = self.tries.is_some();
-        match &mut self.tries {
-            None => self.tries = Some(Backoff::default()),
-            Some(tries) => tries.wait(self.deadline).await?,
+        let is_again = self.backoff.is_some();
+        match &mut self.backoff {
+            None => self.backoff = Some(ConflictBackoff::default()),
+            Some(backoff) => backoff.wait(self.deadline).await?,
         }
         let (name, secret_by_id) = match self.target {
             Target::Named(name) => (Cow::Borrowed(name), None),

@@ -9,7 +9,7 @@ use super::{
 use crate::operations::{
     Caller, OperationError, Operations,
     call::{Call, LogPosition, by_name_key},
-    cas_retry::Backoff,
+    cas_retry::ConflictBackoff,
 };
 use conclave_audit::{SOFT_DELETE_DETAIL, Subject};
 use conclave_cluster::{
@@ -143,10 +143,10 @@ impl Operations {
         name: &FullName,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
-        let mut tries = Backoff::default();
+        let mut backoff = ConflictBackoff::default();
         loop {
             match self.delete_once(caller, name, deadline).await {
-                Err(OperationError::Changing) => tries.wait(deadline).await?,
+                Err(OperationError::Changing) => backoff.wait(deadline).await?,
                 result => return result,
             }
         }

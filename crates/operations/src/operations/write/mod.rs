@@ -17,7 +17,8 @@ pub use transfer::Transfer;
 
 use super::{
     Caller, CasCondition, NewValue, NewVersion, OperationError, Operations, PutVersion, Target, WriteResult,
-    WriteRules, call::Call, cas_retry::Backoff, resolved_target::ResolvedTarget, target::TargetResolver,
+    WriteRules, call::Call, cas_retry::ConflictBackoff, resolved_target::ResolvedTarget,
+    target::TargetResolver,
 };
 use conclave_audit::Subject;
 use conclave_cluster::{
@@ -105,7 +106,7 @@ impl Operations {
         } else {
             cas_precondition
         };
-        let mut tries = Backoff::default();
+        let mut backoff = ConflictBackoff::default();
         loop {
             let mut terms = PutOptions {
                 preconditions: cas_precondition.into_iter().collect(),
@@ -165,7 +166,7 @@ impl Operations {
                 Err(StepRejection::Precondition { .. }) if is_made_of_it => {}
                 Err(rejection) => return Err(rejection.into()),
             }
-            tries.wait(deadline).await?;
+            backoff.wait(deadline).await?;
         }
     }
 

@@ -7,7 +7,7 @@ use super::{CasCondition, PutOptions, WriteRules};
 use crate::operations::{
     Caller, MetadataHook, OperationError, Operations, WriteResult,
     call::{Call, by_name_key},
-    cas_retry::Backoff,
+    cas_retry::ConflictBackoff,
     change::USER_DELETION,
     target::audit_name,
 };
@@ -93,14 +93,14 @@ impl Operations {
             let same = "the source and the destination are the same secret";
             return Err(OperationError::Invalid(same.to_owned()));
         }
-        let mut tries = Backoff::default();
+        let mut backoff = ConflictBackoff::default();
         loop {
             match self
                 .transfer_once(source, destination, transfer, hooks, deadline)
                 .await
             {
                 // A concurrent request changed the source.
-                Err(OperationError::Changing) => tries.wait(deadline).await?,
+                Err(OperationError::Changing) => backoff.wait(deadline).await?,
                 write_result => return write_result,
             }
         }

@@ -21,7 +21,7 @@ pub use prune::{PruneMethod, PruneVerdict};
 use crate::operations::{
     Caller, OperationError, Operations,
     call::{Call, LogPosition, by_name_key, single_step_result},
-    cas_retry::Backoff,
+    cas_retry::ConflictBackoff,
 };
 use compare::{Comparison, LocalSecret, LocalVersion};
 use conclave_audit::Subject;
@@ -170,14 +170,14 @@ impl Operations {
                 return Err(OperationError::Invalid(format!("{version}{error}")));
             }
         }
-        let mut tries = Backoff::default();
+        let mut backoff = ConflictBackoff::default();
         loop {
             match self
                 .import_once(caller, name, source, is_trial, may_compare, deadline)
                 .await
             {
                 // A concurrent request changed the secret.
-                Err(OperationError::Changing) => tries.wait(deadline).await?,
+                Err(OperationError::Changing) => backoff.wait(deadline).await?,
                 progress => return progress,
             }
         }
