@@ -108,28 +108,28 @@ impl Operations {
         };
         let mut backoff = ConflictBackoff::default();
         loop {
-            let mut terms = PutOptions {
+            let mut options = PutOptions {
                 preconditions: cas_precondition.into_iter().collect(),
                 metadata: Some(&new.metadata).filter(|metadata| !metadata.is_empty()),
                 metadata_hook: new.about,
                 on_creation: new.on_creation,
                 ..PutOptions::default()
             };
-            let is_made_of_it = matches!(new.value, NewValue::Of(_));
-            let takes_turns = is_made_of_it || rules.disable_previous || new.about.is_some();
+            let is_derived = matches!(new.value, NewValue::Of(_));
+            let is_serialized = is_derived || rules.disable_previous || new.about.is_some();
             // Other writes are optimistic. These inspect the secret first, or start over after any conflict.
-            if rules.obeys_store && (takes_turns || target.secret_by_id.is_some()) {
-                terms.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
+            if rules.obeys_store && (is_serialized || target.secret_by_id.is_some()) {
+                options.store = Some(self.current_store_settings(&call, &name.store_path()).await?);
             }
-            let _guard = match takes_turns {
+            let _guard = match is_serialized {
                 true => Some(self.changes.lock_name_key(&name_key, deadline).await?),
                 false => None,
             };
             let derived_value;
             let value = match &new.value {
                 NewValue::Value(value) => value,
-                NewValue::Of(make) => {
-                    let store_requires_cas = terms.store.is_some_and(|store| store.check_and_set_required);
+                NewValue::Of(derive) => {
+                    let store_requires_cas = options.store.is_some_and(|store| store.check_and_set_required);
                     let check = |active, secret_requires_cas| {
                         rules
                             .follows
@@ -139,31 +139,36 @@ impl Operations {
                     // Only a read limit is checked. An old expiry can remain after the secret's settings
                     // changed.
                     let limits = active_value.check_limits(true, false);
-                    let new_value = limits.and_then(|()| make(active_value.value)).and_then(|value| {
-                        self.check_size(&value)?;
-                        Ok(value)
-                    });
+                    let new_value = limits
+                        .and_then(|()| derive(active_value.value))
+                        .and_then(|value| {
+                            self.check_size(&value)?;
+                            Ok(value)
+                        });
                     derived_value = match new_value {
                         Ok(value) => value,
                         Err(error) => return Err(call.audit_failure(name_key, error).await),
                     };
                     let (secret, version) = (active_value.secret, active_value.version);
                     let is_active = CasCondition::Version(version).precondition(name_key);
-                    terms.preconditions.extend(is_active);
-                    terms
+                    options.preconditions.extend(is_active);
+                    options
                         .preconditions
                         .push(Precondition::Available { secret, version });
                     &derived_value
                 }
             };
-            match self.try_put(&call, name, name_key, value, rules, &terms).await? {
+            match self
+                .try_put(&call, name, name_key, value, rules, &options)
+                .await?
+            {
                 Ok(put_result) => return self.read_after_write(&call, name, put_result).await,
                 Err(StepRejection::Precondition { number: 0 }) if cas_precondition.is_some() => {
                     return Err(OperationError::CheckAndSet);
                 }
                 Err(StepRejection::Changed) => {}
                 // The version that the new value was computed from is no longer active.
-                Err(StepRejection::Precondition { .. }) if is_made_of_it => {}
+                Err(StepRejection::Precondition { .. }) if is_derived => {}
                 Err(rejection) => return Err(rejection.into()),
             }
             backoff.wait(deadline).await?;
@@ -253,13 +258,13 @@ impl Operations {
         value: &Plaintext,
         rules: &WriteRules,
     ) -> Result<PutVersion, OperationError> {
-        let mut terms = PutOptions::default();
+        let mut options = PutOptions::default();
         if rules.obeys_store {
             // Boxed to keep the future of setec's put small.
-            terms.store = Some(Box::pin(self.current_store_settings(call, &name.store_path())).await?);
+            options.store = Some(Box::pin(self.current_store_settings(call, &name.store_path())).await?);
         }
         let name_key = call.keyring.name_key(name);
-        match self.try_put(call, name, name_key, value, rules, &terms).await? {
+        match self.try_put(call, name, name_key, value, rules, &options).await? {
             Ok(put_result) => Ok(put_result.put),
             Err(StepRejection::Changed) => Err(OperationError::Overloaded),
             Err(rejection) => Err(rejection.into()),

@@ -156,7 +156,7 @@ impl Operations {
             secret: active_value.secret,
             revision: active_value.revision,
         });
-        let terms = PutOptions {
+        let options = PutOptions {
             store: Some(store),
             metadata_hook: hooks.metadata_hook,
             on_creation: hooks.on_creation,
@@ -171,7 +171,7 @@ impl Operations {
                 destination_key,
                 &active_value.value,
                 &rules,
-                &terms,
+                &options,
             )
             .await?
         {
