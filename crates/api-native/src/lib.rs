@@ -93,13 +93,22 @@ type Methods = MethodRouter<Arc<AppState>>;
 
 /// The routes of the native API.
 pub fn router() -> Router<Arc<AppState>> {
-    let (audit_action, changes_action) = (StreamKind::Audit.action(), StreamKind::Changes.action());
     let health = routing::get(health::show).options(health::show);
-    let join_methods = routing::get(join::ca_certificates).post(join::join);
-    let checkpoint = routing::get(proofs::checkpoint_note).post(proofs::checkpoint);
-    Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response)
+    let routes = Routes::new(ApiKind::Conclave, "/conclave/v1/", errors::rejection_response)
         .unauthenticated_route("health", same_origin_route("GET, HEAD, OPTIONS", health))
-        .route("status", Operate, get(status::show))
+        .route("status", Operate, get(status::show));
+    let routes = add_audit_routes(routes);
+    let routes = add_secret_routes(routes);
+    let routes = add_view_routes(routes);
+    let routes = add_operator_routes(routes);
+    add_credential_routes(routes).into()
+}
+
+/// The audit log, its proofs and streams, and reports.
+fn add_audit_routes(routes: Routes) -> Routes {
+    let (audit_action, changes_action) = (StreamKind::Audit.action(), StreamKind::Changes.action());
+    let checkpoint = routing::get(proofs::checkpoint_note).post(proofs::checkpoint);
+    routes
         .route("audit/list", AuditRead, post(audit::list))
         .route("audit/search", AuditRead, post(audit::search))
         .route("audit/histogram", AuditRead, post(audit::histogram))
@@ -128,6 +137,11 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("reports/consumers", AuditRead, post(reports::consumers::run))
         .route("reports/access", AuditRead, post(reports::access::run))
         .route("reports/stale", AuditRead, post(reports::stale::run))
+}
+
+/// Reading, writing and importing secrets.
+fn add_secret_routes(routes: Routes) -> Routes {
+    routes
         .route("secrets/create-version", CreateVersion, post(secrets::create))
         .route("secrets/delete", Delete, post(secrets::delete))
         .route("secrets/import", CreateVersion, post(import::import_secret))
@@ -158,6 +172,11 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("store/directory", List, post(store::browse::directory))
         .route("store/permissions", List, post(store::browse::permissions))
         .route("env/parse", Info, post(env_file::parse))
+}
+
+/// Read-only views of the caller, grants, mounts, namespaces and policies.
+fn add_view_routes(routes: Routes) -> Routes {
+    routes
         .route("whoami", Info, get(views::whoami))
         .route("grants", Operate, get(views::grants))
         .route("mounts/list", List, post(views::mounts))
@@ -165,6 +184,11 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("policies/list", List, post(views::policies))
         .route("policies/get", Info, post(views::policy))
         .route("policies/validate", Info, post(views::validate_policy))
+}
+
+/// Membership, backups, the seal and removed mounts.
+fn add_operator_routes(routes: Routes) -> Routes {
+    routes
         .route("cluster", Operate, get(cluster::members))
         .route("cluster/versions", Operate, get(cluster::versions))
         .route("cluster/standbys", Operate, get(cluster::standbys))
@@ -192,11 +216,17 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("seal/slots/test-keys", Operate, post(seal_slots::test_keys))
         .route("seal/slots/add", Operate, post(seal_slots::add))
         .route("seal/slots/remove", Operate, post(seal_slots::remove))
+        .route("mounts/removed", Operate, get(mounts::list_removed))
+        .route("mounts/restore", Operate, post(mounts::restore))
+}
+
+/// Certificates, root tokens, devices and API keys.
+fn add_credential_routes(routes: Routes) -> Routes {
+    let join_methods = routing::get(join::ca_certificates).post(join::join);
+    routes
         .route("certificates", Operate, get(certificates::list))
         .route("certificates/revoke", Operate, post(certificates::revoke))
         .route("certificates/rotate", Operate, post(certificates::rotate))
-        .route("mounts/removed", Operate, get(mounts::list_removed))
-        .route("mounts/restore", Operate, post(mounts::restore))
         .route("vault/root-token", Operate, post(vault::root_token))
         .route("join", Login, same_origin_route("GET, POST", join_methods))
         .route("renew", Login, post(join::renew))
@@ -209,7 +239,6 @@ pub fn router() -> Router<Arc<AppState>> {
         .route("keys/create", Operate, post(keys::create_auth))
         .route("keys/create-api", Operate, post(keys::create_api))
         .route("keys/delete", Operate, post(keys::delete))
-        .into()
 }
 
 /// The routes that a node has only if it serves the web console.

@@ -76,6 +76,28 @@ fn with_buckets(builder: PrometheusBuilder) -> Result<PrometheusBuilder, BuildEr
 }
 
 fn describe() {
+    describe_requests();
+    describe_seal();
+    describe_reloads();
+    describe_audit_log();
+    describe_node();
+    // Export counters from the start, so that the first event shows as an increase.
+    for name in [
+        REFUSED_CONNECTIONS,
+        LOG_DROPPED_LINES,
+        RELOADS,
+        RELOAD_ERRORS,
+        AUDIT_FORKS,
+        AUDIT_ARCHIVE_FAILURES,
+        LEADER_CHANGES,
+        ELECTIONS,
+    ] {
+        counter!(name).increment(0);
+    }
+    gauge!(RELOAD_FAILED).set(0.0);
+}
+
+fn describe_requests() {
     describe_counter!(REQUESTS, Unit::Count, "Requests by API, action and outcome");
     describe_histogram!(
         REQUEST_SECONDS,
@@ -108,11 +130,15 @@ fn describe() {
         Unit::Count,
         "Connections rejected by a limit or in the TLS handshake"
     );
-    describe_counter!(
-        LOG_DROPPED_LINES,
+    describe_gauge!(
+        WITHOUT_PATH,
         Unit::Count,
-        "Log lines dropped because standard error was not being read"
+        "Secrets of a project and region that Scaleway's API cannot show because their names are not valid \
+         paths, as of its last listing"
     );
+}
+
+fn describe_seal() {
     describe_gauge!(SEALED, Unit::Count, "1 while this node is sealed");
     describe_gauge!(
         SEAL_WARNING,
@@ -136,6 +162,9 @@ fn describe() {
         Unit::Seconds,
         "When the newest data key was created, in Unix time"
     );
+}
+
+fn describe_reloads() {
     describe_gauge!(
         CERTIFICATE_EXPIRY_SECONDS,
         Unit::Seconds,
@@ -163,6 +192,9 @@ fn describe() {
         Unit::Count,
         "1 while the last reload could not read something"
     );
+}
+
+fn describe_audit_log() {
     describe_counter!(
         AUDIT_FORKS,
         Unit::Count,
@@ -197,17 +229,14 @@ fn describe() {
         "Estimated time for which unarchived audit entries are retained at the recent rate before the size \
          limit prunes them; infinite if the size limit prunes none"
     );
+}
+
+fn describe_node() {
     describe_gauge!(LEADER, Unit::Count, "1 on the leader while it has a quorum");
     describe_gauge!(
         HAS_LEADER,
         Unit::Count,
         "1 while this node knows of a leader that has a quorum"
-    );
-    describe_gauge!(
-        WITHOUT_PATH,
-        Unit::Count,
-        "Secrets of a project and region that Scaleway's API cannot show because their names are not valid \
-         paths, as of its last listing"
     );
     describe_gauge!(VOTERS, Unit::Count, "Voting members, as this node knows them");
     describe_gauge!(LEARNERS, Unit::Count, "Non-voting members, except standbys");
@@ -223,21 +252,12 @@ fn describe() {
         "Raft terms that began since this node started"
     );
     describe_gauge!(TERM, Unit::Count, "The current Raft term");
-    describe_gauge!(INFO, Unit::Count, "Always 1, with the version as a label");
-    // Export counters from the start, so that the first event shows as an increase.
-    for name in [
-        REFUSED_CONNECTIONS,
+    describe_counter!(
         LOG_DROPPED_LINES,
-        RELOADS,
-        RELOAD_ERRORS,
-        AUDIT_FORKS,
-        AUDIT_ARCHIVE_FAILURES,
-        LEADER_CHANGES,
-        ELECTIONS,
-    ] {
-        counter!(name).increment(0);
-    }
-    gauge!(RELOAD_FAILED).set(0.0);
+        Unit::Count,
+        "Log lines dropped because standard error was not being read"
+    );
+    describe_gauge!(INFO, Unit::Count, "Always 1, with the version as a label");
 }
 
 /// Counts an open connection of the API listener until it is dropped.

@@ -35,24 +35,15 @@ impl Devices {
         deadline: Instant,
     ) -> Result<JoinOutcome, OperationError> {
         let now_ms = self.cluster.read_barrier(deadline).await?.now_ms();
-        let mut name = name.to_owned();
-        let mut name_owner = self.find_name_owner(&name, now_ms, deadline).await?;
-        if let Some(name_lease) = &name_owner
-            && self.still_owns_name(name_lease, now_ms, deadline).await?
-        {
-            // The name's holder may be this very device, admitted by a concurrent copy of the request.
-            if matches!(
-                self.unused_bearer(bearers, previous_lease.as_slice()),
-                Err(OperationError::Changing)
-            ) {
-                return Err(OperationError::Changing);
-            }
-            if !capabilities.ephemeral {
-                return Err(OperationError::AlreadyExists);
-            }
-            // The previous device of this name may just have shut down. Pick a new name instead of waiting.
-            (name, name_owner) = (Device::with_random_suffix(&name), None);
-        }
+        let (name, name_owner) = self
+            .choose_name(
+                name,
+                (bearers, previous_lease.as_slice()),
+                capabilities.ephemeral,
+                now_ms,
+                deadline,
+            )
+            .await?;
         let waits = self.settings.needs_approval && !capabilities.preauthorized;
         let new = Device {
             name: name.clone(),
@@ -82,16 +73,7 @@ impl Devices {
             if self.lease_of_name(&name, now_ms)? != owner_id {
                 return Err(OperationError::Changing);
             }
-            for name_lease in &replaced_leases {
-                let device = draft
-                    .get::<Device>(&root, &name_lease.content.device)
-                    .ok()
-                    .flatten();
-                if device.is_some_and(|device| device.approval == Approval::Withdrawn) {
-                    return Err(OperationError::Changing);
-                }
-                self.remove(draft, &name_lease.content.device, name_lease.id)?;
-            }
+            self.remove_replaced(draft, &replaced_leases)?;
             let bearer = self.unused_bearer(bearers, &replaced_leases)?;
             let mut device = self.grant_name_lease(draft, &id, &new, bearer)?;
             let outcome = if waits {
@@ -129,6 +111,57 @@ impl Devices {
             .await?;
         self.device_count.increment();
         Ok(outcome)
+    }
+
+    /// The name of a new device, and the lease of an ended device that still reserves it.
+    ///
+    /// # Errors
+    /// `AlreadyExists`: another device has the name, and the new one is not ephemeral.
+    async fn choose_name(
+        &self,
+        name: &str,
+        (bearers, previous_leases): (&[Zeroizing<String>], &[Lease<NameLease>]),
+        is_ephemeral: bool,
+        now_ms: u64,
+        deadline: Instant,
+    ) -> Result<(String, Option<Lease<NameLease>>), OperationError> {
+        let name_owner = self.find_name_owner(name, now_ms, deadline).await?;
+        let is_taken = match &name_owner {
+            Some(name_lease) => self.still_owns_name(name_lease, now_ms, deadline).await?,
+            None => false,
+        };
+        if !is_taken {
+            return Ok((name.to_owned(), name_owner));
+        }
+        // The name's holder may be this very device, admitted by a concurrent copy of the request.
+        if matches!(
+            self.unused_bearer(bearers, previous_leases),
+            Err(OperationError::Changing)
+        ) {
+            return Err(OperationError::Changing);
+        }
+        if !is_ephemeral {
+            return Err(OperationError::AlreadyExists);
+        }
+        // The previous device of this name may just have shut down. Pick a new name instead of waiting.
+        Ok((Device::with_random_suffix(name), None))
+    }
+
+    /// Adds the removal of the devices that a new one replaces to the command. One whose approval was withdrawn stays.
+    fn remove_replaced(
+        &self,
+        draft: &mut Draft<'_>,
+        name_leases: &[Lease<NameLease>],
+    ) -> Result<(), OperationError> {
+        for name_lease in name_leases {
+            let id = &name_lease.content.device;
+            let device = draft.get::<Device>(&NamespacePath::root(), id).ok().flatten();
+            if device.is_some_and(|device| device.approval == Approval::Withdrawn) {
+                return Err(OperationError::Changing);
+            }
+            self.remove(draft, id, name_lease.id)?;
+        }
+        Ok(())
     }
 
     /// Adds the liveness lease of an ephemeral device to the command. It is a child of the name lease.

@@ -153,8 +153,8 @@ impl<'a> ImportPlan<'a> {
         let secret = self
             .local
             .map_or_else(|| SecretId(random_bytes()), |local| local.secret);
-        let (old_settings, then) = (self.settings_before(), self.settings_after());
-        let interim_settings = self.settings_during(&old_settings, &then);
+        let (old_settings, new_settings) = (self.settings_before(), self.settings_after());
+        let interim_settings = self.settings_during(&old_settings, &new_settings);
         let metadata = self.metadata(now_ms);
         let seal = |metadata: &SecretMetadata| metadata.seal(&call.keyring, secret);
         let mut metadata = metadata.as_ref().map(seal).transpose()?;
@@ -166,10 +166,9 @@ impl<'a> ImportPlan<'a> {
                 settings: interim_settings.clone(),
             }),
         };
-        let secret_ref = by_name_key(name_key);
         let configure_step = |metadata, settings| {
             let operation = Operation::Configure {
-                at: secret_ref,
+                at: by_name_key(name_key),
                 metadata,
                 settings,
             };
@@ -189,15 +188,45 @@ impl<'a> ImportPlan<'a> {
             }));
         }
         // Mark versions first, because a new version may destroy an old one.
-        for number in self.versions_to_mark {
+        let changed_versions = self.state_changes.iter().map(|(number, _)| number);
+        for number in self.versions_to_mark.iter().chain(changed_versions) {
             steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
         }
-        for (number, _) in self.state_changes {
-            steps.extend(self.mark_imported_step(call, name_key, secret, *number)?);
-        }
-        let (mut destroyed_versions, mut deleted_versions) = (Vec::new(), Vec::new());
         for (number, version) in &self.versions {
             steps.extend(self.put_steps(call, name_key, secret, create.take(), *number, version)?);
+        }
+        steps.extend(self.state_change_steps(call, name_key));
+        steps.extend(self.hiding_steps(call, name_key));
+        if metadata.is_some() || interim_settings != new_settings {
+            let settings = Some(new_settings).filter(|new_settings| interim_settings != *new_settings);
+            steps.push(configure_step(metadata, settings));
+        }
+        Ok(steps)
+    }
+
+    /// Builds the steps that give existing versions the source's states, and that activate its active version.
+    fn state_change_steps(&self, call: &Call<'_>, name_key: NameKey) -> Vec<Step> {
+        let step_for = |change: VersionChange| {
+            let versions = self.state_changes.iter();
+            let versions = versions.filter(|(_, state_change)| *state_change == change);
+            let versions: Vec<Version> = versions.map(|(version, _)| *version).collect();
+            let (_, verb) = audit_action_and_verb(change);
+            (!versions.is_empty()).then(|| change_step(call, name_key, versions, change, verb))
+        };
+        let mut steps = Vec::from_iter(step_for(VersionChange::Enable));
+        if let Some(version) = self.comparison.new_active.filter(|_| self.completes) {
+            let at = by_name_key(name_key);
+            steps.push(call.step_as(Action::Activate, Operation::Activate { at, version }));
+        }
+        steps.extend(step_for(USER_DELETION));
+        steps.extend(step_for(VersionChange::Disable));
+        steps
+    }
+
+    /// Builds the steps that delete the new versions that are not enabled, and destroy those without a value.
+    fn hiding_steps(&self, call: &Call<'_>, name_key: NameKey) -> Vec<Step> {
+        let (mut destroyed_versions, mut deleted_versions) = (Vec::new(), Vec::new());
+        for (number, version) in &self.versions {
             match number {
                 NumberChoice::Exactly(number) if version.value.is_none() => destroyed_versions.push(*number),
                 NumberChoice::Exactly(number) if version.state != ImportedState::Enabled => {
@@ -206,29 +235,7 @@ impl<'a> ImportPlan<'a> {
                 _ => {}
             }
         }
-        let follow = |change: VersionChange| {
-            let versions = self.state_changes.iter();
-            let versions = versions.filter(|(_, state_change)| *state_change == change);
-            let versions: Vec<Version> = versions.map(|(version, _)| *version).collect();
-            let (_, verb) = audit_action_and_verb(change);
-            (!versions.is_empty()).then(|| change_step(call, name_key, versions, change, verb))
-        };
-        steps.extend(follow(VersionChange::Enable));
-        if self.completes {
-            let activate_step = self.comparison.new_active.map(|version| {
-                let operation = Operation::Activate {
-                    at: secret_ref,
-                    version,
-                };
-                call.step_as(Action::Activate, operation)
-            });
-            steps.extend(activate_step);
-        }
-        steps.extend(
-            [USER_DELETION, VersionChange::Disable]
-                .into_iter()
-                .filter_map(follow),
-        );
+        let mut steps = Vec::new();
         for (versions, change, verb) in [
             (deleted_versions, USER_DELETION, "imported as deleted"),
             (
@@ -241,13 +248,7 @@ impl<'a> ImportPlan<'a> {
                 steps.push(change_step(call, name_key, versions, change, verb));
             }
         }
-        if metadata.is_some() || interim_settings != then {
-            steps.push(configure_step(
-                metadata,
-                Some(then).filter(|then| interim_settings != *then),
-            ));
-        }
-        Ok(steps)
+        steps
     }
 
     /// Builds the steps that create one version. One without a value is created empty, to use up its number,
