@@ -10,7 +10,7 @@ use conclave_api::{
     routes::{RequestInfo, RouteError, defer_error},
 };
 use conclave_server::BodyError;
-use conclave_service::operations::{ApiKind, OperationError};
+use conclave_service::operations::{ApiKind, ErrorClass, OperationError};
 use conclave_types::object::ObjectError;
 use hyper::{
     StatusCode,
@@ -163,12 +163,9 @@ pub(super) fn error_response(error: &CrudError) -> ApiResponse {
         | CrudError::Busy(_)
         | CrudError::NotAdmitted(CallerAdmissionError::Busy) => response.retry_after(retry::TRANSIENT_OUTAGE),
         CrudError::NotAdmitted(CallerAdmissionError::Limited(error)) | CrudError::Operation(error) => {
-            match error {
-                OperationError::RateLimited { retry_after }
-                | OperationError::TooManyRecords { retry_after } => response.retry_after(*retry_after),
-                error if status == StatusCode::SERVICE_UNAVAILABLE => {
-                    response.outage(retry::for_outage(error))
-                }
+            match error.class() {
+                ErrorClass::RateLimited { retry_after } => response.retry_after(retry_after),
+                ErrorClass::Transient | ErrorClass::Outage => response.outage(retry::for_outage(error)),
                 _ => response,
             }
         }
@@ -267,43 +264,21 @@ pub(super) fn describe_error(error: &CrudError) -> (StatusCode, &'static str, St
 
 fn describe_operation_error(error: &OperationError) -> (StatusCode, &'static str, String) {
     let describe = |status, code| (status, code, error.to_string());
-    match error {
-        OperationError::NotFound => describe(StatusCode::NOT_FOUND, NOT_FOUND),
-        OperationError::VersionNotFound => describe(StatusCode::NOT_FOUND, "SECRET_VERSION_NOT_FOUND"),
-        OperationError::NotAvailable | OperationError::Deleted => {
+    match (error, error.class()) {
+        (OperationError::VersionNotFound, _) => describe(StatusCode::NOT_FOUND, "SECRET_VERSION_NOT_FOUND"),
+        (OperationError::NotAvailable | OperationError::Deleted, _) => {
             describe(StatusCode::NOT_FOUND, "SECRET_VERSION_DELETED")
         }
-        OperationError::Denied => describe_error(&CrudError::Denied),
-        OperationError::Invalid(_) | OperationError::MetadataTooLarge { .. } => {
-            describe(StatusCode::BAD_REQUEST, INVALID)
+        (OperationError::TooLarge { .. }, _) => describe(StatusCode::PAYLOAD_TOO_LARGE, "SECRET_TOO_LARGE"),
+        (_, ErrorClass::NotFound) => describe(StatusCode::NOT_FOUND, NOT_FOUND),
+        (_, ErrorClass::Denied) => describe_error(&CrudError::Denied),
+        (_, ErrorClass::Invalid) => describe(StatusCode::BAD_REQUEST, INVALID),
+        (_, ErrorClass::Conflict) => describe(StatusCode::CONFLICT, "CONFLICT"),
+        (_, ErrorClass::Transient | ErrorClass::Outage) => {
+            describe(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE)
         }
-        OperationError::TooLarge { .. } => describe(StatusCode::PAYLOAD_TOO_LARGE, "SECRET_TOO_LARGE"),
-        OperationError::Protected
-        | OperationError::ActiveVersion
-        | OperationError::VersionUsed
-        | OperationError::NumbersExhausted
-        | OperationError::NumbersOverlap
-        | OperationError::AlreadyExists
-        | OperationError::NotDeleted
-        | OperationError::NotRestorable
-        | OperationError::CheckAndSet
-        | OperationError::CheckAndSetRequired
-        | OperationError::PreconditionFailed(_) => describe(StatusCode::CONFLICT, "CONFLICT"),
-        OperationError::RateLimited { .. } | OperationError::TooManyRecords { .. } => {
-            describe(StatusCode::TOO_MANY_REQUESTS, "RATE_LIMITED")
-        }
-        OperationError::Sealed { .. }
-        | OperationError::NoMajority
-        | OperationError::OutcomeUnknown
-        | OperationError::Overloaded
-        | OperationError::CorruptAuditFile
-        | OperationError::Stopping
-        | OperationError::NoSpace
-        | OperationError::AuditFull
-        | OperationError::NeedsUpgrade
-        | OperationError::Changing
-        | OperationError::JudgedAnew => describe(StatusCode::SERVICE_UNAVAILABLE, UNAVAILABLE),
-        OperationError::Damaged(reason) => {
+        (_, ErrorClass::RateLimited { .. }) => describe(StatusCode::TOO_MANY_REQUESTS, "RATE_LIMITED"),
+        (_, ErrorClass::Internal { reason }) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             let message = "internal error; see the node's log".to_owned();
             (StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", message)
@@ -343,6 +318,19 @@ mod tests {
             (CrudError::Denied, 403, "SECRET_AUTHZ_FAILED"),
             (OperationError::Denied.into(), 403, "SECRET_AUTHZ_FAILED"),
             (OperationError::NotFound.into(), 404, "SECRET_NOT_FOUND"),
+            (
+                OperationError::VersionNotFound.into(),
+                404,
+                "SECRET_VERSION_NOT_FOUND",
+            ),
+            (OperationError::NotAvailable.into(), 404, "SECRET_VERSION_DELETED"),
+            (OperationError::Deleted.into(), 404, "SECRET_VERSION_DELETED"),
+            (
+                OperationError::Invalid("why".to_owned()).into(),
+                400,
+                "INVALID_REQUEST",
+            ),
+            (OperationError::Changing.into(), 503, "UNAVAILABLE"),
             (OperationError::CheckAndSet.into(), 409, "CONFLICT"),
             (limited.into(), 429, "RATE_LIMITED"),
             (CrudError::Undecided, 503, "PDP_UNAVAILABLE"),

@@ -9,7 +9,10 @@ use conclave_cluster::{model::Action, node::OperateError};
 use conclave_proto::messages::{ErrorBody, ErrorCode, ErrorDetail};
 use conclave_seal::{KeyFileError, SealError, SealedReason};
 use conclave_server::BodyError;
-use conclave_service::{operations::OperationError, operator::OperatorError};
+use conclave_service::{
+    operations::{ErrorClass, OperationError},
+    operator::OperatorError,
+};
 use hyper::StatusCode;
 use std::time::Duration;
 
@@ -135,52 +138,35 @@ pub(super) fn rejection_response(status: StatusCode, message: &str) -> ApiRespon
 
 impl From<OperationError> for NativeError {
     fn from(error: OperationError) -> Self {
-        let code = match &error {
-            OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
-                ErrorCode::NotFound
+        let code = match (&error, error.class()) {
+            (OperationError::Protected, _) => ErrorCode::Denied,
+            (OperationError::TooLarge { .. } | OperationError::MetadataTooLarge { .. }, _) => {
+                ErrorCode::TooLarge
             }
-            OperationError::Denied => {
+            (OperationError::NeedsUpgrade, _) => {
+                let message = format!("{error}; `conclave status` shows which nodes must be upgraded");
+                return Self::new(ErrorCode::Unavailable, message);
+            }
+            (OperationError::Sealed { .. }, _) => ErrorCode::Sealed,
+            (OperationError::OutcomeUnknown, _) => ErrorCode::OutcomeUnknown,
+            (_, ErrorClass::NotFound) => ErrorCode::NotFound,
+            (_, ErrorClass::Denied) => {
                 return Self {
                     denial: Some(Denial::default()),
                     ..Self::new(ErrorCode::Denied, error.to_string())
                 };
             }
-            OperationError::Protected => ErrorCode::Denied,
-            OperationError::Invalid(_) => ErrorCode::InvalidRequest,
-            OperationError::TooLarge { .. } | OperationError::MetadataTooLarge { .. } => ErrorCode::TooLarge,
-            OperationError::ActiveVersion
-            | OperationError::CheckAndSet
-            | OperationError::CheckAndSetRequired
-            | OperationError::VersionUsed
-            | OperationError::NumbersExhausted
-            | OperationError::AlreadyExists
-            | OperationError::NumbersOverlap
-            | OperationError::Deleted
-            | OperationError::NotDeleted
-            | OperationError::NotRestorable
-            | OperationError::PreconditionFailed(_) => ErrorCode::Conflict,
-            OperationError::NeedsUpgrade => {
-                let message = format!("{error}; `conclave status` shows which nodes must be upgraded");
-                return Self::new(ErrorCode::Unavailable, message);
-            }
-            OperationError::Sealed { .. } => ErrorCode::Sealed,
-            OperationError::OutcomeUnknown => ErrorCode::OutcomeUnknown,
-            OperationError::NoMajority
-            | OperationError::NoSpace
-            | OperationError::Overloaded
-            | OperationError::Changing
-            | OperationError::JudgedAnew
-            | OperationError::AuditFull
-            | OperationError::CorruptAuditFile
-            | OperationError::Stopping => ErrorCode::Unavailable,
-            OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
+            (_, ErrorClass::Invalid) => ErrorCode::InvalidRequest,
+            (_, ErrorClass::Conflict) => ErrorCode::Conflict,
+            (_, ErrorClass::Transient | ErrorClass::Outage) => ErrorCode::Unavailable,
+            (_, ErrorClass::RateLimited { retry_after }) => {
                 let failure = Self::new(ErrorCode::RateLimited, error.to_string());
                 return Self {
-                    retry_after: Some(*retry_after),
+                    retry_after: Some(retry_after),
                     ..failure
                 };
             }
-            OperationError::Damaged(reason) => {
+            (_, ErrorClass::Internal { reason }) => {
                 tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
                 return Self::new(ErrorCode::Internal, "internal error; see the node's log");
             }
@@ -277,6 +263,40 @@ impl From<BodyError> for NativeError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn operation_errors_keep_their_codes() {
+        let (size_bytes, limit_bytes) = (2, 1);
+        for (error, code) in [
+            (OperationError::NotAvailable, ErrorCode::NotFound),
+            (OperationError::Denied, ErrorCode::Denied),
+            (OperationError::Protected, ErrorCode::Denied),
+            (
+                OperationError::Invalid("why".to_owned()),
+                ErrorCode::InvalidRequest,
+            ),
+            (
+                OperationError::TooLarge {
+                    size_bytes,
+                    limit_bytes,
+                },
+                ErrorCode::TooLarge,
+            ),
+            (
+                OperationError::MetadataTooLarge {
+                    size_bytes,
+                    limit_bytes,
+                },
+                ErrorCode::TooLarge,
+            ),
+            (OperationError::Deleted, ErrorCode::Conflict),
+            (OperationError::Changing, ErrorCode::Unavailable),
+            (SealedReason::Starting.into(), ErrorCode::Sealed),
+            (OperationError::OutcomeUnknown, ErrorCode::OutcomeUnknown),
+        ] {
+            assert_eq!(NativeError::from(error.clone()).code, code, "{error:?}");
+        }
+    }
 
     #[test]
     fn failures_are_json_with_code_status_and_retry() {

@@ -8,7 +8,7 @@ use super::requests::ParseError;
 use axum::response::{IntoResponse, Response};
 use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, token_auth::TokenError};
 use conclave_server::BodyError;
-use conclave_service::operations::OperationError;
+use conclave_service::operations::{ErrorClass, OperationError};
 use hyper::StatusCode;
 
 const LOG_TARGET: &str = "conclave::api::setec::errors";
@@ -84,44 +84,27 @@ impl From<OperationError> for SetecError {
 
 fn operation_error_response(error: &OperationError) -> ApiResponse {
     let respond = |status: StatusCode| ApiResponse::text(status, &error.to_string());
-    match error {
-        OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
-            respond(StatusCode::NOT_FOUND)
-        }
-        OperationError::Denied | OperationError::Protected => respond(StatusCode::FORBIDDEN),
-        OperationError::Invalid(_)
-        | OperationError::TooLarge { .. }
-        | OperationError::MetadataTooLarge { .. }
-        | OperationError::ActiveVersion
-        | OperationError::CheckAndSetRequired
-        | OperationError::NumbersExhausted => respond(StatusCode::BAD_REQUEST),
-        OperationError::VersionUsed
-        | OperationError::CheckAndSet
-        | OperationError::AlreadyExists
-        | OperationError::NumbersOverlap
-        | OperationError::Deleted
-        | OperationError::NotDeleted
-        | OperationError::NotRestorable => respond(StatusCode::PRECONDITION_FAILED),
-        OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            respond(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
-        }
-        OperationError::NoMajority
-        | OperationError::OutcomeUnknown
-        | OperationError::Overloaded
-        | OperationError::CorruptAuditFile
-        | OperationError::Stopping
-        | OperationError::Sealed { .. }
-        | OperationError::NoSpace
-        | OperationError::AuditFull => {
-            respond(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::for_outage(error))
-        }
-        OperationError::PreconditionFailed(_)
-        | OperationError::Changing
-        | OperationError::JudgedAnew
-        | OperationError::NeedsUpgrade => {
+    match (error, error.class()) {
+        (OperationError::Protected, _) | (_, ErrorClass::Denied) => respond(StatusCode::FORBIDDEN),
+        (
+            OperationError::ActiveVersion
+            | OperationError::CheckAndSetRequired
+            | OperationError::NumbersExhausted,
+            _,
+        )
+        | (_, ErrorClass::Invalid) => respond(StatusCode::BAD_REQUEST),
+        (OperationError::PreconditionFailed(_), _) | (_, ErrorClass::Transient) => {
             respond(StatusCode::INTERNAL_SERVER_ERROR).retry_after(retry::TRANSIENT_OUTAGE)
         }
-        OperationError::Damaged(reason) => {
+        (_, ErrorClass::NotFound) => respond(StatusCode::NOT_FOUND),
+        (_, ErrorClass::Conflict) => respond(StatusCode::PRECONDITION_FAILED),
+        (_, ErrorClass::Outage) => {
+            respond(StatusCode::INTERNAL_SERVER_ERROR).outage(retry::for_outage(error))
+        }
+        (_, ErrorClass::RateLimited { retry_after }) => {
+            respond(StatusCode::TOO_MANY_REQUESTS).retry_after(retry_after)
+        }
+        (_, ErrorClass::Internal { reason }) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             ApiResponse::text(
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -176,6 +159,9 @@ mod tests {
                 None,
             ),
             (OperationError::ActiveVersion, 400, None),
+            (OperationError::CheckAndSetRequired, 400, None),
+            (OperationError::NumbersExhausted, 400, None),
+            (OperationError::Protected, 403, None),
             (OperationError::VersionUsed, 412, None),
             (limited, 429, Some("2")),
             (spent, 429, Some("2")),
@@ -195,6 +181,19 @@ mod tests {
             assert_eq!(retry_after, retry, "{error}");
             // Operators must be able to tell an outage from corruption, which has the same status.
             assert_eq!(response.is_outage(), status == 500 && retry.is_some(), "{error}");
+        }
+    }
+
+    #[test]
+    fn a_concurrent_change_can_be_retried_but_is_no_outage() {
+        for error in [
+            OperationError::Changing,
+            OperationError::PreconditionFailed("why".into()),
+        ] {
+            let response = operation_error_response(&error);
+            assert_eq!(response.status(), 500, "{error}");
+            assert_eq!(response.headers()[RETRY_AFTER], "1", "{error}");
+            assert!(!response.is_outage(), "{error}");
         }
     }
 

@@ -8,7 +8,7 @@ use conclave_api::{
     routes::{RequestInfo, RouteError, defer_error},
 };
 use conclave_server::BodyError;
-use conclave_service::operations::{ApiKind, OperationError};
+use conclave_service::operations::{ApiKind, ErrorClass, OperationError};
 use conclave_types::object::ObjectError;
 use hyper::{
     StatusCode,
@@ -172,44 +172,19 @@ fn admission_error_response(error: &CallerAdmissionError) -> ApiResponse {
 fn operation_error_response(error: &OperationError) -> ApiResponse {
     let message = error.to_string();
     let respond = |status| message_response(status, &message);
-    match error {
-        OperationError::NotFound | OperationError::VersionNotFound => {
-            message_response(StatusCode::NOT_FOUND, "not found")
-        }
-        OperationError::Denied => respond(StatusCode::FORBIDDEN),
-        OperationError::Invalid(_)
-        | OperationError::TooLarge { .. }
-        | OperationError::MetadataTooLarge { .. } => respond(StatusCode::BAD_REQUEST),
-        OperationError::NotAvailable
-        | OperationError::ActiveVersion
-        | OperationError::VersionUsed
-        | OperationError::NumbersExhausted
-        | OperationError::CheckAndSet
-        | OperationError::CheckAndSetRequired
-        | OperationError::PreconditionFailed(_)
-        | OperationError::Protected
-        | OperationError::AlreadyExists
-        | OperationError::NumbersOverlap
-        | OperationError::Deleted
-        | OperationError::NotDeleted
-        | OperationError::NotRestorable => respond(StatusCode::CONFLICT),
-        OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            respond(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
-        }
-        OperationError::Sealed { .. }
-        | OperationError::NoMajority
-        | OperationError::OutcomeUnknown
-        | OperationError::Overloaded
-        | OperationError::CorruptAuditFile
-        | OperationError::Stopping
-        | OperationError::NoSpace
-        | OperationError::AuditFull => {
-            respond(StatusCode::SERVICE_UNAVAILABLE).outage(retry::for_outage(error))
-        }
-        OperationError::JudgedAnew | OperationError::Changing | OperationError::NeedsUpgrade => {
+    match (error, error.class()) {
+        (OperationError::NotAvailable, _) | (_, ErrorClass::Conflict) => respond(StatusCode::CONFLICT),
+        (_, ErrorClass::NotFound) => message_response(StatusCode::NOT_FOUND, "not found"),
+        (_, ErrorClass::Denied) => respond(StatusCode::FORBIDDEN),
+        (_, ErrorClass::Invalid) => respond(StatusCode::BAD_REQUEST),
+        (_, ErrorClass::Transient) => {
             respond(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
         }
-        OperationError::Damaged(reason) => {
+        (_, ErrorClass::Outage) => respond(StatusCode::SERVICE_UNAVAILABLE).outage(retry::for_outage(error)),
+        (_, ErrorClass::RateLimited { retry_after }) => {
+            respond(StatusCode::TOO_MANY_REQUESTS).retry_after(retry_after)
+        }
+        (_, ErrorClass::Internal { reason }) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             let message = "internal error; see the node's log";
             message_response(StatusCode::INTERNAL_SERVER_ERROR, message)
@@ -274,6 +249,7 @@ mod tests {
         assert_eq!(status(TailscaleError::NoSuchPath), 404);
         assert_eq!(status(TailscaleError::NotFound("key")), 404);
         assert_eq!(status(TailscaleError::no_such_method("GET")), 405);
+        assert_eq!(status(OperationError::NotAvailable.into()), 409);
         assert_eq!(status(BodyError::TooLarge { limit_bytes: 1 }.into()), 413);
         let (status, body, _) = response_parts(TailscaleError::invalid("expirySeconds", "why"));
         assert_eq!((status, &body["message"]), (400, &json!("expirySeconds: why")));

@@ -3,7 +3,7 @@
 pub use conclave_operations::operations::{
     Admission, ApiKind, AuditMode, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions,
     BackedUpVersion, Backup, BatchError, BatchRead, Caller, CasCondition, Change, ChangeRecordFn,
-    ComparisonPermit, ConfigureSecretFn, ConfigureVersionFn, Depth, ExportedSecret, FairPermit,
+    ComparisonPermit, ConfigureSecretFn, ConfigureVersionFn, Depth, ErrorClass, ExportedSecret, FairPermit,
     FairSemaphore, FetchedVersion, FolderPage, FolderQuery, ImportProgress, ImportedSecret, ImportedState,
     ImportedVersion, ImportedVersions, Kind, ListedSecret, Listing, MetadataHook, NamePage, NewCheckpoint,
     NewValue, NewVersion, OperationError, OperationLimits, Operations, OrderBy, PageQuery, Pagination,

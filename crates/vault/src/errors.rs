@@ -9,7 +9,10 @@ use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry, session_
 use conclave_cluster::node::OperateError;
 use conclave_seal::SealError;
 use conclave_server::BodyError;
-use conclave_service::{operations::OperationError, operator::OperatorError};
+use conclave_service::{
+    operations::{ErrorClass, OperationError},
+    operator::OperatorError,
+};
 use conclave_types::object::ObjectError;
 use hyper::StatusCode;
 use serde_json::json;
@@ -263,50 +266,34 @@ fn empty_not_found() -> ApiResponse {
 fn operation_error_response(error: &OperationError) -> ApiResponse {
     let with_status = |status: StatusCode| error_response(status, &error.to_string());
     let bad_request = |message: &str| error_response(StatusCode::BAD_REQUEST, message);
-    match error {
-        OperationError::NotFound | OperationError::VersionNotFound | OperationError::NotAvailable => {
-            empty_not_found()
-        }
-        OperationError::Denied => error_response(StatusCode::FORBIDDEN, DENIED),
-        OperationError::CheckAndSet => {
+    match (error, error.class()) {
+        (OperationError::CheckAndSet, _) => {
             bad_request("check-and-set parameter did not match the current version")
         }
-        OperationError::CheckAndSetRequired => bad_request("check-and-set parameter required for this call"),
-        OperationError::TooLarge { .. } => {
+        (OperationError::CheckAndSetRequired, _) => {
+            bad_request("check-and-set parameter required for this call")
+        }
+        (OperationError::TooLarge { .. }, _) => {
             error_response(StatusCode::PAYLOAD_TOO_LARGE, &format!("data: {error}"))
         }
-        OperationError::MetadataTooLarge { .. } => bad_request(&format!("custom_metadata: {error}")),
-        OperationError::Invalid(_)
-        | OperationError::ActiveVersion
-        | OperationError::VersionUsed
-        | OperationError::NumbersExhausted
-        | OperationError::AlreadyExists
-        | OperationError::NumbersOverlap
-        | OperationError::Deleted
-        | OperationError::NotDeleted
-        | OperationError::NotRestorable
-        | OperationError::Protected => with_status(StatusCode::BAD_REQUEST),
-        OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            with_status(StatusCode::TOO_MANY_REQUESTS).retry_after(*retry_after)
-        }
-        OperationError::Sealed { reason } => {
+        (OperationError::MetadataTooLarge { .. }, _) => bad_request(&format!("custom_metadata: {error}")),
+        (OperationError::Sealed { reason }, _) => {
             let message = format!("Vault is sealed: {reason}; ask an unsealed node");
             error_response(StatusCode::SERVICE_UNAVAILABLE, &message).outage(retry::TRANSIENT_OUTAGE)
         }
-        OperationError::NoMajority
-        | OperationError::OutcomeUnknown
-        | OperationError::Overloaded
-        | OperationError::CorruptAuditFile
-        | OperationError::Stopping
-        | OperationError::NoSpace
-        | OperationError::AuditFull
-        | OperationError::NeedsUpgrade => {
+        (OperationError::NeedsUpgrade, _) | (_, ErrorClass::Outage) => {
             with_status(StatusCode::SERVICE_UNAVAILABLE).outage(retry::TRANSIENT_OUTAGE)
         }
-        OperationError::PreconditionFailed(_) | OperationError::Changing | OperationError::JudgedAnew => {
+        (OperationError::PreconditionFailed(_), _) | (_, ErrorClass::Transient) => {
             with_status(StatusCode::SERVICE_UNAVAILABLE).retry_after(retry::TRANSIENT_OUTAGE)
         }
-        OperationError::Damaged(reason) => {
+        (_, ErrorClass::NotFound) => empty_not_found(),
+        (_, ErrorClass::Denied) => error_response(StatusCode::FORBIDDEN, DENIED),
+        (_, ErrorClass::Invalid | ErrorClass::Conflict) => with_status(StatusCode::BAD_REQUEST),
+        (_, ErrorClass::RateLimited { retry_after }) => {
+            with_status(StatusCode::TOO_MANY_REQUESTS).retry_after(retry_after)
+        }
+        (_, ErrorClass::Internal { reason }) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed with an internal error");
             let message = "internal error; see the node's log";
             error_response(StatusCode::INTERNAL_SERVER_ERROR, message)
@@ -354,6 +341,12 @@ mod tests {
             ),
             (sealed.into(), 503, "Vault is sealed"),
             (OperationError::NoMajority.into(), 503, ""),
+            (
+                OperationError::PreconditionFailed("why".into()).into(),
+                503,
+                "why",
+            ),
+            (OperationError::Protected.into(), 400, "protected"),
             (limited.into(), 429, ""),
             (large.into(), 413, "data: "),
             (VaultError::NoData, 400, "no data provided"),

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{argument::Reason, error_subject::ErrorSubject};
 use conclave_api::{ApiResponse, admission::CallerAdmissionError, retry};
-use conclave_service::operations::OperationError;
+use conclave_service::operations::{ErrorClass, OperationError};
 use hyper::StatusCode;
 
 const LOG_TARGET: &str = "conclave::api::scaleway::errors::answer";
@@ -89,61 +89,50 @@ fn operation_error_response(error: &OperationError, subject: &ErrorSubject<'_>) 
     let message = error.to_string();
     let constraint = |argument| invalid_arguments(&Reason::Constraint.error(argument, &message));
     let later = || transient_state(subject.secret(), &message);
-    match error {
-        OperationError::NotFound => resource_not_found(subject.secret()),
-        OperationError::VersionNotFound => resource_not_found(subject.version()),
-        OperationError::Denied => {
-            permissions_denied("insufficient permissions", subject.secret().0, subject.verb())
-        }
-        OperationError::Invalid(_) => constraint("request"),
-        OperationError::TooLarge { .. } => constraint("data"),
-        OperationError::MetadataTooLarge { .. } => {
+    match (error, error.class()) {
+        (OperationError::VersionNotFound, _) => resource_not_found(subject.version()),
+        (OperationError::TooLarge { .. }, _) => constraint("data"),
+        (OperationError::MetadataTooLarge { .. }, _) => {
             let help = format!("the metadata, tags included, is too large: {message}");
             invalid_arguments(&Reason::Constraint.error("description", help))
         }
-        OperationError::Protected => {
+        (OperationError::Protected, _) => {
             precondition_failed("protected_resource", "cannot delete a protected secret")
         }
-        OperationError::Deleted => {
+        (OperationError::Deleted, _) => {
             let help =
                 "the secret is scheduled for deletion: restore it with POST …/secrets/{secret_id}/restore";
             precondition_failed("scheduled_for_deletion", help)
         }
-        OperationError::NumbersOverlap => {
+        (OperationError::NumbersOverlap, _) => {
             let help = "another secret at that path and name had the same version numbers, so clients could \
                  confuse their values: create a secret there, copy the value into it, and delete this \
                  one";
             precondition_failed("version_numbers_overlap", help)
         }
-        OperationError::AlreadyExists => {
+        (OperationError::AlreadyExists, _) => {
             already_exists(subject.secret(), "another secret now has this path and name")
         }
-        OperationError::NotAvailable => precondition_failed("version_not_enabled", &message),
-        OperationError::NotDeleted => precondition_failed("not_scheduled_for_deletion", &message),
-        OperationError::NotRestorable => precondition_failed("not_restorable", &message),
-        OperationError::ActiveVersion => precondition_failed("active_version", &message),
-        OperationError::VersionUsed | OperationError::NumbersExhausted => {
+        (OperationError::NotAvailable, _) => precondition_failed("version_not_enabled", &message),
+        (OperationError::NotDeleted, _) => precondition_failed("not_scheduled_for_deletion", &message),
+        (OperationError::NotRestorable, _) => precondition_failed("not_restorable", &message),
+        (OperationError::ActiveVersion, _) => precondition_failed("active_version", &message),
+        (OperationError::VersionUsed | OperationError::NumbersExhausted, _) => {
             precondition_failed("version_numbers", &message)
         }
-        OperationError::CheckAndSet | OperationError::CheckAndSetRequired => {
+        (OperationError::CheckAndSet | OperationError::CheckAndSetRequired, _) => {
             precondition_failed("check_and_set", &message)
         }
-        OperationError::PreconditionFailed(_) => precondition_failed("state", &message),
-        OperationError::RateLimited { retry_after } | OperationError::TooManyRecords { retry_after } => {
-            too_many_requests(&message, *retry_after)
+        (_, ErrorClass::NotFound) => resource_not_found(subject.secret()),
+        (_, ErrorClass::Denied) => {
+            permissions_denied("insufficient permissions", subject.secret().0, subject.verb())
         }
-        OperationError::Sealed { .. }
-        | OperationError::NoMajority
-        | OperationError::OutcomeUnknown
-        | OperationError::Overloaded
-        | OperationError::CorruptAuditFile
-        | OperationError::Stopping
-        | OperationError::NoSpace
-        | OperationError::AuditFull => later().outage(retry::for_outage(error)),
-        OperationError::JudgedAnew | OperationError::Changing | OperationError::NeedsUpgrade => {
-            later().retry_after(retry::TRANSIENT_OUTAGE)
-        }
-        OperationError::Damaged(reason) => {
+        (_, ErrorClass::Invalid) => constraint("request"),
+        (_, ErrorClass::Conflict) => precondition_failed("state", &message),
+        (_, ErrorClass::Transient) => later().retry_after(retry::TRANSIENT_OUTAGE),
+        (_, ErrorClass::Outage) => later().outage(retry::for_outage(error)),
+        (_, ErrorClass::RateLimited { retry_after }) => too_many_requests(&message, retry_after),
+        (_, ErrorClass::Internal { reason }) => {
             tracing::error!(target: LOG_TARGET, reason, "an operation failed on corrupt data");
             internal_error(
                 StatusCode::INTERNAL_SERVER_ERROR,
@@ -221,6 +210,26 @@ mod tests {
             ),
         ] {
             assert_eq!(response_parts(error, path), (status, body, None));
+        }
+    }
+
+    #[test]
+    fn failed_preconditions_keep_their_names() {
+        for (error, precondition) in [
+            (OperationError::Deleted, "scheduled_for_deletion"),
+            (OperationError::NumbersOverlap, "version_numbers_overlap"),
+            (OperationError::NotAvailable, "version_not_enabled"),
+            (OperationError::NotDeleted, "not_scheduled_for_deletion"),
+            (OperationError::NotRestorable, "not_restorable"),
+            (OperationError::ActiveVersion, "active_version"),
+            (OperationError::VersionUsed, "version_numbers"),
+            (OperationError::NumbersExhausted, "version_numbers"),
+            (OperationError::CheckAndSet, "check_and_set"),
+            (OperationError::CheckAndSetRequired, "check_and_set"),
+            (OperationError::PreconditionFailed("why".to_owned()), "state"),
+        ] {
+            let (status, body, _) = response_parts(error, SECRET_PATH);
+            assert_eq!((status, &body["precondition"]), (412, &json!(precondition)));
         }
     }
 

@@ -1,5 +1,5 @@
-//! The error type of all operations. Each API maps its variants to status codes. None contains a secret's
-//! name or value.
+//! The error type of all operations. Each API maps its classes to status codes, and names only the variants that it
+//! treats differently from their class. No error contains a secret's name or value.
 
 use conclave_catalog::{
     index::IndexError,
@@ -119,6 +119,65 @@ pub enum OperationError {
     /// Local corruption, or data that the keyring cannot decrypt. The message names no secret.
     #[error("damaged: {0}")]
     Damaged(String),
+}
+
+/// The kinds of [`OperationError`] that call for different responses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorClass<'a> {
+    /// The secret or version does not exist, or cannot be read.
+    NotFound,
+    /// The caller lacks a permission.
+    Denied,
+    /// The request is invalid, whatever the state.
+    Invalid,
+    /// The state does not allow the request.
+    Conflict,
+    /// A concurrent change or a rolling upgrade is in the way. The node is healthy, and a retry can succeed.
+    Transient,
+    /// This node or the cluster cannot serve the request now.
+    Outage,
+    /// The caller is over one of its limits.
+    RateLimited { retry_after: Duration },
+    /// Corrupt data or a bug. The reason is for the node's log, not for the caller.
+    Internal { reason: &'a str },
+}
+
+impl OperationError {
+    /// The class by which an API chooses its response.
+    pub fn class(&self) -> ErrorClass<'_> {
+        match self {
+            Self::NotFound | Self::VersionNotFound | Self::NotAvailable => ErrorClass::NotFound,
+            Self::Denied => ErrorClass::Denied,
+            Self::Invalid(_) | Self::TooLarge { .. } | Self::MetadataTooLarge { .. } => ErrorClass::Invalid,
+            Self::ActiveVersion
+            | Self::VersionUsed
+            | Self::NumbersExhausted
+            | Self::CheckAndSet
+            | Self::CheckAndSetRequired
+            | Self::PreconditionFailed(_)
+            | Self::Protected
+            | Self::AlreadyExists
+            | Self::NumbersOverlap
+            | Self::Deleted
+            | Self::NotDeleted
+            | Self::NotRestorable => ErrorClass::Conflict,
+            Self::JudgedAnew | Self::Changing | Self::NeedsUpgrade => ErrorClass::Transient,
+            Self::Sealed { .. }
+            | Self::NoMajority
+            | Self::OutcomeUnknown
+            | Self::NoSpace
+            | Self::Overloaded
+            | Self::Stopping
+            | Self::AuditFull
+            | Self::CorruptAuditFile => ErrorClass::Outage,
+            Self::RateLimited { retry_after } | Self::TooManyRecords { retry_after } => {
+                ErrorClass::RateLimited {
+                    retry_after: *retry_after,
+                }
+            }
+            Self::Damaged(reason) => ErrorClass::Internal { reason },
+        }
+    }
 }
 
 impl From<ProposeError> for OperationError {
@@ -253,6 +312,97 @@ impl From<MetadataError> for OperationError {
                 limit_bytes,
             },
             MetadataError::Malformed | MetadataError::Later(_) => Self::Damaged(error.to_string()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A variant that changes its class changes its response in every API.
+    #[test]
+    fn variants_keep_their_classes() {
+        let retry_after = Duration::from_secs(7);
+        for (class, errors) in [
+            (
+                ErrorClass::NotFound,
+                vec![
+                    OperationError::NotFound,
+                    OperationError::VersionNotFound,
+                    OperationError::NotAvailable,
+                ],
+            ),
+            (ErrorClass::Denied, vec![OperationError::Denied]),
+            (
+                ErrorClass::Invalid,
+                vec![
+                    OperationError::Invalid(String::new()),
+                    OperationError::TooLarge {
+                        size_bytes: 2,
+                        limit_bytes: 1,
+                    },
+                    OperationError::MetadataTooLarge {
+                        size_bytes: 2,
+                        limit_bytes: 1,
+                    },
+                ],
+            ),
+            (
+                ErrorClass::Conflict,
+                vec![
+                    OperationError::ActiveVersion,
+                    OperationError::VersionUsed,
+                    OperationError::NumbersExhausted,
+                    OperationError::CheckAndSet,
+                    OperationError::CheckAndSetRequired,
+                    OperationError::PreconditionFailed(String::new()),
+                    OperationError::Protected,
+                    OperationError::AlreadyExists,
+                    OperationError::NumbersOverlap,
+                    OperationError::Deleted,
+                    OperationError::NotDeleted,
+                    OperationError::NotRestorable,
+                ],
+            ),
+            (
+                ErrorClass::Transient,
+                vec![
+                    OperationError::JudgedAnew,
+                    OperationError::Changing,
+                    OperationError::NeedsUpgrade,
+                ],
+            ),
+            (
+                ErrorClass::Outage,
+                vec![
+                    OperationError::Sealed {
+                        reason: SealedReason::Starting,
+                    },
+                    OperationError::NoMajority,
+                    OperationError::OutcomeUnknown,
+                    OperationError::NoSpace,
+                    OperationError::Overloaded,
+                    OperationError::Stopping,
+                    OperationError::AuditFull,
+                    OperationError::CorruptAuditFile,
+                ],
+            ),
+            (
+                ErrorClass::RateLimited { retry_after },
+                vec![
+                    OperationError::RateLimited { retry_after },
+                    OperationError::TooManyRecords { retry_after },
+                ],
+            ),
+            (
+                ErrorClass::Internal { reason: "why" },
+                vec![OperationError::Damaged("why".to_owned())],
+            ),
+        ] {
+            for error in errors {
+                assert_eq!(error.class(), class, "{error:?}");
+            }
         }
     }
 }

@@ -55,7 +55,7 @@ pub use conclave_catalog::{
 pub use conclave_identity::{
     ApiKind, Authorizer, AuthzDecision, AuthzError, AuthzPreconditions, Caller, PreconditionGranularity,
 };
-pub use error::OperationError;
+pub use error::{ErrorClass, OperationError};
 pub use limits::Admission;
 pub use limits::{OperationLimits, Permit};
 pub use list::{Listing, NamePage, PageQuery};
