@@ -16,6 +16,7 @@ use conclave_cluster::{
 };
 use conclave_seal::Keyring;
 use conclave_types::name::NamespacePath;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
@@ -92,6 +93,13 @@ impl<T> GrantedLease<T> {
     }
 }
 
+/// The ID of a new lease, and the state times of its creation and expiry.
+struct AppliedGrant {
+    id: LeaseId,
+    created_ms: u64,
+    ends_ms: Option<u64>,
+}
+
 /// The number of attempts. A grant that a lagging node encrypted is rejected and must be encrypted again.
 pub(super) const MAX_ATTEMPTS: usize = 4;
 
@@ -125,22 +133,48 @@ impl Leases {
     ) -> Result<GrantedLease<T>, OperationError> {
         let subject = audit_subject::<T>(&names.handle);
         let issuer = issuing(caller, &new.content, &names);
-        let call = self.begin_call(&issuer, action, &subject, deadline).await?;
-        for _ in 0..MAX_ATTEMPTS {
-            let (id, grant) = self.granting(&call.keyring, namespace, &names, &new);
-            let response = call.propose(grant).await?;
-            match single_step_result(response.outcome)? {
-                Ok(StepResult::Until { ends_ms }) => {
-                    return Ok(GrantedLease::new(id, names, new, (response.time_ms, ends_ms)));
+        let build_grant = |keyring: &Keyring| self.granting(keyring, namespace, &names, &new);
+        let AppliedGrant {
+            id,
+            created_ms,
+            ends_ms,
+        } = self
+            .propose_grant(&issuer, action, &subject, &build_grant, deadline)
+            .await?;
+        Ok(GrantedLease::new(id, names, new, (created_ms, ends_ms)))
+    }
+
+    /// Proposes a grant, and builds it again if this node lagged too far.
+    fn propose_grant<'a>(
+        &'a self,
+        issuer: &'a Caller,
+        action: Action,
+        subject: &'a str,
+        build_grant: &'a (dyn Fn(&Keyring) -> (LeaseId, Operation) + Sync),
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<AppliedGrant, OperationError>> {
+        Box::pin(async move {
+            let call = self.begin_call(issuer, action, subject, deadline).await?;
+            for _ in 0..MAX_ATTEMPTS {
+                let (id, grant) = build_grant(&call.keyring);
+                let response = call.propose(grant).await?;
+                match single_step_result(response.outcome)? {
+                    Ok(StepResult::Until { ends_ms }) => {
+                        return Ok(AppliedGrant {
+                            id,
+                            created_ms: response.time_ms,
+                            ends_ms,
+                        });
+                    }
+                    Ok(_) => return Err(unexpected_response()),
+                    Err(StepRejection::Changed) => {
+                        self.cluster.read_barrier(deadline).await?;
+                    }
+                    Err(rejection) => return Err(rejection.into()),
                 }
-                Ok(_) => return Err(unexpected_response()),
-                Err(StepRejection::Changed) => {
-                    self.cluster.read_barrier(deadline).await?;
-                }
-                Err(rejection) => return Err(rejection.into()),
             }
-        }
-        Err(OperationError::Overloaded)
+            Err(OperationError::Overloaded)
+        })
     }
 
     /// Grants a lease as [`Self::grant_as`] does, and indexes it. The handle in `names` is used only during a rolling
@@ -313,11 +347,22 @@ impl Leases {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let subject = audit_subject::<T>(&lease.handle);
-        let call = self
-            .begin_call(caller, Action::Revoke, &subject, deadline)
-            .await?;
-        let lease = lease.id;
-        call.execute(Operation::Revoke { lease, release }).await.map(drop)
+        self.revoke_boxed(caller, &subject, lease.id, release, deadline)
+            .await
+    }
+
+    fn revoke_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        subject: &'a str,
+        lease: LeaseId,
+        release: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let call = self.begin_call(caller, Action::Revoke, subject, deadline).await?;
+            call.execute(Operation::Revoke { lease, release }).await.map(drop)
+        })
     }
 
     /// Audits a lookup of another caller's lease. Call it before returning the lease.
@@ -328,8 +373,7 @@ impl Leases {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let subject = audit_subject::<T>(&lease.handle);
-        let call = self.begin_call(caller, Action::Info, &subject, deadline).await?;
-        call.audit_read(MetadataRead::Other).await
+        self.audit_read(caller, Action::Info, &subject, deadline).await
     }
 
     /// Audits a listing of leases. Call it before returning the list.
@@ -339,8 +383,20 @@ impl Leases {
         deadline: Instant,
     ) -> Result<(), OperationError> {
         let subject = format!("all {}s", T::KIND);
-        let call = self.begin_call(caller, Action::List, &subject, deadline).await?;
-        call.audit_read(MetadataRead::Other).await
+        self.audit_read(caller, Action::List, &subject, deadline).await
+    }
+
+    fn audit_read<'a>(
+        &'a self,
+        caller: &'a Caller,
+        action: Action,
+        subject: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let call = self.begin_call(caller, action, subject, deadline).await?;
+            call.audit_read(MetadataRead::Other).await
+        })
     }
 
     pub(super) async fn begin_call<'a>(

@@ -8,11 +8,15 @@ use super::{
     path_index::handle_key,
 };
 use crate::operations::OperationError;
-use conclave_cluster::{command::LeaseView, model::LeaseId};
+use conclave_cluster::{
+    command::LeaseView,
+    model::{LeaseId, NameHmac},
+};
 use conclave_seal::{DecryptError, Keyring};
 use conclave_types::name::NamespacePath;
 use std::{net::IpAddr, ops::ControlFlow, sync::Arc};
 use tokio::time::Instant;
+use zeroize::Zeroizing;
 
 /// The identifier by which to look up a lease.
 #[derive(Clone, Copy)]
@@ -208,19 +212,8 @@ impl Leases {
     ) -> Result<Option<Lease<T>>, OperationError> {
         let keyring = self.sealer.keyring_by(deadline).await?;
         let store = keyring.lease_store(T::KIND, namespace);
-        let view = self.cluster.view();
-        let now_ms = now_ms.max(view.time_ms());
-        let lease_view = match selector {
-            LeaseSelector::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
-            LeaseSelector::Id(id) => view.lease(id, now_ms)?,
-            LeaseSelector::Handle(handle) => {
-                let handle = handle_key::<T>(&keyring, store, handle);
-                view.lease_by_handle(store, handle, now_ms)?
-            }
-        };
-        // A lease of another kind or namespace is treated as not found.
-        let Some(lease_view) =
-            lease_view.filter(|lease_view| lease_view.is_living && lease_view.store == store)
+        let Some((lease_view, now_ms)) =
+            self.find_encrypted(&keyring, store, selector, handle_key::<T>, now_ms)?
         else {
             return Ok(None);
         };
@@ -228,6 +221,29 @@ impl Leases {
         // The key of an indexed lease depends on only 32 bits of its handle's digest.
         let is_other = matches!(selector, LeaseSelector::Handle(handle) if handle != &*lease.handle);
         Ok((!is_other).then_some(lease))
+    }
+
+    /// The part of [`Self::find`] that is the same for every kind of lease. Also returns the time of the lookup.
+    fn find_encrypted(
+        &self,
+        keyring: &Keyring,
+        store: NameHmac,
+        selector: LeaseSelector<'_>,
+        handle_key: fn(&Keyring, NameHmac, &str) -> NameHmac,
+        now_ms: u64,
+    ) -> Result<Option<(LeaseView, u64)>, OperationError> {
+        let view = self.cluster.view();
+        let now_ms = now_ms.max(view.time_ms());
+        let lease_view = match selector {
+            LeaseSelector::Bearer(bearer) => view.lease(LeaseId(keyring.lease_id(bearer)), now_ms)?,
+            LeaseSelector::Id(id) => view.lease(id, now_ms)?,
+            LeaseSelector::Handle(handle) => {
+                view.lease_by_handle(store, handle_key(keyring, store, handle), now_ms)?
+            }
+        };
+        // A lease of another kind or namespace is treated as not found.
+        let lease_view = lease_view.filter(|lease_view| lease_view.is_living && lease_view.store == store);
+        Ok(lease_view.map(|lease_view| (lease_view, now_ms)))
     }
 
     pub(super) async fn decrypt<T: LeaseContent>(
@@ -238,8 +254,11 @@ impl Leases {
         deadline: Instant,
     ) -> Result<Lease<T>, OperationError> {
         let (handle, content) = match self.cache.find(view) {
-            Some(read) => read,
-            None => self.decrypt_uncached(keyring, view, deadline).await?,
+            Some(cached_lease) => cached_lease,
+            None => {
+                let plaintext = self.decrypt_content(keyring, view, deadline).await?;
+                self.parse_and_cache(keyring, view, &plaintext)?
+            }
         };
         Ok(Lease {
             id: view.lease,
@@ -255,12 +274,12 @@ impl Leases {
         })
     }
 
-    async fn decrypt_uncached<T: LeaseContent>(
+    async fn decrypt_content(
         &self,
         keyring: &Keyring,
         view: &LeaseView,
         deadline: Instant,
-    ) -> Result<CachedLease<T>, OperationError> {
+    ) -> Result<Zeroizing<Vec<u8>>, OperationError> {
         let open = |keyring: &Keyring| keyring.decrypt_lease(view.lease.0, view.store, &view.content);
         let plaintext = match open(keyring) {
             // It was encrypted with a data key that another node has just created.
@@ -270,13 +289,20 @@ impl Leases {
             }
             plaintext => plaintext,
         };
-        let plaintext = plaintext.map_err(|error| OperationError::Damaged(error.to_string()))?;
-        let read = content::parse::<T>(keyring, view, &plaintext);
-        let (handle, clear, content) =
-            read.map_err(|error: ContentError| OperationError::Damaged(error.to_string()))?;
-        let read = (handle.into(), Arc::new(content));
-        self.cache.insert(view, clear, &read);
-        Ok(read)
+        plaintext.map_err(|error| OperationError::Damaged(error.to_string()))
+    }
+
+    fn parse_and_cache<T: LeaseContent>(
+        &self,
+        keyring: &Keyring,
+        view: &LeaseView,
+        plaintext: &[u8],
+    ) -> Result<CachedLease<T>, OperationError> {
+        let (handle, unencrypted_fields, content) = content::parse::<T>(keyring, view, plaintext)
+            .map_err(|error: ContentError| OperationError::Damaged(error.to_string()))?;
+        let cached_lease = (handle.into(), Arc::new(content));
+        self.cache.insert(view, unencrypted_fields, &cached_lease);
+        Ok(cached_lease)
     }
 
     #[doc(hidden)]

@@ -8,6 +8,7 @@ use super::{
 use crate::operations::OperationError;
 use conclave_cluster::command::Precondition;
 use conclave_identity::PreconditionGranularity;
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -47,35 +48,68 @@ impl Mounts {
         path: &'a str,
         deadline: Instant,
     ) -> Result<Option<PathResolution<'a>>, OperationError> {
-        self.sealer.keyring_by(deadline).await?;
-        let resolution = self
-            .find_local(
+        self.find_boxed(namespace_path, path, deadline).await
+    }
+
+    fn find_boxed<'f, 'a: 'f>(
+        &'f self,
+        namespace_path: &'f str,
+        path: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'f, Result<Option<PathResolution<'a>>, OperationError>> {
+        Box::pin(async move {
+            self.sealer.keyring_by(deadline).await?;
+            let resolution = self
+                .resolve_path(
+                    namespace_path,
+                    path,
+                    PreconditionGranularity::Namespaces,
+                    deadline,
+                )
+                .await?;
+            if resolution
+                .as_ref()
+                .is_some_and(|resolution| resolution.mounted.is_some())
+            {
+                return Ok(resolution);
+            }
+            let permit = self.unknown.try_acquire();
+            let _permit = permit.map_err(|_| OperationError::Overloaded)?;
+            self.cluster.read_barrier(deadline).await?;
+            self.resolve_path(
                 namespace_path,
                 path,
                 PreconditionGranularity::Namespaces,
                 deadline,
             )
-            .await?;
-        if resolution
-            .as_ref()
-            .is_some_and(|resolution| resolution.mounted.is_some())
-        {
-            return Ok(resolution);
-        }
-        let permit = self.unknown.try_acquire();
-        let _permit = permit.map_err(|_| OperationError::Overloaded)?;
-        self.cluster.read_barrier(deadline).await?;
-        self.find_local(
-            namespace_path,
-            path,
-            PreconditionGranularity::Namespaces,
-            deadline,
-        )
-        .await
+            .await
+        })
     }
 
     /// Like [`Self::find`], but only from this node's applied state.
     pub async fn find_local<'a>(
+        &self,
+        namespace_path: &str,
+        path: &'a str,
+        granularity: PreconditionGranularity,
+        deadline: Instant,
+    ) -> Result<Option<PathResolution<'a>>, OperationError> {
+        self.find_local_boxed(namespace_path, path, granularity, deadline)
+            .await
+    }
+
+    fn find_local_boxed<'f, 'a: 'f>(
+        &'f self,
+        namespace_path: &'f str,
+        path: &'a str,
+        granularity: PreconditionGranularity,
+        deadline: Instant,
+    ) -> BoxFuture<'f, Result<Option<PathResolution<'a>>, OperationError>> {
+        Box::pin(self.resolve_path(namespace_path, path, granularity, deadline))
+    }
+
+    /// [`Self::find_local`] without the allocation. A setec request gets here if its caller has a `mount` rule.
+    pub(super) async fn resolve_path<'a>(
         &self,
         namespace_path: &str,
         path: &'a str,

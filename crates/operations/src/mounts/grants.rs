@@ -39,7 +39,7 @@ impl Mounts {
         mount: &MountPath,
         deadline: Instant,
     ) -> Result<Option<StorePath>, OperationError> {
-        let resolution = self.find_local(
+        let resolution = self.resolve_path(
             mount.namespace.as_str(),
             &mount.path,
             PreconditionGranularity::Namespaces,

@@ -21,6 +21,7 @@ use conclave_types::{
     grants::Grants,
     name::{NamespacePath, StorePath},
 };
+use futures::future::BoxFuture;
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -65,37 +66,47 @@ pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String
 impl Mounts {
     /// Destroys the data of all mounts and namespaces that were removed at least `restorable` ago.
     pub async fn destroy_due(&self, caller: &Caller, restorable: Duration) -> Result<(), OperationError> {
-        let root = NamespacePath::root();
-        let now_ms = self.cluster.read_barrier(command_deadline()).await?.now_ms();
-        let founded_ms = self.last_restore_ms()?;
-        let (mut after, mut last_error) = (None::<String>, None);
-        loop {
-            let is_due = move |id: &str, removal: Arc<RemovalRecord>| {
-                let until_ms = removal.restorable_until_ms(restorable, founded_ms)?;
-                (until_ms <= now_ms).then(|| (id.to_owned(), removal))
-            };
-            let registry = self.operations.registry();
-            let page = registry
-                .page(
-                    &root,
-                    REMOVED_PREFIX,
-                    after.as_deref(),
-                    SCAN_PAGE_SIZE,
-                    is_due,
-                    command_deadline(),
-                )
-                .await?;
-            for (id, removal) in page.picked {
-                // One failure must not block the others.
-                if let Err(error) = self.destroy(caller, &id, &removal).await {
-                    last_error = Some(error);
+        self.destroy_due_boxed(caller, restorable).await
+    }
+
+    fn destroy_due_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        restorable: Duration,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let root = NamespacePath::root();
+            let now_ms = self.cluster.read_barrier(command_deadline()).await?.now_ms();
+            let founded_ms = self.last_restore_ms()?;
+            let (mut after, mut last_error) = (None::<String>, None);
+            loop {
+                let is_due = move |id: &str, removal: Arc<RemovalRecord>| {
+                    let until_ms = removal.restorable_until_ms(restorable, founded_ms)?;
+                    (until_ms <= now_ms).then(|| (id.to_owned(), removal))
+                };
+                let registry = self.operations.registry();
+                let page = registry
+                    .page(
+                        &root,
+                        REMOVED_PREFIX,
+                        after.as_deref(),
+                        SCAN_PAGE_SIZE,
+                        is_due,
+                        command_deadline(),
+                    )
+                    .await?;
+                for (id, removal) in page.picked {
+                    // One failure must not block the others.
+                    if let Err(error) = self.destroy(caller, &id, &removal).await {
+                        last_error = Some(error);
+                    }
+                    after = Some(id);
                 }
-                after = Some(id);
+                if !page.has_more {
+                    return last_error.map_or(Ok(()), Err);
+                }
             }
-            if !page.has_more {
-                return last_error.map_or(Ok(()), Err);
-            }
-        }
+        })
     }
 
     async fn destroy(

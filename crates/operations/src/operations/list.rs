@@ -17,7 +17,8 @@ use conclave_types::{
     grants::{Action as Right, Grants, PrincipalKind},
     name::{Folder, FullName, StorePath},
 };
-use std::ops::Deref;
+use futures::future::BoxFuture;
+use std::{any::Any, ops::Deref, sync::Arc};
 use tokio::time::{Instant, timeout_at};
 
 /// The secrets of a store. Concurrent listings are limited, so drop it as soon as the response is written.
@@ -56,6 +57,11 @@ pub enum PageQuery {
     /// The same, but only of the secrets directly in the directory `prefix`.
     SearchInFolder(SearchQuery),
 }
+
+/// A read of the name index. Its type is erased, so that the blocking task that runs it is compiled once.
+type IndexRead =
+    Arc<dyn Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<AnyMatches>, IndexError> + Send + Sync>;
+type AnyMatches = Box<dyn Any + Send>;
 
 impl Operations {
     /// Lists the secrets of a store on which the caller has `info`, in byte order of their names. A caller
@@ -276,51 +282,82 @@ impl Operations {
         caller: &Caller,
         store: &StorePath,
         deadline: Instant,
-        read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Clone + Send + 'static,
+        read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Send + Sync + 'static,
     ) -> Result<(T, FairPermit), OperationError> {
-        let call = Call::begin(self, caller, Action::List, Subject::Store(store), deadline).await?;
-        call.require_any_grant().await?;
-        let name_key = call.keyring.store_name_key(store);
-        let (index, now_ms) = match call
-            .audit_metadata_read(name_key, MetadataRead::Store(name_key))
-            .await?
-        {
-            AuditedRead::Recorded(_, applied) => {
-                call.wait_applied(applied.index).await?;
-                (applied.index, applied.time_ms)
-            }
-            AuditedRead::Again(freshness) => (freshness.index, freshness.time_ms),
-        };
-        self.read_whole_index(caller, (index, now_ms), deadline, read)
-            .await
+        let position = self.audit_listing(caller, store, deadline).await?;
+        self.read_whole_index(caller, position, deadline, read).await
     }
 
-    /// Reads the name index, with every name up to the log index `index`.
+    /// Audits a listing, and returns the log index and the state time in milliseconds as of which it is read.
+    fn audit_listing<'a>(
+        &'a self,
+        caller: &'a Caller,
+        store: &'a StorePath,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(u64, u64), OperationError>> {
+        Box::pin(async move {
+            let call = Call::begin(self, caller, Action::List, Subject::Store(store), deadline).await?;
+            call.require_any_grant().await?;
+            let name_key = call.keyring.store_name_key(store);
+            let read = MetadataRead::Store(name_key);
+            match call.audit_metadata_read(name_key, read).await? {
+                AuditedRead::Recorded(_, applied) => {
+                    call.wait_applied(applied.index).await?;
+                    Ok((applied.index, applied.time_ms))
+                }
+                AuditedRead::Again(freshness) => Ok((freshness.index, freshness.time_ms)),
+            }
+        })
+    }
+
+    /// Reads the name index, with every name up to the log index in `position`.
     async fn read_whole_index<T: Send + 'static>(
         &self,
         caller: &Caller,
-        (index, now_ms): (u64, u64),
+        position: (u64, u64),
         deadline: Instant,
-        read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Clone + Send + 'static,
+        read: impl Fn(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Send + Sync + 'static,
     ) -> Result<(T, FairPermit), OperationError> {
-        let (query_result, permit) = self.read_index(caller, now_ms, deadline, read.clone()).await?;
-        if query_result.is_complete {
-            return Ok((query_result.found, permit));
-        }
-        drop((query_result, permit));
-        // Some names may be encrypted with a data key that this node has not loaded yet.
-        self.sealer.keyring_as_of(index, deadline).await?;
-        let (query_result, permit) = self.read_index(caller, now_ms, deadline, read).await?;
-        Ok((query_result.found, permit))
+        let read: IndexRead = Arc::new(move |index: &NameIndex, grants: &Grants, now_ms: u64| {
+            let query_result = read(index, grants, now_ms)?;
+            Ok(QueryResult {
+                found: Box::new(query_result.found) as AnyMatches,
+                is_complete: query_result.is_complete,
+            })
+        });
+        let (matches, permit) = self
+            .read_whole_index_boxed(caller, position, deadline, read)
+            .await?;
+        Ok((*matches.downcast().expect("`read` returns this type"), permit))
     }
 
-    async fn read_index<T: Send + 'static>(
+    fn read_whole_index_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        (index, now_ms): (u64, u64),
+        deadline: Instant,
+        read: IndexRead,
+    ) -> BoxFuture<'a, Result<(AnyMatches, FairPermit), OperationError>> {
+        Box::pin(async move {
+            let (query_result, permit) = self.read_index(caller, now_ms, deadline, read.clone()).await?;
+            if query_result.is_complete {
+                return Ok((query_result.found, permit));
+            }
+            drop((query_result, permit));
+            // Some names may be encrypted with a data key that this node has not loaded yet.
+            self.sealer.keyring_as_of(index, deadline).await?;
+            let (query_result, permit) = self.read_index(caller, now_ms, deadline, read).await?;
+            Ok((query_result.found, permit))
+        })
+    }
+
+    async fn read_index(
         &self,
         caller: &Caller,
         now_ms: u64,
         deadline: Instant,
-        read: impl FnOnce(&NameIndex, &Grants, u64) -> Result<QueryResult<T>, IndexError> + Send + 'static,
-    ) -> Result<(QueryResult<T>, FairPermit), OperationError> {
+        read: IndexRead,
+    ) -> Result<(QueryResult<AnyMatches>, FairPermit), OperationError> {
         let permit = self.listings.acquire(caller.account(), deadline).await?;
         let (index, grants) = (self.index.clone(), caller.current_grants());
         let task = tokio::task::spawn_blocking(in_current_span(move || {

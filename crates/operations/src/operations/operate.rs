@@ -15,7 +15,8 @@ use conclave_cluster::{
 use conclave_process::telemetry::in_current_span;
 use conclave_seal::Keyring;
 use conclave_types::grants::Action as Right;
-use std::{io, time::Duration};
+use futures::future::BoxFuture;
+use std::{any::Any, io, time::Duration};
 use tokio::time::{Instant, timeout_at};
 use tracing::Instrument;
 
@@ -31,6 +32,9 @@ pub enum AuditMode {
     /// retrying to unseal.
     WhenPossible,
 }
+
+/// An audit query. Its type is erased, so that the blocking task that runs it is compiled once.
+type AuditRead = Box<dyn FnOnce(&StateView, &Keyring) -> io::Result<Box<dyn Any + Send>> + Send>;
 
 /// How long the node tries to write one of its own audit entries before it aggregates it.
 const OWN_ENTRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -82,19 +86,34 @@ impl Operations {
         deadline: Instant,
         read: impl FnOnce(&StateView, &Keyring) -> io::Result<T> + Send + 'static,
     ) -> Result<T, OperationError> {
-        let cluster = self.cluster.clone();
-        // Fetch the keyring again: recent entries may use a data key that was loaded during the call.
-        let keyring = self.sealer.keyring()?;
-        let permit = self.audit_readings.acquire(&caller.principal, deadline).await?;
-        let task = tokio::task::spawn_blocking(in_current_span(move || {
-            let _permit = permit;
-            read(&cluster.view(), &keyring)
-        }));
-        match timeout_at(deadline, task).await {
-            Err(_) => Err(OperationError::Overloaded),
-            Ok(Err(_)) => Err(OperationError::Damaged("the query was interrupted".to_owned())),
-            Ok(Ok(read)) => Ok(read?),
-        }
+        let read: AuditRead = Box::new(move |view: &StateView, keyring: &Keyring| {
+            Ok(Box::new(read(view, keyring)?) as Box<dyn Any + Send>)
+        });
+        let output = self.read_audit_boxed(caller, deadline, read).await?;
+        Ok(*output.downcast().expect("`read` returns this type"))
+    }
+
+    fn read_audit_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        deadline: Instant,
+        read: AuditRead,
+    ) -> BoxFuture<'a, Result<Box<dyn Any + Send>, OperationError>> {
+        Box::pin(async move {
+            let cluster = self.cluster.clone();
+            // Fetch the keyring again: recent entries may use a data key that was loaded during the call.
+            let keyring = self.sealer.keyring()?;
+            let permit = self.audit_readings.acquire(&caller.principal, deadline).await?;
+            let task = tokio::task::spawn_blocking(in_current_span(move || {
+                let _permit = permit;
+                read(&cluster.view(), &keyring)
+            }));
+            match timeout_at(deadline, task).await {
+                Err(_) => Err(OperationError::Overloaded),
+                Ok(Err(_)) => Err(OperationError::Damaged("the query was interrupted".to_owned())),
+                Ok(Ok(read)) => Ok(read?),
+            }
+        })
     }
 
     /// Sets the audit log's size limit, the behavior at that limit, and the retention in days (0: until space

@@ -15,6 +15,7 @@ use conclave_cluster::{
 };
 use conclave_seal::Keyring;
 use conclave_types::{grants::Action as Right, name::FullName};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 impl Operations {
@@ -65,14 +66,27 @@ impl Operations {
         version_ref: VersionRef,
         deadline: Instant,
     ) -> Result<FetchedVersion, OperationError> {
-        let mut resolver = TargetResolver::new(self, caller, target.into(), deadline);
-        loop {
-            let target = resolver.next().await?;
-            let result = self.fetch_once(caller, &target, version_ref, deadline).await;
-            if !TargetResolver::must_retry(&result) {
-                return result;
+        self.fetch_boxed(caller, target.into(), version_ref, deadline)
+            .await
+    }
+
+    fn fetch_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        target: Target<'a>,
+        version_ref: VersionRef,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<FetchedVersion, OperationError>> {
+        Box::pin(async move {
+            let mut resolver = TargetResolver::new(self, caller, target, deadline);
+            loop {
+                let target = resolver.next().await?;
+                let result = self.fetch_once(caller, &target, version_ref, deadline).await;
+                if !TargetResolver::must_retry(&result) {
+                    return result;
+                }
             }
-        }
+        })
     }
 
     async fn fetch_once(
@@ -212,14 +226,25 @@ impl Operations {
         target: impl Into<Target<'t>>,
         deadline: Instant,
     ) -> Result<SecretDetails, OperationError> {
-        let mut resolver = TargetResolver::new(self, caller, target.into(), deadline);
-        loop {
-            let target = resolver.next().await?;
-            let details = self.describe_once(caller, &target, deadline).await;
-            if !TargetResolver::must_retry(&details) {
-                return details;
+        self.describe_boxed(caller, target.into(), deadline).await
+    }
+
+    fn describe_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        target: Target<'a>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<SecretDetails, OperationError>> {
+        Box::pin(async move {
+            let mut resolver = TargetResolver::new(self, caller, target, deadline);
+            loop {
+                let target = resolver.next().await?;
+                let details = self.describe_once(caller, &target, deadline).await;
+                if !TargetResolver::must_retry(&details) {
+                    return details;
+                }
             }
-        }
+        })
     }
 
     async fn describe_once(

@@ -18,6 +18,7 @@ use conclave_cluster::{
 };
 use conclave_seal::Keyring;
 use conclave_types::{grants::Action as Right, name::NamespacePath};
+use futures::future::BoxFuture;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -29,6 +30,9 @@ pub type ChangeRecordFn<'a, R> = dyn Fn(Result<Option<Arc<R>>, CorruptRecordErro
     + Send
     + Sync
     + 'a;
+
+/// Drafts a change of records.
+type DraftFn<'a> = dyn FnMut(&mut Draft<'_>) -> Result<(), OperationError> + Send + 'a;
 
 impl Operations {
     /// The registry, for authorization decisions.
@@ -95,98 +99,112 @@ impl Operations {
         change: impl Fn(&mut Draft<'_>) -> Result<T, OperationError> + Send + Sync,
         deadline: Instant,
     ) -> Result<T, OperationError> {
-        let mut call = Call::begin(self, caller, Action::Put, Subject::Other(subject), deadline).await?;
-        call.require(Right::Operate, None).await?;
-        self.wait_briefly_for_version(FETCH, deadline).await?;
-        let _guard = self.changes.lock_subject(subject, deadline).await?;
-        let mut backoff = ConflictBackoff::default();
-        let mut namespace_guard = None;
-        loop {
-            let index = self.cluster.read_barrier(deadline).await?.index;
-            let view = self.cluster.view();
-            call.wait_applied(view.applied_index().unwrap_or(index)).await?;
-            let (mut draft_result, lacks_keys) = self.draft(&view, &call.keyring, &change);
-            if lacks_keys {
-                call.keyring = self.sealer.keyring_as_of(index, deadline).await?;
-                (draft_result, _) = self.draft(&view, &call.keyring, &change);
-            }
-            drop(view);
-            let (
-                result,
-                Plan {
+        let mut last_result = None;
+        let mut edit = |draft: &mut Draft<'_>| {
+            last_result = Some(change(draft)?);
+            Ok(())
+        };
+        self.commit_draft(caller, subject, &mut edit, deadline).await?;
+        Ok(last_result.expect("the committed draft has a result"))
+    }
+
+    /// Drafts and proposes a change until a draft is committed or is empty. That is always the last draft.
+    fn commit_draft<'a>(
+        &'a self,
+        caller: &'a Caller,
+        subject: &'a str,
+        change: &'a mut DraftFn<'a>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
+        Box::pin(async move {
+            let mut call = Call::begin(self, caller, Action::Put, Subject::Other(subject), deadline).await?;
+            call.require(Right::Operate, None).await?;
+            self.wait_briefly_for_version(FETCH, deadline).await?;
+            let _guard = self.changes.lock_subject(subject, deadline).await?;
+            let mut backoff = ConflictBackoff::default();
+            let mut namespace_guard = None;
+            loop {
+                let index = self.cluster.read_barrier(deadline).await?.index;
+                let view = self.cluster.view();
+                call.wait_applied(view.applied_index().unwrap_or(index)).await?;
+                let (mut plan, lacks_keys) = self.draft(&view, &call.keyring, change);
+                if lacks_keys {
+                    call.keyring = self.sealer.keyring_as_of(index, deadline).await?;
+                    (plan, _) = self.draft(&view, &call.keyring, change);
+                }
+                drop(view);
+                let Plan {
                     steps,
                     grows,
                     exclusive_in,
-                },
-            ) = draft_result?;
-            if steps.is_empty() {
-                // No command follows that would check the caller's authorization.
-                call.read_barrier().await?;
-                return Ok(result);
-            }
-            // Of several such commands only one could succeed, so they are proposed one after the other.
-            if namespace_guard.is_none()
-                && let Some(namespace) = &exclusive_in
-            {
-                namespace_guard = self.namespace_changes.try_lock_subject(namespace.as_str());
-                if namespace_guard.is_none() {
-                    namespace_guard = Some(
-                        self.namespace_changes
-                            .lock_subject(namespace.as_str(), deadline)
-                            .await?,
-                    );
-                    continue;
+                } = plan?;
+                if steps.is_empty() {
+                    // No command follows that would check the caller's authorization.
+                    call.read_barrier().await?;
+                    return Ok(());
                 }
-            }
-            for namespace in &grows {
-                self.check_record_limit(namespace, deadline).await?;
-            }
-            let is_in_vain = steps.len() == 1 && steps[0].action == Action::Delete;
-            let steps = steps.into_iter().map(|step| Step {
-                preconditions: step.preconditions,
-                ..call.step_about(Subject::Other(&step.what), step.action, step.operation)
-            });
-            let response = call.propose_steps(steps.collect()).await?;
-            let applied = LogPosition::from(&response);
-            match response.outcome {
-                // Wait, so that this node's next request sees the change.
-                Outcome::Done(_) => {
-                    let wait_result = call.wait_applied(applied.index).await;
-                    return wait_result
-                        .map(|()| result)
-                        .map_err(|_| OperationError::OutcomeUnknown);
+                // Of several such commands only one could succeed, so they are proposed one after the other.
+                if namespace_guard.is_none()
+                    && let Some(namespace) = &exclusive_in
+                {
+                    namespace_guard = self.namespace_changes.try_lock_subject(namespace.as_str());
+                    if namespace_guard.is_none() {
+                        namespace_guard = Some(
+                            self.namespace_changes
+                                .lock_subject(namespace.as_str(), deadline)
+                                .await?,
+                        );
+                        continue;
+                    }
                 }
-                // The record to delete did not exist. The attempt has been audited.
-                Outcome::Refused {
-                    refusal: StepRejection::NotFound,
-                    ..
-                } if is_in_vain => return Ok(result),
-                Outcome::Refused {
-                    refusal:
-                        StepRejection::Changed
-                        | StepRejection::AlreadyExists
-                        | StepRejection::OtherSecret { .. }
-                        | StepRejection::NotFound,
-                    ..
-                } => {}
-                Outcome::Refused { refusal, .. } => return Err(refusal.into()),
+                for namespace in &grows {
+                    self.check_record_limit(namespace, deadline).await?;
+                }
+                let is_in_vain = steps.len() == 1 && steps[0].action == Action::Delete;
+                let steps = steps.into_iter().map(|step| Step {
+                    preconditions: step.preconditions,
+                    ..call.step_about(Subject::Other(&step.what), step.action, step.operation)
+                });
+                let response = call.propose_steps(steps.collect()).await?;
+                let applied = LogPosition::from(&response);
+                match response.outcome {
+                    // Wait, so that this node's next request sees the change.
+                    Outcome::Done(_) => {
+                        let wait_result = call.wait_applied(applied.index).await;
+                        return wait_result.map_err(|_| OperationError::OutcomeUnknown);
+                    }
+                    // The record to delete did not exist. The attempt has been audited.
+                    Outcome::Refused {
+                        refusal: StepRejection::NotFound,
+                        ..
+                    } if is_in_vain => return Ok(()),
+                    Outcome::Refused {
+                        refusal:
+                            StepRejection::Changed
+                            | StepRejection::AlreadyExists
+                            | StepRejection::OtherSecret { .. }
+                            | StepRejection::NotFound,
+                        ..
+                    } => {}
+                    Outcome::Refused { refusal, .. } => return Err(refusal.into()),
+                }
+                backoff.wait(deadline).await?;
             }
-            backoff.wait(deadline).await?;
-        }
+        })
     }
 
     /// Runs `change` against a state. Also returns whether it met records whose data key this node has not
     /// loaded.
-    fn draft<T>(
+    fn draft(
         &self,
         view: &StateView,
         keyring: &Arc<Keyring>,
-        change: &impl Fn(&mut Draft<'_>) -> Result<T, OperationError>,
-    ) -> (Result<(T, Plan), OperationError>, bool) {
+        change: &mut DraftFn<'_>,
+    ) -> (Result<Plan, OperationError>, bool) {
         let mut draft = self.registry.draft(view, keyring);
         let result = change(&mut draft);
         let lacks_keys = draft.lacks_keys();
-        (result.and_then(|result| Ok((result, draft.plan()?))), lacks_keys)
+        (result.and_then(|()| Ok(draft.plan()?)), lacks_keys)
     }
 
     async fn check_record_limit(

@@ -12,6 +12,7 @@ use crate::operations::{
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
 use conclave_operations::operations::sweep::CLEAN_UP_TIMING;
 use conclave_types::grants::Grants;
+use futures::future::BoxFuture;
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -71,24 +72,30 @@ async fn run_job(devices: Weak<Devices>, caller: &Caller) {
 impl Devices {
     /// Removes all expired devices and returns their number.
     pub async fn remove_ended(&self, caller: &Caller) -> Result<usize, OperationError> {
-        let deadline = || Instant::now() + COMMAND_TIMEOUT;
-        let now_ms = self.cluster.read_barrier(deadline()).await?.now_ms();
-        let (mut after, mut removed_count) = (None::<String>, 0);
-        loop {
-            let has_ended = |device: &Device| device.has_expired(&self.cluster.view(), now_ms);
-            let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
-            let page = self.scan_page(after.as_deref(), BATCH_SIZE, is_picked, deadline());
-            let page = page.await?;
-            // Check again: a device may have been approved just in time.
-            let is_to_go = |device: &Device| Ok(has_ended(device)?);
-            removed_count += self
-                .delete_batch(caller, &page.devices, is_to_go, deadline())
-                .await?;
-            if !page.has_more {
-                return Ok(removed_count);
+        self.remove_ended_boxed(caller).await
+    }
+
+    fn remove_ended_boxed<'a>(&'a self, caller: &'a Caller) -> BoxFuture<'a, Result<usize, OperationError>> {
+        Box::pin(async move {
+            let deadline = || Instant::now() + COMMAND_TIMEOUT;
+            let now_ms = self.cluster.read_barrier(deadline()).await?.now_ms();
+            let (mut after, mut removed_count) = (None::<String>, 0);
+            loop {
+                let has_ended = |device: &Device| device.has_expired(&self.cluster.view(), now_ms);
+                let is_picked = |_: &str, device: &Device| has_ended(device).unwrap_or(false);
+                let page = self.scan_page(after.as_deref(), BATCH_SIZE, is_picked, deadline());
+                let page = page.await?;
+                // Check again: a device may have been approved just in time.
+                let is_to_go = |device: &Device| Ok(has_ended(device)?);
+                removed_count += self
+                    .delete_batch(caller, &page.devices, is_to_go, deadline())
+                    .await?;
+                if !page.has_more {
+                    return Ok(removed_count);
+                }
+                after = page.devices.last().map(|last| last.device.name.clone());
+                sleep(BATCH_PAUSE).await;
             }
-            after = page.devices.last().map(|last| last.device.name.clone());
-            sleep(BATCH_PAUSE).await;
-        }
+        })
     }
 }

@@ -18,6 +18,7 @@ use conclave_cluster::{
     model::{Action, Version, VersionState},
 };
 use conclave_types::{grants::Action as Right, name::FullName};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 /// How many of the highest restored versions are checked for having been active. Each can take a step of the command.
@@ -143,13 +144,24 @@ impl Operations {
         name: &FullName,
         deadline: Instant,
     ) -> Result<bool, OperationError> {
-        let mut backoff = ConflictBackoff::default();
-        loop {
-            match self.delete_once(caller, name, deadline).await {
-                Err(OperationError::Changing) => backoff.wait(deadline).await?,
-                result => return result,
+        self.delete_if_exists_boxed(caller, name, deadline).await
+    }
+
+    fn delete_if_exists_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<bool, OperationError>> {
+        Box::pin(async move {
+            let mut backoff = ConflictBackoff::default();
+            loop {
+                match self.delete_once(caller, name, deadline).await {
+                    Err(OperationError::Changing) => backoff.wait(deadline).await?,
+                    result => return result,
+                }
             }
-        }
+        })
     }
 
     async fn delete_once(

@@ -24,6 +24,7 @@ use conclave_cluster::{
     model::{Action, SecretId, Version},
 };
 use conclave_types::name::FullName;
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 use versions::InvalidVersionPolicy;
 
@@ -119,21 +120,23 @@ impl Operations {
         self.read_after_change(caller, &change_result, deadline).await
     }
 
-    async fn change_target(
-        &self,
-        caller: &Caller,
-        target: Target<'_>,
-        change: Change<'_>,
+    fn change_target<'a>(
+        &'a self,
+        caller: &'a Caller,
+        target: Target<'a>,
+        change: Change<'a>,
         deadline: Instant,
-    ) -> Result<ChangeResult, OperationError> {
-        let mut resolver = TargetResolver::new(self, caller, target, deadline);
-        loop {
-            let target = resolver.next().await?;
-            let change_result = self.change_once(caller, &target, change.clone(), deadline).await;
-            if !TargetResolver::must_retry(&change_result) {
-                return change_result;
+    ) -> BoxFuture<'a, Result<ChangeResult, OperationError>> {
+        Box::pin(async move {
+            let mut resolver = TargetResolver::new(self, caller, target, deadline);
+            loop {
+                let target = resolver.next().await?;
+                let change_result = self.change_once(caller, &target, change.clone(), deadline).await;
+                if !TargetResolver::must_retry(&change_result) {
+                    return change_result;
+                }
             }
-        }
+        })
     }
 
     async fn change_once(
@@ -179,38 +182,40 @@ impl Operations {
 
     /// Reads a secret that was just changed. The change is committed, so no error here may suggest that it
     /// failed.
-    async fn read_after_change(
-        &self,
-        caller: &Caller,
-        change_result: &ChangeResult,
+    fn read_after_change<'a>(
+        &'a self,
+        caller: &'a Caller,
+        change_result: &'a ChangeResult,
         deadline: Instant,
-    ) -> Result<SecretDetails, OperationError> {
-        let ChangeResult { name, applied, .. } = change_result;
-        let call = Call::begin(self, caller, Action::Info, Subject::Secret(name), deadline).await?;
-        let wait_result = call.wait_applied(applied.index).await;
-        wait_result.map_err(|_| OperationError::OutcomeUnknown)?;
-        let view = self.cluster.view();
-        let secret = match change_result.secret {
-            Some(secret) => Some(secret),
-            None => view.secret_at(&call.keyring.name_key(name))?,
-        };
-        let secret_view = secret.map(|secret| view.secret_view_at(&secret, applied.time_ms));
-        match secret_view.transpose()?.flatten() {
-            Some(secret_view) => Ok(SecretDetails {
-                changed: change_result.version,
-                ..call.secret_details(name, &secret_view, *applied).await?
-            }),
-            None => Ok(SecretDetails {
-                secret: SecretFacts::destroyed(
-                    name,
-                    secret.unwrap_or(SecretId([0; 16])),
-                    None,
-                    applied.time_ms,
-                ),
-                versions: Vec::new(),
-                changed: change_result.version,
-            }),
-        }
+    ) -> BoxFuture<'a, Result<SecretDetails, OperationError>> {
+        Box::pin(async move {
+            let ChangeResult { name, applied, .. } = change_result;
+            let call = Call::begin(self, caller, Action::Info, Subject::Secret(name), deadline).await?;
+            let wait_result = call.wait_applied(applied.index).await;
+            wait_result.map_err(|_| OperationError::OutcomeUnknown)?;
+            let view = self.cluster.view();
+            let secret = match change_result.secret {
+                Some(secret) => Some(secret),
+                None => view.secret_at(&call.keyring.name_key(name))?,
+            };
+            let secret_view = secret.map(|secret| view.secret_view_at(&secret, applied.time_ms));
+            match secret_view.transpose()?.flatten() {
+                Some(secret_view) => Ok(SecretDetails {
+                    changed: change_result.version,
+                    ..call.secret_details(name, &secret_view, *applied).await?
+                }),
+                None => Ok(SecretDetails {
+                    secret: SecretFacts::destroyed(
+                        name,
+                        secret.unwrap_or(SecretId([0; 16])),
+                        None,
+                        applied.time_ms,
+                    ),
+                    versions: Vec::new(),
+                    changed: change_result.version,
+                }),
+            }
+        })
     }
 }
 

@@ -31,6 +31,7 @@ use conclave_types::{
     name::{FullName, StorePath},
     plaintext::Plaintext,
 };
+use futures::future::BoxFuture;
 use put::PutOptions;
 use tokio::time::Instant;
 
@@ -65,18 +66,31 @@ impl Operations {
         rules: &WriteRules,
         deadline: Instant,
     ) -> Result<WriteResult, OperationError> {
-        let new = new.into();
-        if let NewValue::Value(value) = &new.value {
-            self.check_size(value)?;
-        }
-        let mut resolver = TargetResolver::new(self, caller, target.into(), deadline);
-        loop {
-            let target = resolver.next().await?;
-            let write_result = self.write_once(caller, &target, &new, rules, deadline).await;
-            if !TargetResolver::must_retry(&write_result) {
-                return write_result;
+        self.write_boxed(caller, target.into(), new.into(), rules, deadline)
+            .await
+    }
+
+    fn write_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        target: Target<'a>,
+        new: NewVersion<'a>,
+        rules: &'a WriteRules,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<WriteResult, OperationError>> {
+        Box::pin(async move {
+            if let NewValue::Value(value) = &new.value {
+                self.check_size(value)?;
             }
-        }
+            let mut resolver = TargetResolver::new(self, caller, target, deadline);
+            loop {
+                let target = resolver.next().await?;
+                let write_result = self.write_once(caller, &target, &new, rules, deadline).await;
+                if !TargetResolver::must_retry(&write_result) {
+                    return write_result;
+                }
+            }
+        })
     }
 
     async fn write_once(
@@ -217,21 +231,36 @@ impl Operations {
         activate: bool,
         deadline: Instant,
     ) -> Result<PutVersion, OperationError> {
-        let call = self
-            .begin_create_version(caller, name, version, &value, deadline)
-            .await?;
-        let activation = if activate {
-            call.require(Right::Activate, Some(version)).await?;
-            Activation::Always
-        } else {
-            Activation::Never
-        };
-        let mut rules = WriteRules::for_chosen_version(version, activation);
-        if name.store_path() != StorePath::setec() {
-            // Only the default mount exempts setec's writes from its settings.
-            (rules.obeys_store, rules.keep_versions) = (true, Some(WriteRules::KEEP_VERSIONS));
-        }
-        self.put_with_rules(&call, name, &value, &rules).await
+        self.add_version_boxed(caller, name, version, value, activate, deadline)
+            .await
+    }
+
+    fn add_version_boxed<'a>(
+        &'a self,
+        caller: &'a Caller,
+        name: &'a FullName,
+        version: Version,
+        value: Plaintext,
+        activate: bool,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<PutVersion, OperationError>> {
+        Box::pin(async move {
+            let call = self
+                .begin_create_version(caller, name, version, &value, deadline)
+                .await?;
+            let activation = if activate {
+                call.require(Right::Activate, Some(version)).await?;
+                Activation::Always
+            } else {
+                Activation::Never
+            };
+            let mut rules = WriteRules::for_chosen_version(version, activation);
+            if name.store_path() != StorePath::setec() {
+                // Only the default mount exempts setec's writes from its settings.
+                (rules.obeys_store, rules.keep_versions) = (true, Some(WriteRules::KEEP_VERSIONS));
+            }
+            self.put_with_rules(&call, name, &value, &rules).await
+        })
     }
 
     /// Begins and authorizes a call that creates a version with a given number.

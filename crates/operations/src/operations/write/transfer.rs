@@ -18,6 +18,7 @@ use conclave_cluster::{
     model::{Action, Version},
 };
 use conclave_types::{grants::Action as Right, name::FullName};
+use futures::future::BoxFuture;
 use tokio::time::Instant;
 
 /// What happens to the source.
@@ -81,29 +82,31 @@ impl Operations {
             .await
     }
 
-    async fn transfer_with(
-        &self,
-        source: (&Caller, &FullName),
-        destination: (&Caller, &FullName),
-        transfer: Transfer<'_>,
-        hooks: MetadataHooks<'_>,
+    fn transfer_with<'a>(
+        &'a self,
+        source: (&'a Caller, &'a FullName),
+        destination: (&'a Caller, &'a FullName),
+        transfer: Transfer<'a>,
+        hooks: MetadataHooks<'a>,
         deadline: Instant,
-    ) -> Result<WriteResult, OperationError> {
-        if source.1 == destination.1 {
-            let same = "the source and the destination are the same secret";
-            return Err(OperationError::Invalid(same.to_owned()));
-        }
-        let mut backoff = ConflictBackoff::default();
-        loop {
-            match self
-                .transfer_once(source, destination, transfer, hooks, deadline)
-                .await
-            {
-                // A concurrent request changed the source.
-                Err(OperationError::Changing) => backoff.wait(deadline).await?,
-                write_result => return write_result,
+    ) -> BoxFuture<'a, Result<WriteResult, OperationError>> {
+        Box::pin(async move {
+            if source.1 == destination.1 {
+                let same = "the source and the destination are the same secret";
+                return Err(OperationError::Invalid(same.to_owned()));
             }
-        }
+            let mut backoff = ConflictBackoff::default();
+            loop {
+                match self
+                    .transfer_once(source, destination, transfer, hooks, deadline)
+                    .await
+                {
+                    // A concurrent request changed the source.
+                    Err(OperationError::Changing) => backoff.wait(deadline).await?,
+                    write_result => return write_result,
+                }
+            }
+        })
     }
 
     async fn transfer_once(
