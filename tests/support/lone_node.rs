@@ -14,31 +14,31 @@ use futures::future::join_all;
 use std::{fs, net::SocketAddr, path::Path, time::Duration};
 
 /// Starts it with all its files in this folder, its data in `data`.
-pub async fn start(folder: &Path) -> Cluster {
+pub(crate) async fn start(folder: &Path) -> Cluster {
     start_with(folder, |_| {}).await
 }
 
 /// The same with other parts than the operating system's.
-pub async fn start_with(folder: &Path, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
+pub(crate) async fn start_with(folder: &Path, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
     let nodes = [("n1".to_owned(), unique_address())];
     start_one(folder, &new_ca(), &nodes, 0, change).await
 }
 
 /// Starts a cluster of three nodes, each with its files in a folder of its own in this one.
-pub async fn start_three(folder: &Path) -> Vec<Cluster> {
+pub(crate) async fn start_three(folder: &Path) -> Vec<Cluster> {
     let three = ThreeNodes::in_directory(folder);
     join_all((0..3).map(|which| three.start(which, |_| {}))).await
 }
 
 /// Three nodes of one cluster, each of which is started by itself.
-pub struct ThreeNodes<'a> {
+pub(crate) struct ThreeNodes<'a> {
     folder: &'a Path,
     authority: CertificateAuthority,
     nodes: [(String, SocketAddr); 3],
 }
 
 impl<'a> ThreeNodes<'a> {
-    pub fn in_directory(folder: &'a Path) -> Self {
+    pub(crate) fn in_directory(folder: &'a Path) -> Self {
         Self {
             folder,
             authority: new_ca(),
@@ -46,13 +46,13 @@ impl<'a> ThreeNodes<'a> {
         }
     }
 
-    pub async fn start(&self, which: usize, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
+    pub(crate) async fn start(&self, which: usize, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
         let folder = self.folder.join(&self.nodes[which].0);
         start_one(&folder, &self.authority, &self.nodes, which, change).await
     }
 
     /// Where the others reach one.
-    pub fn address(&self, which: usize) -> SocketAddr {
+    pub(crate) fn address(&self, which: usize) -> SocketAddr {
         self.nodes[which].1
     }
 }

@@ -19,12 +19,12 @@ use std::{
 };
 use tokio::time::{Instant, timeout};
 
-pub struct OneNode {
+pub(crate) struct OneNode {
     pub cluster: Cluster,
     pub folder: tempfile::TempDir,
 }
 
-pub struct ServiceLayer {
+pub(crate) struct ServiceLayer {
     pub operations: Arc<Operations>,
     pub sealer: Arc<Sealer>,
     pub key_files: Arc<KeyFiles>,
@@ -33,36 +33,36 @@ pub struct ServiceLayer {
 /// Long enough that only a hang reaches it.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn deadline() -> Instant {
+pub(crate) fn deadline() -> Instant {
     Instant::now() + TEST_TIMEOUT
 }
 
 impl OneNode {
-    pub async fn start() -> Self {
+    pub(crate) async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let cluster = lone_node::start(folder.path()).await;
         Self { cluster, folder }
     }
 
     /// Wraps one node of a larger cluster, whose data is stored elsewhere.
-    pub fn from_cluster(cluster: Cluster) -> Self {
+    pub(crate) fn from_cluster(cluster: Cluster) -> Self {
         let folder = tempfile::tempdir().unwrap();
         Self { cluster, folder }
     }
 
     /// A new key file.
-    pub fn key_file(&self, name: &str) -> PathBuf {
+    pub(crate) fn key_file(&self, name: &str) -> PathBuf {
         let path = self.folder.path().join(name);
         KeyFile::generate(&path).unwrap();
         path
     }
 
     /// A service layer with the seal key in this file, whether or not that unlocks the keyring.
-    pub fn service_layer(&self, key_file: &Path) -> ServiceLayer {
+    pub(crate) fn service_layer(&self, key_file: &Path) -> ServiceLayer {
         self.service_layer_with_limits(key_file, OperationLimits::default())
     }
 
-    pub fn service_layer_with_limits(&self, key_file: &Path, limits: OperationLimits) -> ServiceLayer {
+    pub(crate) fn service_layer_with_limits(&self, key_file: &Path, limits: OperationLimits) -> ServiceLayer {
         let key_files = Arc::new(KeyFiles::new(Some(key_file.to_owned())));
         let (operations, sealer) = self.service_parts(key_files.clone(), limits);
         ServiceLayer {
@@ -73,7 +73,7 @@ impl OneNode {
     }
 
     /// The parts of a service layer that gets its seal key from `source`.
-    pub fn service_parts(
+    pub(crate) fn service_parts(
         &self,
         source: Arc<dyn SealSource>,
         limits: OperationLimits,
@@ -88,7 +88,7 @@ impl OneNode {
     }
 
     /// An unsealed service layer.
-    pub async fn unsealed(&self) -> ServiceLayer {
+    pub(crate) async fn unsealed(&self) -> ServiceLayer {
         let edge = self.service_layer(&self.key_file("seal.key"));
         edge.wait(|status| status.sealed.is_none()).await;
         edge
@@ -96,7 +96,7 @@ impl OneNode {
 }
 
 impl ServiceLayer {
-    pub async fn wait(&self, condition: impl Fn(&SealStatus) -> bool) -> SealStatus {
+    pub(crate) async fn wait(&self, condition: impl Fn(&SealStatus) -> bool) -> SealStatus {
         let mut status = self.sealer.status();
         let wait_result = timeout(TEST_TIMEOUT, status.wait_for(|status| condition(status))).await;
         wait_result
@@ -106,20 +106,25 @@ impl ServiceLayer {
     }
 
     /// Wraps the keyring with the key in this file, and returns that key's ID.
-    pub async fn rekey(&self, file: PathBuf) -> Result<String, SealError> {
+    pub(crate) async fn rekey(&self, file: PathBuf) -> Result<String, SealError> {
         let provider = self.key_files.add_rekey_file(file, None).expect("a key file");
         self.sealer.rekey(&*provider, deadline()).await?;
         Ok(provider.id().to_owned())
     }
 
-    pub async fn put(&self, caller: &Caller, name: &str, value: &str) -> Result<PutVersion, OperationError> {
+    pub(crate) async fn put(
+        &self,
+        caller: &Caller,
+        name: &str,
+        value: &str,
+    ) -> Result<PutVersion, OperationError> {
         let value = Plaintext::new(value.as_bytes().to_vec());
         self.operations
             .put(caller, &full_name(name), value, deadline())
             .await
     }
 
-    pub async fn get(
+    pub(crate) async fn get(
         &self,
         caller: &Caller,
         name: &str,
@@ -136,16 +141,16 @@ impl ServiceLayer {
     }
 }
 
-pub fn full_name(name: &str) -> FullName {
+pub(crate) fn full_name(name: &str) -> FullName {
     FullName::setec(name).unwrap()
 }
 
-pub fn version(number: u32) -> Version {
+pub(crate) fn version(number: u32) -> Version {
     Version::new(number).unwrap()
 }
 
 /// A caller with these grants, in setec's format.
-pub fn caller(principal: &str, rules: serde_json::Value) -> Caller {
+pub(crate) fn caller(principal: &str, rules: serde_json::Value) -> Caller {
     let written: Vec<WrittenGrant> = serde_json::from_value(rules).unwrap();
     Caller {
         principal: principal.parse::<Principal>().unwrap(),
@@ -163,7 +168,7 @@ pub fn caller(principal: &str, rules: serde_json::Value) -> Caller {
 }
 
 /// A caller with every permission.
-pub fn root() -> Caller {
+pub(crate) fn root() -> Caller {
     Caller {
         grants: Arc::new(Grants::all()),
         ..caller("cn:root", serde_json::json!([]))
@@ -171,7 +176,7 @@ pub fn root() -> Caller {
 }
 
 /// Queries the audit log.
-pub async fn audit(edge: &ServiceLayer, query: AuditQuery) -> Vec<AuditEntry> {
+pub(crate) async fn audit(edge: &ServiceLayer, query: AuditQuery) -> Vec<AuditEntry> {
     let query = AuditQuery { limit: 1000, ..query };
     edge.operations
         .audit_list(&root(), &query, deadline())
@@ -181,6 +186,6 @@ pub async fn audit(edge: &ServiceLayer, query: AuditQuery) -> Vec<AuditEntry> {
 }
 
 /// Whether a caller caused the entry. A new cluster writes some of its own, such as the one for its retention.
-pub fn has_caller(entry: &AuditEntry) -> bool {
+pub(crate) fn has_caller(entry: &AuditEntry) -> bool {
     !matches!(entry.plain, Ok(None))
 }

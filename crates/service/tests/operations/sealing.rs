@@ -565,7 +565,7 @@ async fn a_lost_keyring_is_not_replaced_by_a_new_one() {
 }
 
 /// Deletes the stored keyring, as an attacker with a node certificate could.
-pub async fn delete_keyring(node: &OneNode) {
+pub(crate) async fn delete_keyring(node: &OneNode) {
     let place = keyring_name_key(node);
     let delete = Operation::Delete {
         at: SecretRef::At(place),
@@ -629,7 +629,7 @@ async fn propose(node: &OneNode, operations: Vec<Operation>) -> Outcome {
 }
 
 /// Stops a service layer, including its background tasks.
-pub async fn shut_down(edge: ServiceLayer) {
+pub(crate) async fn shut_down(edge: ServiceLayer) {
     let sealer = Arc::downgrade(&edge.sealer);
     drop(edge);
     let patience = deadline();
