@@ -2,7 +2,7 @@
 //! confused peer from holding it open.
 
 use super::{
-    activity::Activity,
+    activity::{Activity, TrackedBody},
     listener_limits::ListenerLimits,
     requests::Requests,
     tls::{LoadedTls, Tls},
@@ -10,9 +10,12 @@ use super::{
 };
 use conclave_files::certificate_flaws::describe_io_error;
 use conclave_identity::ConnectionIdentity;
-use conclave_raft::transport::{certificates::CertificatePresenter, log_throttle::LogThrottle};
+use conclave_raft::transport::{
+    certificates::{CertificatePresenter, CertificateUseGuard},
+    log_throttle::LogThrottle,
+};
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use hyper::{Request, body::Incoming, service::service_fn};
+use hyper::{Request, Response, body::Incoming, service::service_fn};
 use hyper_util::{
     rt::{TokioExecutor, TokioIo, TokioTimer},
     server::graceful::GracefulConnection,
@@ -55,67 +58,100 @@ pub(super) async fn serve(
     limits: ListenerLimits,
     triggers: CloseTriggers,
 ) {
-    let client = triggers.tls.handshake(&triggers.in_use);
-    let config = triggers.in_use.config(client.clone());
-    let tls_handshake = timeout(limits.handshake_timeout, handshake(stream, config));
-    let stream = tokio::select! {
-        biased;
-        () = triggers.gracefully.cancelled() => return,
-        stream = tls_handshake => match stream {
-            Ok(Ok(stream)) => stream,
-            Ok(Err(error)) => return log_rejected_connection(remote, &describe_io_error(&error)),
-            Err(_) => return log_rejected_connection(remote, "the TLS handshake timed out"),
-        },
+    let Some((stream, identity)) = accept(stream, remote, &limits, &triggers).await else {
+        return;
     };
-    let (tcp, tls) = stream.get_ref();
-    let Ok(local) = tcp.local_addr() else { return };
-    let chain = tls.peer_certificates().unwrap_or_default();
-    let identity = ConnectionIdentity::after(&client, (local, remote), chain);
-    let identity = Arc::new(identity);
-    let certificate = identity.certificate.as_ref();
-    let is_http2 = tls.alpn_protocol() == Some(b"h2");
-    let expires = certificate.map(|certificate| {
-        let rest = certificate.not_after.duration_since(SystemTime::now());
-        Instant::now() + rest.unwrap_or_default().min(LIFETIME_MAX)
-    });
-    // Anyone can present a device certificate, because it is verified per request and not in the handshake.
-    let trusted_certificate = certificate.filter(|certificate| !certificate.is_device());
-    let usage = trusted_certificate.map(|certificate| {
-        triggers.tls.certificates.in_use(
-            certificate.fingerprint,
-            certificate.principal.to_string(),
-            CertificatePresenter::Client(remote.ip().to_canonical().to_string()),
-            certificate.not_after,
-        )
-    });
-    let client_refused = async {
-        match &usage {
-            Some(usage) => {
-                let chain = &identity.for_logins;
-                triggers
-                    .tls
-                    .client_rejected(triggers.in_use.clone(), chain, usage)
-                    .await
-            }
-            None => std::future::pending().await,
-        }
-        Signal::ClientRefused
-    };
+    let certificate_use = track_certificate(&identity, remote, &triggers.tls);
     // The handshake used the files as of its start, and a request may already be buffered, so check for a
     // reload before serving.
-    let mut client_refused = client_refused.boxed();
+    let mut client_refused = wait_until_refused(&identity, certificate_use.as_ref(), &triggers).boxed();
     if unconstrained(&mut client_refused).now_or_never().is_some() {
         return log_rejected_connection(remote, CLIENT_REJECTED_REASON);
     }
-    let expiry_signal = async {
-        match expires {
-            Some(expires) => sleep_until(expires).await,
-            None => std::future::pending().await,
-        }
-        Signal::End
-    };
     let activity = Activity::new();
-    let reload_signal = async {
+    let signals = end_signals(&identity, &activity, &limits, &triggers);
+    signals.push(client_refused);
+    let session = Session {
+        remote,
+        limits,
+        requests,
+        identity: identity.clone(),
+        activity: activity.clone(),
+    };
+    if stream.get_ref().1.alpn_protocol() == Some(b"h2") {
+        session.serve_http2(stream, signals).await;
+    } else {
+        session.serve_http1(stream, signals, &triggers.gracefully).await;
+    }
+}
+
+/// Completes the handshake and identifies the client. `None`: the handshake failed, or the node is stopping.
+async fn accept(
+    stream: TcpStream,
+    remote: SocketAddr,
+    limits: &ListenerLimits,
+    triggers: &CloseTriggers,
+) -> Option<(TlsStream<TcpStream>, Arc<ConnectionIdentity>)> {
+    let client = triggers.tls.handshake(&triggers.in_use);
+    let config = triggers.in_use.config(client.clone());
+    let handshake_result = tokio::select! {
+        biased;
+        () = triggers.gracefully.cancelled() => return None,
+        result = timeout(limits.handshake_timeout, handshake(stream, config)) => match result {
+            Ok(result) => result.map_err(|error| describe_io_error(&error)),
+            Err(_) => Err("the TLS handshake timed out".to_owned()),
+        },
+    };
+    let stream = handshake_result
+        .inspect_err(|reason| log_rejected_connection(remote, reason))
+        .ok()?;
+    let (tcp, tls) = stream.get_ref();
+    let chain = tls.peer_certificates().unwrap_or_default();
+    let identity = ConnectionIdentity::after(&client, (tcp.local_addr().ok()?, remote), chain);
+    Some((stream, Arc::new(identity)))
+}
+
+/// Records that the client's certificate is in use, if the handshake verified it.
+fn track_certificate(
+    identity: &ConnectionIdentity,
+    remote: SocketAddr,
+    tls: &Tls,
+) -> Option<CertificateUseGuard> {
+    // Anyone can present a device certificate, because it is verified per request and not in the handshake.
+    let certificate = identity
+        .certificate
+        .as_ref()
+        .filter(|certificate| !certificate.is_device())?;
+    Some(tls.certificates.in_use(
+        certificate.fingerprint,
+        certificate.principal.to_string(),
+        CertificatePresenter::Client(remote.ip().to_canonical().to_string()),
+        certificate.not_after,
+    ))
+}
+
+/// Completes when the client's certificate is revoked, or reloaded files reject it.
+async fn wait_until_refused(
+    identity: &ConnectionIdentity,
+    certificate_use: Option<&CertificateUseGuard>,
+    triggers: &CloseTriggers,
+) -> Signal {
+    let Some(certificate_use) = certificate_use else {
+        return std::future::pending().await;
+    };
+    let (in_use, chain) = (triggers.in_use.clone(), &identity.for_logins);
+    triggers.tls.client_rejected(in_use, chain, certificate_use).await;
+    Signal::ClientRefused
+}
+
+/// The events that end a connection gracefully: a shutdown, a reload, and the expiry of the client's certificate.
+fn end_signals<'a>(
+    identity: &ConnectionIdentity,
+    activity: &'a Activity,
+    limits: &'a ListenerLimits,
+    triggers: &'a CloseTriggers,
+) -> Signals<'a> {
+    let reload_signal = async move {
         triggers.in_use.replaced.cancelled().await;
         // Clients do not retry the first request of a connection, so it must not be closed as idle.
         let _ = timeout(limits.shutdown_grace, activity.first_request()).await;
@@ -124,19 +160,27 @@ pub(super) async fn serve(
     let signals = Signals::from_iter([
         triggers.gracefully.cancelled().map(|()| Signal::End).boxed(),
         reload_signal.boxed(),
-        expiry_signal.boxed(),
-        client_refused,
     ]);
-    let handler = {
-        let (activity, identity) = (activity.clone(), identity.clone());
-        move |request: Request<Incoming>| {
-            let (requests, identity, busy) = (requests.clone(), identity.clone(), activity.begin());
-            async move { Ok::<_, Infallible>(requests.dispatch(identity, busy, request).await) }
-        }
-    };
-    let wakes = ConnectionWakers::new();
-    let io = TokioIo::new(stream);
-    if is_http2 {
+    if let Some(certificate) = &identity.certificate {
+        let lifetime = certificate.not_after.duration_since(SystemTime::now());
+        let expires = Instant::now() + lifetime.unwrap_or_default().min(LIFETIME_MAX);
+        signals.push(sleep_until(expires).map(|()| Signal::End).boxed());
+    }
+    signals
+}
+
+/// A connection after its handshake.
+struct Session {
+    remote: SocketAddr,
+    limits: ListenerLimits,
+    requests: Arc<Requests>,
+    identity: Arc<ConnectionIdentity>,
+    activity: Arc<Activity>,
+}
+
+impl Session {
+    async fn serve_http2(&self, stream: TlsStream<TcpStream>, signals: Signals<'_>) {
+        let (limits, wakers) = (&self.limits, ConnectionWakers::new());
         let mut builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
@@ -144,27 +188,35 @@ pub(super) async fn serve(
             .max_concurrent_streams(MAX_STREAMS)
             .keep_alive_interval(Some(limits.header_timeout))
             .keep_alive_timeout(limits.header_timeout);
-        let connection = pin!(builder.serve_connection(io, service_fn(handler)));
-        drive(connection, &wakes, remote, &activity, &limits, signals).await;
-    } else {
+        let service = service_fn(|request| self.respond(request));
+        let connection = pin!(builder.serve_connection(TokioIo::new(stream), service));
+        drive(connection, &wakers, self.remote, &self.activity, limits, signals).await;
+    }
+
+    async fn serve_http1(
+        &self,
+        stream: TlsStream<TcpStream>,
+        signals: Signals<'_>,
+        stop: &CancellationToken,
+    ) {
+        let (limits, activity, wakers) = (&self.limits, &self.activity, ConnectionWakers::new());
         let mut builder = hyper::server::conn::http1::Builder::new();
         builder
             .timer(TokioTimer::new())
             .header_read_timeout(limits.header_timeout)
             .max_buf_size(limits.header_bytes)
             .half_close(false);
-        let connection_wakers = wakes.clone();
-        let service = service_fn(move |request| {
-            let (wakes, response_future) = (connection_wakers.clone(), handler(request));
-            async move { wakes.request(response_future).await }
+        let service = service_fn(|request| {
+            let (wakers, response_future) = (wakers.clone(), self.respond(request));
+            async move { wakers.request(response_future).await }
         });
-        let mut connection = builder.serve_connection(io, service);
+        let mut connection = builder.serve_connection(TokioIo::new(stream), service);
         let error = drive(
             Pin::new(&mut connection),
-            &wakes,
-            remote,
-            &activity,
-            &limits,
+            &wakers,
+            self.remote,
+            activity,
+            limits,
             signals,
         )
         .await;
@@ -178,9 +230,21 @@ pub(super) async fn serve(
             }
         } else if activity.has_unread_body() && activity.unsent_since().is_none() {
             let (socket, _) = connection.into_parts().io.into_inner().into_inner();
-            let linger_future = triggers.gracefully.run_until_cancelled(linger(socket));
-            let _ = timeout(LINGER_TIMEOUT, linger_future).await;
+            let _ = timeout(LINGER_TIMEOUT, stop.run_until_cancelled(linger(socket))).await;
         }
+    }
+
+    /// Counts the request as in flight immediately, and returns the future of its response.
+    fn respond(
+        &self,
+        request: Request<Incoming>,
+    ) -> impl Future<Output = Result<Response<TrackedBody>, Infallible>> + Send + use<> {
+        let (requests, identity, busy) = (
+            self.requests.clone(),
+            self.identity.clone(),
+            self.activity.begin(),
+        );
+        async move { Ok(requests.dispatch(identity, busy, request).await) }
     }
 }
 
