@@ -1,10 +1,14 @@
 //! Sends panic messages through the log queue. The default hook writes to standard error directly, and would
 //! block if that is not being read.
+//!
+//! A message that was formatted at run time is withheld, because it may quote plaintext: a bad index into a string prints
+//! the string, and `unwrap` prints the error.
 
 use super::{flush_before_exit, print_stderr};
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
-    panic, thread,
+    panic::{self, PanicHookInfo},
+    thread,
 };
 use tracing::{Level, field::display};
 
@@ -13,7 +17,7 @@ const LOG_TARGET: &str = "conclave::telemetry::panics";
 /// Installs the panic hook. It flushes the log, because a panic may end the process.
 pub(super) fn install_hook() {
     panic::set_hook(Box::new(|panic_info| {
-        let message = panic_info.to_string().replace('\n', " ");
+        let message = describe(panic_info);
         if tracing::enabled!(target: LOG_TARGET, Level::ERROR) {
             let backtrace = Backtrace::capture();
             let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| display(backtrace));
@@ -24,6 +28,20 @@ pub(super) fn install_hook() {
         }
         flush_before_exit();
     }));
+}
+
+/// The panic's location, and its message if that cannot contain plaintext.
+fn describe(panic_info: &PanicHookInfo<'_>) -> String {
+    let is_literal = panic_info.payload().is::<&'static str>();
+    // The replication layer's threads see only ciphertext (rule 1).
+    let is_replication = thread::current()
+        .name()
+        .is_some_and(|name| name.starts_with("raft-"));
+    if is_literal || is_replication {
+        return panic_info.to_string().replace('\n', " ");
+    }
+    let location = panic_info.location().map(ToString::to_string).unwrap_or_default();
+    format!("panicked at {location}: (the message is withheld, because it may contain secrets)")
 }
 
 #[cfg(test)]
@@ -50,6 +68,10 @@ mod tests {
             .spawn(|| panic!("the reason"))
             .unwrap()
             .join();
+        for (name, text) in [("request-worker", "a password"), ("raft-worker", "a log index")] {
+            let thread = thread::Builder::new().name(name.to_owned());
+            let _ = thread.spawn(move || panic!("with {text}")).unwrap().join();
+        }
         std::process::abort();
     }
 
@@ -69,6 +91,11 @@ mod tests {
             let stderr = String::from_utf8_lossy(&ended.stderr);
             assert!(
                 stderr.contains("panicked at ") && stderr.contains("the reason"),
+                "{stderr}"
+            );
+            assert_eq!(stderr.matches("panicked at ").count(), 3, "{stderr}");
+            assert!(
+                stderr.contains("with a log index") && !stderr.contains("a password"),
                 "{stderr}"
             );
             assert_eq!(stderr.contains("the line before"), has_all, "{stderr}");
