@@ -21,7 +21,7 @@ use conclave_cluster::{
     time::{Clocks, SystemClocks},
 };
 use conclave_config::Config;
-use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule, record_success};
 use conclave_object_storage::{AwsError, Storage};
 use conclave_proto::backups::{
     BackupSchedule, BackupStatus, OtherHistory, RunningBackup, StorageFailure, VerifiedBackup,
@@ -199,6 +199,8 @@ impl ScheduledBackups {
 
     /// Takes backups and updates the metrics until `stop` is cancelled.
     pub async fn run(self: Arc<Self>, stop: CancellationToken) {
+        // An earlier run may have panicked during a backup.
+        self.local().current_backup = None;
         tokio::select! {
             () = self.clone().take_backups(stop) => {}
             never = self.follow_starts() => match never {},
@@ -247,6 +249,7 @@ impl ScheduledBackups {
             match result {
                 Ok(false) => {}
                 Ok(true) => {
+                    record_success();
                     backoff.reset();
                     // With a clock that is ahead of the cluster's, the next backup would seem due immediately.
                     not_before = start_time + interval;
@@ -427,8 +430,9 @@ impl ScheduledBackups {
                 spawn_blocking(move || transfer.run(parts, key, planned_file.map(|file| file.id))).await
             }
         };
-        let mut backup =
-            transfer_result.map_err(|error| format!("the backup was interrupted: {error}"))??;
+        // The error's text has the panic's message, which may quote plaintext.
+        let mut backup = transfer_result
+            .map_err(|_| "the backup was interrupted: its thread panicked or was cancelled".to_owned())??;
         // State time never goes back, so it stays ahead after a wrong clock was corrected. The alert would then be late.
         if backup.time_ms > started_ms + CLOCK_SKEW_MAX_MS {
             backup.time_ms = started_ms;

@@ -19,6 +19,7 @@ use conclave_cluster::{
     time::ClockReading,
 };
 use conclave_files::pem;
+use conclave_jobs::{TaskFuture, record_success, resume_panic, spawn_standalone};
 use conclave_raft::{
     codec,
     transport::certificates::{CertificatePresenter, Certificates, Fingerprint, FingerprintPrefix},
@@ -112,7 +113,19 @@ impl Revocations {
         ca_paths: Vec<PathBuf>,
         bound: Duration,
     ) -> io::Result<Arc<Self>> {
-        let changes = cluster.changes();
+        let revocations = Self::load(cluster, certificates, ca_paths, bound)?;
+        spawn_standalone("revocations", &revocations, Self::follow_task);
+        Ok(revocations)
+    }
+
+    /// Like [`Self::follow`], for a caller that runs [`Self::follow_task`] itself. Without that task the list never
+    /// counts as current.
+    pub fn load(
+        cluster: Cluster,
+        certificates: Arc<Certificates>,
+        ca_paths: Vec<PathBuf>,
+        bound: Duration,
+    ) -> io::Result<Arc<Self>> {
         let revocations = Arc::new(Self {
             cluster,
             certificates,
@@ -121,8 +134,12 @@ impl Revocations {
             current_as_of: watch::Sender::new(None),
         });
         revocations.reload()?;
-        tokio::spawn(follow_changes(Arc::downgrade(&revocations), changes));
         Ok(revocations)
+    }
+
+    /// The task that keeps the list current.
+    pub fn follow_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(follow_changes(Arc::downgrade(self), self.cluster.changes()))
     }
 
     /// This node's registry of revoked and seen certificates.
@@ -271,7 +288,11 @@ const SYSTEM: NameHmac = NameHmac::SYSTEM_NAMESPACE;
 
 async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::Receiver<Change>) {
     let mut confirm_at = Instant::now();
-    let mut pending = PendingChanges::default();
+    // `changes` lacks whatever was applied before this task started.
+    let mut pending = PendingChanges {
+        is_unclear: true,
+        ..PendingChanges::default()
+    };
     loop {
         let notification = tokio::select! {
             notification = changes.recv() => Some(notification),
@@ -289,11 +310,8 @@ async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::
             None => {
                 let (barrier_start, now) = (revocations.cluster.read_clocks(), Instant::now());
                 confirm_at = now + revocations.bound / 2;
-                match revocations.cluster.read_barrier(now + revocations.bound).await {
-                    Ok(_) => current_as_of = Some(barrier_start),
-                    Err(ProposeError::Stopping) => return,
-                    Err(_) => {}
-                }
+                let barrier = revocations.cluster.read_barrier(now + revocations.bound).await;
+                current_as_of = barrier.is_ok().then_some(barrier_start);
             }
         }
         // The notifications queued by now cover every change up to the read barrier.
@@ -310,24 +328,23 @@ async fn follow_changes(revocations: Weak<Revocations>, mut changes: broadcast::
                 |secrets| affect_revocations(&revocations.cluster.view(), secrets),
                 || revocations.reload(),
             );
-            match read {
-                Ok(()) if current_as_of.is_some() => {
-                    revocations.current_as_of.send_replace(current_as_of);
-                }
-                Ok(()) => {}
-                Err(error) => {
-                    tracing::error!(target: LOG_TARGET, %error, "the revoked certificates cannot be read")
-                }
+            let is_current = read.is_ok() && current_as_of.is_some();
+            if is_current {
+                revocations.current_as_of.send_replace(current_as_of);
             }
-            pending
-        });
-        pending = reload_task.await.unwrap_or_else(|_| {
-            tracing::error!(target: LOG_TARGET, "reading the revoked certificates panicked");
-            PendingChanges {
-                is_unclear: true,
-                ..PendingChanges::default()
+            if let Err(error) = read {
+                tracing::error!(target: LOG_TARGET, %error, "the revoked certificates cannot be read");
             }
+            (pending, is_current)
         });
+        let is_current;
+        (pending, is_current) = match reload_task.await {
+            Ok(outcome) => outcome,
+            Err(error) => return resume_panic(error),
+        };
+        if is_current {
+            record_success();
+        }
     }
 }
 

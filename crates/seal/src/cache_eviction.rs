@@ -4,13 +4,12 @@
 //! also drops their references to the keys.
 
 use super::sealer::Sealer;
+use conclave_jobs::resume_panic;
 use std::{
     sync::{PoisonError, Weak},
     time::Duration,
 };
 use tokio::{task::spawn_blocking, time::timeout};
-
-const LOG_TARGET: &str = "conclave::seal::forgetting";
 
 /// A cache of decrypted data.
 pub trait PlaintextCache: Send + Sync {
@@ -55,7 +54,7 @@ pub(crate) async fn run(sealer: Weak<Sealer>) {
             caches.for_each(|cache| cache.forget_opened());
         });
         if let Err(error) = eviction.await {
-            tracing::error!(target: LOG_TARGET, %error, "failed to clear the caches of the sealed node; decrypted data may remain in memory");
+            return resume_panic(error);
         }
         // A status change and a timeout both continue the loop.
         let _ = timeout(CLEAR_INTERVAL, status.changed()).await.is_ok();

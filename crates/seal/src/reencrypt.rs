@@ -29,7 +29,7 @@ use conclave_cluster::{
     model::{Ciphertext, NameHmac, SecretId, ValueDigest, Version},
     state::StateView,
 };
-use conclave_jobs::{JobRunner, JobSchedule};
+use conclave_jobs::{JobRunner, JobSchedule, record_success};
 use futures::stream;
 use std::{io, sync::Weak, time::Duration};
 use tokio::time::Instant;
@@ -95,8 +95,11 @@ pub(crate) async fn run(sealer: Weak<Sealer>) {
             Some(_) => {}
         }
         let stats = run_pass(sealer, &keyring, newest).await;
-        if let Err(error) = &stats {
-            tracing::warn!(target: LOG_TARGET, %error, "re-encryption was interrupted and will resume later");
+        match &stats {
+            Ok(_) => record_success(),
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "re-encryption was interrupted and will resume later")
+            }
         }
         let was_finished = schedule.is_finished();
         schedule.record_pass(stats.ok(), Instant::now());

@@ -24,7 +24,7 @@ use super::{
     unseal_loop,
 };
 use conclave_cluster::node::Cluster;
-use conclave_jobs::JobOwner;
+use conclave_jobs::{JobOwner, TaskFuture, spawn_standalone};
 use conclave_raft::node::Role;
 use futures::future::BoxFuture;
 use std::{
@@ -131,17 +131,52 @@ impl Sealer {
     /// Starts sealed and unseals in the background as soon as the seal key and the keyring allow.
     /// The background work ends when the last handle is dropped.
     pub fn start(cluster: Cluster, options: SealOptions) -> Arc<Self> {
-        Self::start_with_state(cluster, options, None)
+        let sealer = Self::with_slot_state(cluster, options, None);
+        sealer.spawn_key_tasks();
+        sealer
     }
 
     /// Like [`Self::start`], and also checks the seal slots periodically and remembers a manual seal.
     pub fn start_with_slots(cluster: Cluster, options: SealOptions, slots: &SlotOptions) -> Arc<Self> {
-        let sealer = Self::start_with_state(cluster, options, Some(SlotState::new(slots)));
-        tokio::spawn(slots::run_checks(Arc::downgrade(&sealer), slots.check_every));
+        let sealer = Self::new(cluster, options, slots);
+        sealer.spawn_key_tasks();
+        spawn_standalone("seal-slot-checks", &sealer, Self::slot_check_task);
         sealer
     }
 
-    fn start_with_state(cluster: Cluster, options: SealOptions, slot_state: Option<SlotState>) -> Arc<Self> {
+    /// Like [`Self::start_with_slots`], for a caller that runs the four tasks below itself.
+    pub fn new(cluster: Cluster, options: SealOptions, slots: &SlotOptions) -> Arc<Self> {
+        Self::with_slot_state(cluster, options, Some(SlotState::new(slots)))
+    }
+
+    /// The task that unseals the node and follows the writes of the keyring.
+    pub fn unseal_task(self: &Arc<Self>) -> TaskFuture {
+        let changes = self.cluster.changes();
+        Box::pin(unseal_loop::keep_unsealed(Arc::downgrade(self), changes))
+    }
+
+    /// The task that re-encrypts data after a rotation.
+    pub fn reencryption_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(reencrypt::run(Arc::downgrade(self)))
+    }
+
+    /// The task that clears the registered caches while the node is sealed.
+    pub fn cache_eviction_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(cache_eviction::run(Arc::downgrade(self)))
+    }
+
+    /// The task that checks the seal slots.
+    pub fn slot_check_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(slots::run_checks(Arc::downgrade(self)))
+    }
+
+    fn spawn_key_tasks(self: &Arc<Self>) {
+        spawn_standalone("unseal", self, Self::unseal_task);
+        spawn_standalone("reencryption", self, Self::reencryption_task);
+        spawn_standalone("cache-eviction", self, Self::cache_eviction_task);
+    }
+
+    fn with_slot_state(cluster: Cluster, options: SealOptions, slot_state: Option<SlotState>) -> Arc<Self> {
         let is_closed = slot_state.as_ref().is_some_and(|state| state.marker.exists());
         let status = SealStatus {
             sealed: Some(SealedReason::Starting),
@@ -151,8 +186,7 @@ impl Sealer {
             reseal: None,
             warning: None,
         };
-        let changes = cluster.changes();
-        let sealer = Arc::new(Self {
+        Arc::new(Self {
             cluster,
             reseal_bytes_per_s: options.reseal_bytes_per_s,
             source: options.source,
@@ -168,11 +202,7 @@ impl Sealer {
             slot_state,
             share_attempts: Arc::default(),
             caches: Mutex::default(),
-        });
-        tokio::spawn(unseal_loop::keep_unsealed(Arc::downgrade(&sealer), changes));
-        tokio::spawn(reencrypt::run(Arc::downgrade(&sealer)));
-        tokio::spawn(cache_eviction::run(Arc::downgrade(&sealer)));
-        sealer
+        })
     }
 
     /// Returns the keyring, or why the node is sealed.

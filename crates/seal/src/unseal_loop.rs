@@ -24,9 +24,7 @@ use conclave_cluster::{
     command::{Outcome, StepRejection},
     node::Change,
 };
-use futures::FutureExt;
 use std::{
-    panic::AssertUnwindSafe,
     sync::{Arc, Weak, atomic::Ordering},
     time::Duration,
 };
@@ -41,20 +39,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(10);
 /// How long a node waits for one with a newer keyring to restore it, before it stores its own.
 const RESTORE_DELAY: Duration = Duration::from_secs(5);
 
-/// Unseals the node and follows every later write of the keyring, until the sealer is dropped. It restarts
-/// after a panic: without this loop, a node would look healthy and then stay sealed after the next rotation.
+/// Unseals the node and follows every later write of the keyring, until the sealer is dropped.
 pub(crate) async fn keep_unsealed(sealer: Weak<Sealer>, mut changes: broadcast::Receiver<Change>) {
-    while AssertUnwindSafe(follow_keyring_writes(&sealer, &mut changes))
-        .catch_unwind()
-        .await
-        .is_err()
-    {
-        tracing::error!(target: LOG_TARGET, "the unseal loop panicked; restarting it");
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
-}
-
-async fn follow_keyring_writes(sealer: &Weak<Sealer>, changes: &mut broadcast::Receiver<Change>) {
     let mut lost_since = None;
     let mut backoff = Backoff::new(RETRY_INTERVAL, BACKOFF_MAX);
     loop {

@@ -18,7 +18,7 @@ use conclave_cluster::{
 };
 use conclave_config::UsageSection;
 use conclave_identity::Caller;
-use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule, TaskFuture, record_success, spawn_standalone};
 use conclave_seal::{PlaintextCache, Sealer};
 use std::{
     io,
@@ -68,6 +68,13 @@ impl Usage {
         settings: UsageSection,
         data_dir: &Path,
     ) -> Arc<Self> {
+        let usage = Self::new(cluster, sealer, settings, data_dir);
+        spawn_standalone("usage", &usage, Self::write_task);
+        usage
+    }
+
+    /// Like [`Self::start`], for a caller that runs [`Self::write_task`] itself.
+    pub fn new(cluster: Cluster, sealer: Arc<Sealer>, settings: UsageSection, data_dir: &Path) -> Arc<Self> {
         metric_definitions::register();
         let usage = Arc::new(Self {
             cluster,
@@ -80,9 +87,14 @@ impl Usage {
         });
         let cache: Weak<Self> = Arc::downgrade(&usage);
         usage.sealer.register_cache(cache);
-        let (weak, mut status) = (Arc::downgrade(&usage), usage.cluster.status());
-        let interval = usage.write_interval();
-        tokio::spawn(async move {
+        usage
+    }
+
+    /// The task that stores the observations periodically. They stay in memory until a write has succeeded.
+    pub fn write_task(self: &Arc<Self>) -> TaskFuture {
+        let (weak, mut status) = (Arc::downgrade(self), self.cluster.status());
+        let interval = self.write_interval();
+        Box::pin(async move {
             let is_supported = status
                 .wait_for(|status| status.rules_version >= MIN_STATE_MACHINE_VERSION)
                 .await
@@ -93,8 +105,7 @@ impl Usage {
                 }
                 write_periodically(weak, interval).await;
             }
-        });
-        usage
+        })
     }
 
     pub fn settings(&self) -> &UsageSection {
@@ -302,7 +313,10 @@ async fn write_periodically(usage: Weak<Usage>, interval: Duration) {
         let start = Instant::now();
         let write_result = run.owner.write_pending().await;
         match &write_result {
-            Ok(()) => due = start + interval,
+            Ok(()) => {
+                due = start + interval;
+                record_success();
+            }
             Err(error) if !is_failing => {
                 tracing::warn!(target: LOG_TARGET, %error, "failed to store usage; will retry");
             }
@@ -320,7 +334,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
         if error.is_cancelled() {
             ProposeError::Stopping.into()
         } else {
-            io::Error::other(error).into()
+            // The error's text has the panic's message, which may quote plaintext.
+            io::Error::other("a blocking job panicked").into()
         }
     })
 }

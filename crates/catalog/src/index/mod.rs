@@ -56,6 +56,7 @@ pub use versions::{DescribedSecret, DirectoryListing, VersionedPage};
 pub use walk::WalkedPage;
 
 use conclave_cluster::node::Cluster;
+use conclave_jobs::{TaskFuture, spawn_standalone};
 use conclave_seal::{SealedReason, Sealer};
 use conclave_types::name::{FullName, SecretName, StorePath};
 use prefix_scan::PrefixScan;
@@ -140,14 +141,23 @@ impl NameIndex {
 
     /// An empty index that follows the cluster in the background until the last handle is dropped.
     pub fn start(cluster: Cluster, sealer: Arc<Sealer>) -> Arc<Self> {
-        let changes = cluster.changes();
-        let index = Arc::new(Self {
+        let index = Self::new(cluster, sealer);
+        spawn_standalone("name-index", &index, Self::update_task);
+        index
+    }
+
+    /// Like [`Self::start`], for a caller that runs [`Self::update_task`] itself.
+    pub fn new(cluster: Cluster, sealer: Arc<Sealer>) -> Arc<Self> {
+        Arc::new(Self {
             state: RwLock::new(State::new(&cluster)),
             cluster,
             sealer,
-        });
-        tokio::spawn(state::follow(Arc::downgrade(&index), changes));
-        index
+        })
+    }
+
+    /// The task that updates the index ahead of queries. Their results do not depend on it.
+    pub fn update_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(state::follow(Arc::downgrade(self), self.cluster.changes()))
     }
 
     /// Updates the index and returns the store's secrets whose names pass `filter`, as of state time `now_ms`

@@ -9,9 +9,10 @@ use super::{
 use crate::metadata::{SecretMetadata, SoftDelete};
 use conclave_cluster::{
     model::{SecretDescription, SecretId, SecretSettings},
-    node::{Change, Cluster, ProposeError},
+    node::{Change, Cluster},
     state::StateView,
 };
+use conclave_jobs::resume_panic;
 use conclave_seal::{DecryptError, Keyring, SYSTEM_NAMESPACE, Sealer};
 use conclave_types::name::StorePath;
 use std::{
@@ -185,19 +186,18 @@ pub(super) async fn follow(index: Weak<NameIndex>, mut changes: broadcast::Recei
             Ok(Err(IndexError::State(error))) => {
                 tracing::error!(target: LOG_TARGET, %error, "cannot update the index of secret names")
             }
-            Err(_) => return,
+            Err(error) => return resume_panic(error),
         }
     }
 }
 
 /// Waits until the node has applied the log that follows a snapshot, which a rebuild of the index would slow
-/// down. An earlier query still triggers the rebuild. Returns false if the node stops first.
+/// down. An earlier query still triggers the rebuild. Returns false if the index is dropped first.
 async fn wait_until_caught_up(index: &Weak<NameIndex>) -> bool {
     while let Some(index) = index.upgrade() {
         let deadline = Instant::now() + BARRIER_TIMEOUT;
         match index.cluster.read_barrier(deadline).await {
             Ok(_) => return true,
-            Err(ProposeError::Stopping) => return false,
             Err(_) => drop(index),
         }
         // The barrier fails early on a node that has halted.

@@ -16,7 +16,7 @@ use conclave_cluster::{
     command::{Operation, SecretRef},
     model::{Action, NameHmac, NameKey, SecretSettings},
 };
-use conclave_jobs::{JobOwner, JobRunner};
+use conclave_jobs::{JobOwner, JobRunner, record_success};
 use conclave_types::{
     grants::Grants,
     name::{NamespacePath, StorePath},
@@ -57,8 +57,11 @@ pub async fn sweep(mounts: Weak<Mounts>, cluster_name: String, node_name: String
     };
     let mut runner = JobRunner::new(mounts, CLEAN_UP_TIMING);
     while let Some(run) = runner.next_run().await {
-        if let Err(error) = run.owner.destroy_due(&caller, RECOVERY_PERIOD + run.delay).await {
-            tracing::warn!(target: LOG_TARGET, %error, "failed to destroy the data of removed mounts; will retry");
+        match run.owner.destroy_due(&caller, RECOVERY_PERIOD + run.delay).await {
+            Ok(()) => record_success(),
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "failed to destroy the data of removed mounts; will retry")
+            }
         }
     }
 }

@@ -76,6 +76,7 @@ use cas_retry::StripedLocks;
 use conclave_audit::{CommitmentCache, EntryAggregator, ReadAggregator};
 use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
+use conclave_jobs::{TaskFuture, spawn_standalone};
 use conclave_seal::{PlaintextCache, Sealer};
 use conclave_usage::Usage;
 use daily_limit::DailyEntryLimiter;
@@ -138,8 +139,23 @@ impl Operations {
         node_name: String,
         limits: OperationLimits,
     ) -> Arc<Self> {
+        let operations = Self::new(cluster, sealer, node_name, limits);
+        spawn_standalone("name-index", &operations, Self::name_index_task);
+        spawn_standalone("aggregated-audit", &operations, Self::aggregated_audit_task);
+        spawn_standalone("restore-audit", &operations, Self::restore_audit_task);
+        spawn_standalone("secret-sweep", &operations, Self::sweep_task);
+        operations
+    }
+
+    /// Like [`Self::start`], for a caller that runs the four tasks below itself.
+    pub fn new(
+        cluster: Cluster,
+        sealer: Arc<Sealer>,
+        node_name: String,
+        limits: OperationLimits,
+    ) -> Arc<Self> {
         let operations = Arc::new(Self {
-            index: NameIndex::start(cluster.clone(), sealer.clone()),
+            index: NameIndex::new(cluster.clone(), sealer.clone()),
             registry: Registry::new(cluster.clone(), sealer.clone()),
             admission: Admission::new(&limits),
             daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyEntryLimiter::new),
@@ -161,10 +177,27 @@ impl Operations {
         });
         let cache: Weak<Self> = Arc::downgrade(&operations);
         operations.sealer.register_cache(cache);
-        tokio::spawn(aggregated::write_periodically(Arc::downgrade(&operations)));
-        tokio::spawn(restore_audit::audit_restore(Arc::downgrade(&operations)));
-        tokio::spawn(sweep::sweep(Arc::downgrade(&operations)));
         operations
+    }
+
+    /// The task that updates the name index ahead of listings.
+    pub fn name_index_task(self: &Arc<Self>) -> TaskFuture {
+        self.index.update_task()
+    }
+
+    /// The task that writes aggregated audit entries.
+    pub fn aggregated_audit_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(aggregated::write_periodically(Arc::downgrade(self)))
+    }
+
+    /// The task that audits the restore or recovery that created this cluster, if any, and then returns.
+    pub fn restore_audit_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(restore_audit::audit_restore(Arc::downgrade(self)))
+    }
+
+    /// The task that destroys soft-deleted data after its recovery period.
+    pub fn sweep_task(self: &Arc<Self>) -> TaskFuture {
+        Box::pin(sweep::sweep(Arc::downgrade(self)))
     }
 
     /// Admits one request within the caller's limits. Hold the permit until the response is sent or

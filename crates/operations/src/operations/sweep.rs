@@ -13,7 +13,7 @@ use conclave_cluster::{
     node::Cluster,
     state::StateView,
 };
-use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule, record_success};
 use conclave_raft::node::Role;
 use conclave_types::name::FullName;
 use std::{io, sync::Weak, time::Duration};
@@ -62,8 +62,11 @@ impl JobOwner for Operations {
 pub async fn sweep(operations: Weak<Operations>) {
     let mut runner = JobRunner::new(operations, CLEAN_UP_TIMING);
     while let Some(run) = runner.next_run().await {
-        if let Err(error) = run.owner.destroy_overdue(run.delay).await {
-            tracing::warn!(target: LOG_TARGET, %error, "failed to destroy soft-deleted data after its recovery period; will retry");
+        match run.owner.destroy_overdue(run.delay).await {
+            Ok(_) => record_success(),
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "failed to destroy soft-deleted data after its recovery period; will retry")
+            }
         }
     }
 }

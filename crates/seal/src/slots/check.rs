@@ -66,6 +66,7 @@ pub(crate) struct SlotState {
     pub marker: SealedMarker,
     /// An unsealed member reports again within this time.
     pub report_age_max: Duration,
+    check_interval: Duration,
     reloads: AtomicU64,
     latest: Mutex<LatestCheck>,
 }
@@ -132,6 +133,7 @@ impl SlotState {
             node_name: options.node_name.clone(),
             marker: SealedMarker::in_directory(&options.data_dir),
             report_age_max: options.check_every.saturating_add(REPORT_INTERVAL + REPORT_SLACK),
+            check_interval: options.check_every,
             reloads: AtomicU64::new(0),
             latest: Mutex::default(),
         }
@@ -164,7 +166,7 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// Checks the slots while the node is unsealed, until the sealer is dropped.
-pub(crate) async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
+pub(crate) async fn run_checks(sealer: Weak<Sealer>) {
     let mut last_trigger = None;
     let (mut check_at, mut report_at, mut retry_at) = (Instant::now(), Instant::now(), Instant::now());
     let (mut pending_report, mut last_warning_count) = (None, 0);
@@ -192,12 +194,12 @@ pub(crate) async fn run_checks(sealer: Weak<Sealer>, interval: Duration) {
             last_warning_count = warning_count;
             let has_failure =
                 (report.checks.iter()).any(|check| matches!(check.outcome, CheckOutcome::Failed(_)));
-            check_at = Instant::now()
-                + if has_failure {
-                    interval.min(RECHECK_MAX)
-                } else {
-                    interval
-                };
+            if has_failure {
+                check_at = Instant::now() + state.check_interval.min(RECHECK_MAX);
+            } else {
+                check_at = Instant::now() + state.check_interval;
+                conclave_jobs::record_success();
+            }
             last_trigger = Some(trigger);
             let needs_report = trigger.request.is_some() || trigger.must_report;
             if needs_report && (is_triggered || has_changed || Instant::now() >= report_at) {

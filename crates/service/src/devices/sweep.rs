@@ -9,7 +9,7 @@ use crate::operations::{
     Caller, OperationError,
     sweep::{BATCH_PAUSE, COMMAND_TIMEOUT},
 };
-use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule, record_success};
 use conclave_operations::operations::sweep::CLEAN_UP_TIMING;
 use conclave_types::grants::Grants;
 use futures::future::BoxFuture;
@@ -63,8 +63,11 @@ async fn run_job(devices: Weak<Devices>, caller: &Caller) {
             continue;
         }
         swept = Instant::now();
-        if let Err(error) = devices.remove_ended(caller).await {
-            tracing::warn!(target: LOG_TARGET, %error, "failed to remove expired devices; will retry");
+        match devices.remove_ended(caller).await {
+            Ok(_) => record_success(),
+            Err(error) => {
+                tracing::warn!(target: LOG_TARGET, %error, "failed to remove expired devices; will retry")
+            }
         }
     }
 }

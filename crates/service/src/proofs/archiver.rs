@@ -17,7 +17,7 @@ use conclave_cluster::{
 };
 use conclave_config::Config;
 use conclave_identity::Caller;
-use conclave_jobs::{JobOwner, JobRunner, JobSchedule};
+use conclave_jobs::{JobOwner, JobRunner, JobSchedule, record_success};
 use conclave_object_storage::Storage;
 use conclave_proto::{
     backups::StorageFailure,
@@ -202,6 +202,8 @@ impl Archiver {
         };
         let archive = self.archive.clone();
         let result = spawn_blocking(move || archive.catch_up(&local_log)).await;
+        // The error's text has the panic's message, which may quote plaintext.
+        let result = result.map_err(|_| "the archiving thread panicked or was cancelled");
         self.set_failure(match &result {
             Ok(progress) => progress.as_ref().err().map(ToString::to_string),
             Err(error) => Some(error.to_string()),
@@ -214,6 +216,7 @@ impl Archiver {
                 tracing::error!(target: LOG_TARGET, ?missing, "audit entries were pruned before they were archived")
             }
             Ok(Ok(progress)) => {
+                record_success();
                 tracing::debug!(target: LOG_TARGET, records = progress.records, "archived the audit log")
             }
             Ok(Err(error)) => {

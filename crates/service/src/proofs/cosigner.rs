@@ -15,6 +15,7 @@ use conclave_cluster::{
 };
 use conclave_config::Config;
 use conclave_identity::Caller;
+use conclave_jobs::record_success;
 use conclave_seal::{Keyring, Sealer};
 use std::{future::pending, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
@@ -64,7 +65,10 @@ impl Cosigner {
                     failure => failure,
                 };
                 match result {
-                    Ok(()) => pending().await,
+                    Ok(()) => {
+                        record_success();
+                        pending().await
+                    }
                     Err(error) => {
                         tracing::warn!(target: LOG_TARGET, %error, "failed to sign or compare the newest audit checkpoint; will retry");
                         // Each attempt adds an entry to the Raft log.
