@@ -111,16 +111,16 @@ fn clean_up<'a>(
     })
 }
 
-/// A node in this process.
-struct TestNode {
-    node: Node,
+/// A node in this process. A test can start only one, because the metrics recorder is global.
+pub(super) struct TestNode {
+    pub(super) node: Node,
     layout: Layout,
     _ports: Ports,
     _directory: TempDir,
 }
 
 impl TestNode {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let folder = ClusterDirectory::open(directory.path()).unwrap();
         let ports = Ports::choose(PortChoice::Free, 1).unwrap();
@@ -170,11 +170,10 @@ impl TestNode {
     }
 }
 
-/// One test, because a process can start only one node: the metrics recorder is global.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
     let test = TestNode::start().await;
-    let app = test.node.app.clone();
+    let app = test.node.components.app.clone();
     let (root, mounts) = (Namespace::root(), &app.mounts);
     let operator = Caller {
         grants: Arc::new(Grants::all()),
@@ -233,5 +232,5 @@ async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
     let after = registry.lookup::<Note>(&root.home, &record, app.deadline()).await;
     assert!(after.unwrap().record.is_none());
 
-    test.node.stop().await;
+    test.node.stop().await.unwrap();
 }

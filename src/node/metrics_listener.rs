@@ -25,7 +25,7 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Serves until `stop` is cancelled.
 pub(super) async fn serve(
-    socket: TcpListener,
+    socket: Arc<TcpListener>,
     app: Arc<AppState>,
     guard: RequestGuard,
     stop: CancellationToken,

@@ -2,6 +2,7 @@
 
 use super::LOG_TARGET;
 use conclave_api::AppState;
+use conclave_jobs::record_success;
 use conclave_service::operations::OperationError;
 use conclave_usage::{StaleCriteria, Usage, metric_definitions::FindingCounts};
 use std::{sync::Arc, time::Duration};
@@ -27,6 +28,7 @@ pub(super) async fn run(app: Arc<AppState>, usage: Arc<Usage>, stop: Cancellatio
             match count(&app, &usage).await {
                 Ok(counts) => {
                     counts.publish();
+                    record_success();
                     pause = pause.max(start_time.elapsed() * PAUSE_FACTOR);
                 }
                 Err(error) => {

@@ -11,6 +11,7 @@ mod audit_mirror;
 mod audit_proofs;
 mod audit_search;
 mod authorization;
+mod background_tasks;
 mod backup;
 mod bad_input;
 mod bridges;

@@ -5,6 +5,7 @@
 //! less often.
 
 mod architecture;
+mod background_tasks;
 mod blind_disk;
 mod credential_parsing;
 mod documents;

@@ -1,0 +1,33 @@
+//! The sockets of a node's two listeners. They are bound first, so that an address in use fails the start early.
+
+use super::{RunError, RuntimeFile, start_error};
+use conclave_config::Config;
+use conclave_server::{Listener, Tls};
+use std::sync::Arc;
+use tokio::net::TcpListener;
+
+/// The bound sockets, which accept no connection yet.
+pub(super) struct Sockets {
+    pub(super) api: Listener,
+    pub(super) metrics: TcpListener,
+}
+
+impl Sockets {
+    /// Binds the sockets, and returns the runtime file with their actual addresses.
+    pub(super) async fn bind(config: &Config, tls: Arc<Tls>) -> Result<(Self, RuntimeFile), RunError> {
+        let api_error = |error| start_error(&format!("api.listen {}", config.api.listen), error);
+        let api = Listener::bind(config.api.listen, tls, (&config.limits).into()).await;
+        let api = api.map_err(api_error)?;
+        let metrics_error = |error| start_error(&format!("metrics.listen {}", config.metrics.listen), error);
+        let metrics = TcpListener::bind(config.metrics.listen).await;
+        let metrics = metrics.map_err(metrics_error)?;
+        let runtime_file = RuntimeFile {
+            node_name: config.node_name.clone(),
+            pid: std::process::id(),
+            api: api.local_addr().map_err(api_error)?,
+            cluster: config.cluster.listen,
+            metrics: metrics.local_addr().map_err(metrics_error)?,
+        };
+        Ok((Self { api, metrics }, runtime_file))
+    }
+}
