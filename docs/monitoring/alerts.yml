@@ -377,3 +377,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is dropping log lines"
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveloglineslost
+
+      - alert: ConclaveTaskFailing
+        expr: increase(conclave_task_failures_total[30m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: The background task {{ $labels.task }} failed on {{ $labels.instance }}
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavetaskfailing

@@ -74,6 +74,8 @@ tests:
         values: 1000x180
       - series: 'conclave_log_dropped_lines_total{job="conclave",instance="a"}'
         values: 3x180
+      - series: 'conclave_task_failures_total{job="conclave",instance="a",task="backups"}'
+        values: 2x180
     promql_expr_test:
       - expr: ALERTS
         eval_time: 3h
@@ -898,3 +900,29 @@ tests:
             exp_annotations:
               summary: 'Archiving the audit log of conclave fails'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditarchivefailing
+
+  - name: a background task panics once
+    interval: 1m
+    input_series:
+      - series: 'conclave_task_failures_total{job="conclave",instance="a",task="backups"}'
+        values: 0x9 1x60
+      - series: 'conclave_task_failures_total{job="conclave",instance="a",task="usage"}'
+        values: 0x70
+    alert_rule_test:
+      - alertname: ConclaveTaskFailing
+        eval_time: 9m
+        exp_alerts: []
+      - alertname: ConclaveTaskFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+              instance: a
+              task: backups
+            exp_annotations:
+              summary: 'The background task backups failed on a'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavetaskfailing
+      - alertname: ConclaveTaskFailing
+        eval_time: 45m
+        exp_alerts: []

@@ -19,7 +19,7 @@ type Alert = (&'static str, &'static str);
 /// A counter, its alert, the window in minutes, the largest harmless increase, and the summary.
 type CounterRule = (&'static str, Alert, u32, f64, &'static str);
 
-const COUNTER_RULES: [CounterRule; 6] = [
+const COUNTER_RULES: [CounterRule; 7] = [
     (
         "conclave_backup_failures_total",
         ("ConclaveBackupFailing", WARNING),
@@ -61,6 +61,13 @@ const COUNTER_RULES: [CounterRule; 6] = [
         15,
         0.0,
         "is dropping log lines",
+    ),
+    (
+        "conclave_task_failures_total",
+        ("ConclaveTaskFailing", WARNING),
+        30,
+        0.0,
+        "has a background task that failed",
     ),
 ];
 
@@ -425,6 +432,11 @@ mod tests {
             "conclave_leader_changes_total 5",
         ),
         ("ConclaveLogLinesLost", "", "conclave_log_dropped_lines_total 1"),
+        (
+            "ConclaveTaskFailing",
+            "conclave_task_failures_total{task=\"usage\"} 0",
+            "conclave_task_failures_total{task=\"usage\"} 1",
+        ),
         (
             "ConclaveRequestsFail",
             "conclave_requests_total{outcome=\"error\"} 9",
