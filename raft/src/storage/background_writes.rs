@@ -35,3 +35,9 @@ pub fn configure_background_writes(options: &mut Options) {
     options.set_bytes_per_sync(BYTES_PER_SYNC);
     options.set_max_background_jobs(THREADS);
 }
+
+#[doc(hidden)]
+#[deprecated(note = "use `configure_background_writes`")]
+pub fn write_in_background(options: &mut Options) {
+    configure_background_writes(options);
+}
