@@ -4,6 +4,8 @@
 //! available here as [`client`].
 //!
 //! May depend on every other crate of the product. Nothing but tests depends on it.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod allocator;
 mod backends;

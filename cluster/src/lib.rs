@@ -37,6 +37,8 @@
 //!
 //! May depend on `conclave-state-types`, `conclave-raft`, `conclave-audit-retention` and `conclave-backoff`, and on no cipher for
 //! data.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod agreement;
 pub mod apply;

@@ -19,6 +19,8 @@
 //! never happen. It is *fail* only if the node reports that nothing was done.
 //!
 //! `docs/dev/testing.md` describes the coverage and the commands.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod checker;
 pub mod client;

@@ -5,6 +5,8 @@
 //! randomness, storage and network are injected, so that a simulator can supply them.
 //!
 //! May depend on `conclave-files` and `conclave-backoff` only, and on no cipher for data.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod codec;
 pub mod formation;

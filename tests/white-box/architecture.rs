@@ -63,10 +63,10 @@ const CIPHERTEXT_ONLY: [(&str, &str); 7] = [
 ];
 /// Every crate of the server depends on this one, so a package without it is not recompiled when the server changes.
 const LOWEST_SERVER_CRATE: &str = "conclave-raft";
-/// The size at which a crate must be split, with its unit tests: about 25,000 lines.
-const CRATE_LIMIT_LINES: usize = 26_000;
-/// `conclave-cluster` is larger than that, and must not grow much.
-const CLUSTER_LIMIT_LINES: usize = 39_600;
+/// The size at which a crate must be split. Unit tests do not count.
+const CRATE_LIMIT_LINES: usize = 20_000;
+/// Every `lib.rs` has this line, because Cargo cannot keep a Git dependency from using an internal crate.
+const API_STATEMENT: &str = "//! The supported API is `conclave-client` plus the items already released; everything else is internal.";
 /// The macros of `tracing` that write a log line or open a span.
 const LOG_MACROS: [&str; 12] = [
     "trace",
@@ -165,23 +165,45 @@ fn every_crate_declares_its_allowed_dependencies() {
     );
 }
 
+#[test]
+fn every_library_states_the_supported_api() {
+    let mut directories = product_crates();
+    directories.push(repository().join("jepsen"));
+    directories.extend(entries(&repository().join("tests")));
+    let silent: Vec<_> = directories
+        .iter()
+        .map(|directory| directory.join("src/lib.rs"))
+        .filter(|file| file.is_file() && !read(file).lines().any(|line| line == API_STATEMENT))
+        .collect();
+    assert!(silent.is_empty(), "add this line to {silent:?}:\n{API_STATEMENT}");
+}
+
 /// A crate is compiled as a whole, so its size determines how long an edit takes to test.
 #[test]
 fn no_crate_is_too_large() {
-    for directory in product_crates() {
-        let files = source_files(&directory.join("src"));
-        let lines: usize = files.iter().map(|file| read(file).lines().count()).sum();
-        let limit = if directory == repository().join("cluster") {
-            CLUSTER_LIMIT_LINES
-        } else {
-            CRATE_LIMIT_LINES
-        };
-        assert!(
-            lines <= limit,
-            "{} has {lines} lines: split it",
-            directory.display()
-        );
+    let too_large: Vec<_> = product_crates()
+        .into_iter()
+        .map(|directory| (product_lines(&directory.join("src")), directory))
+        .filter(|(lines, _)| *lines > CRATE_LIMIT_LINES)
+        .collect();
+    assert!(too_large.is_empty(), "split these crates: {too_large:?}");
+}
+
+#[test]
+fn unit_tests_are_not_product_lines() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    for (file, source) in [
+        ("lib.rs", "mod a;\n#[cfg(test)]\npub(crate) mod fixtures;\n"),
+        ("fixtures/mod.rs", "fn test() {}\n"),
+        ("a.rs", "#[cfg(test)]\nmod fuzz;\nmod fixtures;\n"),
+        ("a/fuzz.rs", "fn test() {}\n"),
+        ("a/fixtures.rs", "fn product() {}\n#[cfg(test)]\nmod tests {\n}\n"),
+    ] {
+        let file = directory.path().join(file);
+        fs::create_dir_all(file.parent().expect("a parent")).expect("the directory is created");
+        fs::write(file, source).expect("the file is written");
     }
+    assert_eq!(product_lines(directory.path()), 3 + 3 + 1);
 }
 
 /// The default target is the module path. Operators' log filters would break whenever code moves to another crate.
@@ -340,12 +362,55 @@ fn api_of(name: &str) -> Option<&str> {
     }
 }
 
+/// The lines of a source directory, with comments and blank lines but without `#[cfg(test)]` modules.
+fn product_lines(directory: &Path) -> usize {
+    let files = source_files(directory);
+    let test_modules: Vec<_> = files.iter().flat_map(|file| test_modules(file)).collect();
+    let is_test = |file: &Path| {
+        let module = file.with_extension("");
+        test_modules
+            .iter()
+            .any(|test_module| module.starts_with(test_module))
+    };
+    let product_files = files.iter().filter(|file| !is_test(file));
+    product_files
+        .map(|file| before_unit_tests(&read(file)).lines().count())
+        .sum()
+}
+
+/// The paths, without `.rs`, of the modules that a file declares as `#[cfg(test)] mod name;`.
+fn test_modules(file: &Path) -> Vec<PathBuf> {
+    let directory = if ["lib.rs", "main.rs", "mod.rs"]
+        .iter()
+        .any(|name| file.ends_with(name))
+    {
+        file.with_file_name("")
+    } else {
+        file.with_extension("")
+    };
+    let source = read(file);
+    let items = source.split("#[cfg(test)]\n").skip(1);
+    let names = items.filter_map(|item| declared_module(item)?.strip_suffix(';'));
+    names.map(|name| directory.join(name)).collect()
+}
+
+/// A file up to its inline `tests` module. Clippy allows no item after that module.
+fn before_unit_tests(source: &str) -> &str {
+    let mut attributes = source.match_indices("#[cfg(test)]\n");
+    let tests = attributes
+        .find(|(at, attribute)| declared_module(&source[at + attribute.len()..]) == Some("tests {"));
+    tests.map_or(source, |(at, _)| &source[..at])
+}
+
+/// What follows `mod` in the first line of an item, if the item is a module at the top level of its file.
+fn declared_module(item: &str) -> Option<&str> {
+    let (visibility, rest) = item.lines().next()?.split_once("mod ")?;
+    (visibility.is_empty() || visibility.starts_with("pub")).then_some(rest)
+}
+
 /// The line numbers of log calls without a target, outside the file's test module.
 fn log_calls_without_target(source: &str) -> Vec<usize> {
-    let product = source
-        .split("#[cfg(test)]\nmod tests {")
-        .next()
-        .unwrap_or_default();
+    let product = before_unit_tests(source);
     let mut lines = Vec::new();
     for (at, _) in product.match_indices("!(") {
         let (before, arguments) = (&product[..at], &product[at + 2..]);

@@ -21,6 +21,8 @@
 //! `docs/api/crud.md` lists the differences from the API that `secrets-sdk` was written for.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod authorize;
 mod bulk;

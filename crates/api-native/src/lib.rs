@@ -36,6 +36,8 @@
 //! mostly require `audit` or `operate`, and their use is audited.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod audit;
 mod backup;

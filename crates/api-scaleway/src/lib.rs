@@ -29,6 +29,8 @@
 //! `docs/api/scaleway.md` lists the differences from Scaleway.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod access;
 mod argument;

@@ -11,6 +11,8 @@
 //! `docs/api/setec.md` lists the differences from setec.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod call;
 mod errors;

@@ -13,6 +13,8 @@
 //! `docs/api/tailscale-keys.md` lists the differences from Tailscale.
 //!
 //! May depend on `conclave-api` and the crates below it, never on another API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod caller;
 mod devices;

@@ -2,6 +2,8 @@
 //! the limit on failed attempts, and queries, request bodies and responses.
 //!
 //! May depend on `conclave-server`, `conclave-service` and the crates below them. It knows no particular API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod admission;
 pub mod api_key_auth;

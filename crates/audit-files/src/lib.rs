@@ -18,6 +18,8 @@
 //! | `sorted_table` | the format of fixed-size rows that are sorted by path |
 //!
 //! May depend on no other Conclave crate, no cipher, no database and no async runtime.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod audit_file;
 mod file_cache;

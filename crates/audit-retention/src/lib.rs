@@ -3,6 +3,8 @@
 //! They have a crate of their own because both the client and `conclave-cluster` need them, and neither may depend on the other.
 //!
 //! May depend on no other Conclave crate, and no cipher.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 use serde::{Deserialize, Serialize};
 use std::{fmt, str::FromStr};

@@ -19,6 +19,8 @@
 //! | `stream` | a selection for an open stream |
 //!
 //! May depend on `conclave-service` and the crates below it.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod archive;
 mod bundle;

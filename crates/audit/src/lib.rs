@@ -41,6 +41,8 @@
 //! | `capacity` | forecast of when the audit log is full |
 //!
 //! May depend on `conclave-identity`, `conclave-seal` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod access;
 mod action_names;

@@ -4,6 +4,8 @@
 //! simulation deterministic.
 //!
 //! May depend on no other crate, because `conclave-raft` and the client both use it.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 use std::{iter, time::Duration};
 

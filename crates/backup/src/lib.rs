@@ -18,6 +18,8 @@
 //! | `retention` | which backups are deleted |
 //!
 //! May depend on `conclave-service`, `conclave-object-storage` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod catalog;
 mod data_directory;

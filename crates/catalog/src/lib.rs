@@ -2,6 +2,8 @@
 //! records such as policies and roles.
 //!
 //! May depend on `conclave-seal` and the crates below it.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod index;
 pub mod metadata;

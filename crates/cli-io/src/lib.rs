@@ -1,6 +1,8 @@
 //! What every CLI command shares: reading input, writing output and files, and exit codes.
 //!
 //! May depend on the crates whose errors it maps to exit codes; never on an API crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod exit;
 pub mod input;

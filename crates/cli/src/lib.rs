@@ -5,6 +5,8 @@
 //!
 //! May depend on the client, and on server crates for the commands that work on files offline; never on an
 //! API crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod audit;
 mod backup;

@@ -80,6 +80,8 @@
 //! # Dependencies
 //! May depend on `conclave-proto`, `conclave-outbound`, `conclave-pki`, `conclave-backoff` and the crates below them;
 //! never on RocksDB, openraft or axum.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 #![warn(missing_docs)]
 

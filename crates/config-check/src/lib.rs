@@ -2,6 +2,8 @@
 //! settings. `conclave config check` runs these checks, and the server does not start if they find an error.
 //!
 //! May depend on `conclave-server`, `conclave-seal-providers` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod seal_slots;
 mod storage;

@@ -6,6 +6,8 @@
 //! (`--set api.listen=…`) override both. Relative paths are resolved against the file's directory.
 //!
 //! May depend on `conclave-types`, `conclave-files` and `conclave-audit-retention`.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod aws;
 mod backup;

@@ -4,6 +4,8 @@
 //! data from the native and Vault APIs.
 //!
 //! May depend on `conclave-server`. Only the root crate may depend on it, so that editing a page recompiles nothing else.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 use axum::{
     Router,

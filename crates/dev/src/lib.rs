@@ -6,6 +6,8 @@
 //!
 //! May depend on the client, `conclave-config` and the crates below them. It runs nodes as processes, so
 //! black-box tests that use it are not recompiled when the server changes.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod cluster_directory;
 mod cluster_info;

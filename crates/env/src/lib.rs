@@ -9,6 +9,8 @@
 //! Nothing is expanded or executed, and no error quotes a value.
 //!
 //! May depend on `conclave-files` and `conclave-types`. It sends no requests.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod dotenv;
 pub mod export;

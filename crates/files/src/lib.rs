@@ -4,6 +4,8 @@
 //! concatenated. Each is either read like its plain form or rejected with file, line and cause.
 //!
 //! May depend on no other Conclave crate. `conclave-raft` uses it, so it must not depend on a cipher.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod certificate_flaws;
 mod exposure;

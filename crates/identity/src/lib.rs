@@ -13,6 +13,8 @@
 //!
 //! May depend on `conclave-seal`, `conclave-config`, `conclave-proto`, `conclave-outbound`, `conclave-pki`
 //! and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod authz_preconditions;
 mod caller;

@@ -9,6 +9,8 @@
 //! | `metric_definitions` | the metrics of each task |
 //!
 //! May depend on `conclave-backoff` only.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod metric_definitions;
 mod runner;

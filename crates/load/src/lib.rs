@@ -12,6 +12,8 @@
 //! | `workload` | the put, get, poll and mixed workloads |
 //!
 //! May depend on the client and the crates below it.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod connection;
 mod generator;

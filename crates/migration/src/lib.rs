@@ -12,6 +12,8 @@
 //! | `report` | the report of `--all` |
 //!
 //! May depend on `conclave-client`, `conclave-vault-policy` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod accessors;
 pub mod compare;

@@ -8,6 +8,8 @@
 //! | `problems` | the conditions of the alerts |
 //!
 //! May depend on `conclave-proto` only. It uses no clock, storage or network.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod history;
 mod problems;

@@ -15,6 +15,8 @@
 //! | `http_client` | the HTTP client that `object_store` is given |
 //!
 //! May depend on `conclave-config`, `conclave-outbound` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod address;
 mod bucket;

@@ -14,6 +14,8 @@
 //!
 //! May depend on `conclave-audit`, `conclave-catalog`, `conclave-usage` and the crates below them. It knows no API and no
 //! HTTP server.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod leases;
 pub mod mounts;

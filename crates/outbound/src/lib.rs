@@ -12,6 +12,8 @@
 //! | `retry` | jitter for pauses, and the `Retry-After` header |
 //!
 //! May depend on `conclave-files` and `conclave-types`.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod client_certificate;
 mod errors;

@@ -8,6 +8,8 @@
 //! encrypted in the cluster (`crates/service/src/devices`).
 //!
 //! May depend on `conclave-files` and `conclave-types`.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod ca;
 mod csr;

@@ -1,6 +1,8 @@
 //! Process-wide setup: logging, and protection of memory from swap and core dumps.
 //!
 //! May depend on `conclave-config` and `conclave-raft`.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod hardening;
 pub mod telemetry;

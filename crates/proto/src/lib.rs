@@ -1,6 +1,8 @@
 //! The wire types of Conclave's native API, shared by the client and the server.
 //!
 //! May depend on `conclave-types` and `conclave-audit-retention`, and nothing that stores or serves data.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod approval;
 pub mod audit_entry;

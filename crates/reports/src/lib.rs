@@ -14,6 +14,8 @@
 //!
 //! May depend on `conclave-audit-search`, `conclave-usage`, `conclave-service` and the crates below them, never
 //! on an API.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod consumers;
 mod current_state;

@@ -12,6 +12,8 @@
 //! ten seconds and can be canceled, and its error contains no credential.
 //!
 //! May depend on `conclave-seal`, `conclave-config`, `conclave-object-storage` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod aws_kms;
 mod command;

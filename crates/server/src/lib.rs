@@ -18,6 +18,8 @@
 //! | `response_budget` | the memory budget for large unsent responses |
 //!
 //! May depend on `conclave-service` and the crates below it.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod activity;
 mod api_ca_files;

@@ -11,6 +11,8 @@
 //! | `metric_definitions` | names and descriptions of the metrics |
 //!
 //! May depend on `conclave-operations` and the crates below it. It knows no API and no HTTP server.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod devices;
 pub mod leases;

@@ -2,6 +2,8 @@
 //! ciphertext (rule 1). Other crates use them through `conclave-cluster`.
 //!
 //! May depend on `conclave-raft` and `conclave-audit-retention`, and on no cipher for data.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod command;
 pub mod model;

@@ -1,6 +1,8 @@
 //! Basic types that clients and nodes share: secret names, plaintext values, grants, and small containers.
 //!
 //! May depend on `conclave-files` only.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod audit_details;
 pub mod cache;

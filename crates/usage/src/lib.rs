@@ -20,6 +20,8 @@
 //! | `metric_definitions` | names and descriptions of the metrics |
 //!
 //! May depend on `conclave-catalog`, `conclave-identity` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod bucket;
 mod collector;

@@ -9,6 +9,8 @@
 //! | `secret_ids` | the routes that generate, look up and destroy secret IDs |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod role;
 mod roles;

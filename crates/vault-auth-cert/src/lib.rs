@@ -14,6 +14,8 @@
 //! | `login`, `renewal` | the checks at login and at token renewal |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod certificate;
 mod client_chain;

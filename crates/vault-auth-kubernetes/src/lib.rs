@@ -10,6 +10,8 @@
 //! | `login` | the login route |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod account;
 mod cluster;

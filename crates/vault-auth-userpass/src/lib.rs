@@ -1,6 +1,8 @@
 //! The userpass auth method: a login with a user name and password. Administrators create the users.
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod passwords;
 mod users;

@@ -17,6 +17,8 @@
 //! | `cubbyhole` | private storage for one token |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod cubbyhole;
 mod data;

@@ -24,6 +24,8 @@
 //! decision applies. Differences are in `docs/api/vault-differences.md`.
 //!
 //! May depend on `conclave-types` only. The CLI uses it to import policies.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod acl;
 mod built_in;

@@ -23,6 +23,8 @@
 //! | `import` | the routes that `conclave import vault --all` needs |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod audit;
 mod capabilities;

@@ -31,6 +31,8 @@
 //!
 //! May depend on `conclave-vault-policy`, `conclave-api` and the crates below them, never on another API or
 //! on a backend's crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod access_report;
 pub mod address;

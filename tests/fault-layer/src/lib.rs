@@ -1,6 +1,8 @@
 //! Simulates power cuts and clock skew for real processes, with the library `faults.c` that is preloaded into
 //! each node (see `docs/dev/decisions/testing.md`). The process tests and `jepsen/` use it. It is test code,
 //! and panics on I/O errors.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod compile;
 

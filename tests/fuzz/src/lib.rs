@@ -6,6 +6,8 @@
 //! valid examples, into its corpus.
 //!
 //! May depend on no other Conclave crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 use http::{HeaderName, HeaderValue};
 use std::{

@@ -13,6 +13,8 @@
 //! `CONCLAVE_KEEP_TEST_FOLDERS` is set.
 //!
 //! May depend on the client, `conclave-dev` and their dependencies, but on no server crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod disk_search;
 pub mod go;
