@@ -12,7 +12,8 @@
 mod source;
 mod sourced;
 
-pub(crate) use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
+pub(crate) use source::is_invalid_token;
+pub use source::{CredentialSource, now_ms, suggest_login};
 
 use super::{
     CliError,
@@ -55,7 +56,7 @@ const SETEC_DENIAL: &str = "access denied";
 /// The cluster's addresses and the caller's credentials. After `conclave login` or `conclave join`, none is needed.
 #[derive(Args, Debug, Clone)]
 #[command(next_help_heading = "Connection")]
-pub(crate) struct Connection {
+pub struct Connection {
     #[command(flatten)]
     context: ContextOption,
     /// The nodes' API addresses (https://host:port), separated by commas. If one is unavailable, the next is
@@ -121,7 +122,7 @@ pub(crate) struct TimeoutOption {
 }
 
 /// The cluster and the credential that the order of precedence selects.
-pub(crate) struct ResolvedConnection {
+pub struct ResolvedConnection {
     /// With a token they have no certificate, so that a node that ignores tokens cannot serve the request under it.
     pub settings: Settings,
     pub token: Option<Zeroizing<String>>,
@@ -186,7 +187,7 @@ impl ResolvedConnection {
     }
 
     /// Creates the client.
-    pub(crate) fn client(&self) -> Result<Client, CliError> {
+    pub fn client(&self) -> Result<Client, CliError> {
         let client = Client::new(&self.settings)?;
         Ok(match &self.token {
             Some(token) => client.with_token(token)?,
@@ -197,37 +198,37 @@ impl ResolvedConnection {
 
 impl Connection {
     /// Creates the client.
-    pub(crate) fn client(&self) -> Result<Client, CliError> {
+    pub fn client(&self) -> Result<Client, CliError> {
         self.resolve()?.client()
     }
 
     /// Creates a client of the same nodes that presents neither a token nor a certificate.
-    pub(crate) fn anonymous_client(&self) -> Result<Client, CliError> {
+    pub fn anonymous_client(&self) -> Result<Client, CliError> {
         self.resolve_with(Some(Credential::None))?.client()
     }
 
     /// The token to authenticate with, if the credential is one.
-    pub(crate) fn token(&self) -> Result<Option<Zeroizing<String>>, CliError> {
+    pub fn token(&self) -> Result<Option<Zeroizing<String>>, CliError> {
         Ok(self.resolve()?.token)
     }
 
     /// The client's settings.
-    pub(crate) fn settings(&self) -> Result<Settings, CliError> {
+    pub fn settings(&self) -> Result<Settings, CliError> {
         Ok(self.resolve()?.settings)
     }
 
     /// The namespace of the context in use. `None` is the root namespace.
-    pub(crate) fn namespace(&self) -> Result<Option<String>, CliError> {
+    pub fn namespace(&self) -> Result<Option<String>, CliError> {
         Ok(self.resolve()?.namespace)
     }
 
     /// The timeout for a request.
-    pub(crate) fn timeout(&self) -> Duration {
+    pub fn timeout(&self) -> Duration {
         self.timeout.duration()
     }
 
     /// Applies the order of precedence. Each call reads the contexts file again, and so sees a new login.
-    pub(crate) fn resolve(&self) -> Result<ResolvedConnection, CliError> {
+    pub fn resolve(&self) -> Result<ResolvedConnection, CliError> {
         let connection = self.resolve_with(self.given_credential()?)?;
         connection.source.record_use();
         if connection.source == CredentialSource::Device
@@ -431,12 +432,7 @@ impl Connection {
 
     /// Adds the caller, the action and the secret to a denial from setec's API, which names none of them. Other
     /// errors are unchanged.
-    pub(crate) fn explain_denial(
-        &self,
-        error: ClientError,
-        action: &str,
-        secret: Option<&str>,
-    ) -> ClientError {
+    pub fn explain_denial(&self, error: ClientError, action: &str, secret: Option<&str>) -> ClientError {
         if !matches!(&error, ClientError::Denied(message) if message == SETEC_DENIAL) {
             return error;
         }

@@ -10,13 +10,13 @@ use conclave_client::{Client, ClientError, StoreClient, store::Location, views::
 use std::{borrow::Cow, fmt};
 
 /// How a node's error starts if a version exists but cannot be read.
-pub(crate) const VERSION_NOT_AVAILABLE: &str = "the version is not available";
+pub const VERSION_NOT_AVAILABLE: &str = "the version is not available";
 
 /// The KV mount that holds the secrets.
 ///
 /// Empty values are rejected, so that an unset shell variable does not select the default mount.
 #[derive(Args, Debug, Clone)]
-pub(crate) struct LocationArgs {
+pub struct LocationArgs {
     /// The path of the KV mount. Default: the default mount, secret/
     #[arg(long, value_name = "PATH", value_parser = NonEmptyStringValueParser::new())]
     mount: Option<String>,
@@ -28,7 +28,7 @@ pub(crate) struct LocationArgs {
 
 impl LocationArgs {
     /// The mount that these options name, in the context's namespace unless they name one.
-    pub(crate) fn resolve(&self, connection: &Connection) -> Result<Location, CliError> {
+    pub fn resolve(&self, connection: &Connection) -> Result<Location, CliError> {
         let namespace = match &self.namespace {
             Some(namespace) => Some(namespace.clone()),
             None => connection.namespace()?,
@@ -46,7 +46,7 @@ impl LocationArgs {
 }
 
 /// The secret that a command names, and the client that reaches it.
-pub(crate) struct SecretTarget<'a> {
+pub struct SecretTarget<'a> {
     pub client: Client,
     pub location: Location,
     pub name: &'a str,
@@ -55,7 +55,7 @@ pub(crate) struct SecretTarget<'a> {
 }
 
 impl<'a> SecretTarget<'a> {
-    pub(crate) fn new(
+    pub fn new(
         name: &'a str,
         options: &'a LocationArgs,
         connection: &'a Connection,
@@ -69,21 +69,17 @@ impl<'a> SecretTarget<'a> {
         })
     }
 
-    pub(crate) fn store(&self) -> StoreClient {
+    pub fn store(&self) -> StoreClient {
         self.client.store(&self.location)
     }
 
     /// The client for setec's routes, if the secret is in the default mount. Nodes of every version serve them.
-    pub(crate) fn setec(&self) -> Option<&Client> {
+    pub fn setec(&self) -> Option<&Client> {
         self.location.is_default().then_some(&self.client)
     }
 
     /// Adds the caller, the secret and a hint to the error of `action`.
-    pub(crate) async fn explain<T>(
-        &self,
-        action: &str,
-        result: Result<T, ClientError>,
-    ) -> Result<T, CliError> {
+    pub async fn explain<T>(&self, action: &str, result: Result<T, ClientError>) -> Result<T, CliError> {
         let error = match result {
             Ok(value) => return Ok(value),
             // The secret exists, so its name needs no hint.
@@ -102,12 +98,12 @@ impl<'a> SecretTarget<'a> {
     }
 
     /// See [`mount_hint`].
-    pub(crate) async fn mount_hint(&self) -> Option<String> {
+    pub async fn mount_hint(&self) -> Option<String> {
         mount_hint(&self.client, &self.location, self.name).await
     }
 
     /// A command line that applies `subcommand` to this secret, for the user to copy.
-    pub(crate) fn command(&self, subcommand: &str) -> String {
+    pub fn command(&self, subcommand: &str) -> String {
         let separator = if self.name.starts_with('-') { " --" } else { "" };
         let mut options = self.options.to_options();
         if let Some(context) = self.connection.context_name() {
@@ -142,7 +138,7 @@ pub(crate) fn shell_word(text: &str) -> Cow<'_, str> {
 
 /// Adds [`mount_hint`] to the error for a secret that was not found. It also adds it to a denial, which is what a caller
 /// gets whose permissions are in the other mount, unless the credential is no longer valid. Other errors are unchanged.
-pub(crate) async fn explain_not_found(
+pub async fn explain_not_found(
     client: &Client,
     location: &Location,
     name: &str,
@@ -174,7 +170,7 @@ pub(crate) async fn explain_not_found(
 
 /// If no mount was given and `name`, or a prefix of names, starts with the path of a KV mount: a clause that says how to
 /// address that mount.
-pub(crate) async fn mount_hint(client: &Client, location: &Location, name: &str) -> Option<String> {
+pub async fn mount_hint(client: &Client, location: &Location, name: &str) -> Option<String> {
     if location.mount.is_some() || !name.contains('/') {
         return None;
     }
@@ -183,7 +179,7 @@ pub(crate) async fn mount_hint(client: &Client, location: &Location, name: &str)
 
 /// The KV mounts that the caller can see in the location's namespace and below it. They are only for hints, so a failed
 /// request counts as no mounts.
-pub(crate) async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescription> {
+pub async fn kv_mounts(client: &Client, location: &Location) -> Vec<MountDescription> {
     let mounts = client.mounts(location.namespace.as_deref()).await;
     let mut mounts = mounts.unwrap_or_default();
     mounts.retain(|mount| mount.kv_version.is_some());
@@ -191,7 +187,7 @@ pub(crate) async fn kv_mounts(client: &Client, location: &Location) -> Vec<Mount
 }
 
 /// A mount's path from the root namespace, with a trailing slash.
-pub(crate) fn full_path(mount: &MountDescription) -> String {
+pub fn full_path(mount: &MountDescription) -> String {
     match mount.namespace.as_str() {
         "" => mount.path.clone(),
         namespace => format!("{namespace}/{}", mount.path),
@@ -199,7 +195,7 @@ pub(crate) fn full_path(mount: &MountDescription) -> String {
 }
 
 /// Whether `location` selects this mount.
-pub(crate) fn selects(location: &Location, mount: &MountDescription) -> bool {
+pub fn selects(location: &Location, mount: &MountDescription) -> bool {
     if location.is_default() {
         mount.is_default
     } else {

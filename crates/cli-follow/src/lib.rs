@@ -7,19 +7,21 @@
 //! | `cursor_file` | stores the stream position in a file |
 //! | `webhook` | posts events to an HTTPS endpoint |
 //! | `vault` | prints entries in the format of Vault's audit devices |
+//!
+//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-outbound` and the crates below them.
 
 mod cursor_file;
 mod vault;
 mod webhook;
 
-pub(crate) use vault::{AlternateFormat, write as write_for_vault};
+pub use vault::{AlternateFormat, write as write_for_vault};
 
-use super::{
-    CliError,
-    connection::Connection,
-    output::{Columns, Format, cells},
-};
 use clap::Args;
+use conclave_cli_connection::connection::Connection;
+use conclave_cli_io::{
+    CliError, new_file,
+    output::{self, Columns, Format, cells},
+};
 use conclave_client::{Follower, Received};
 use conclave_proto::events::{PrunedEvent, StreamRequest};
 use cursor_file::CursorFile;
@@ -29,7 +31,7 @@ use webhook::WebhookOptions;
 /// Where a stream starts, where its position is stored, and where its events go. The command must also have a
 /// `--since` option.
 #[derive(Args, Debug)]
-pub(crate) struct FollowOptions {
+pub struct FollowOptions {
     /// Store the stream position in this file, and resume from it next time. Delivery is at least once: if
     /// the command is killed, the last event or batch may be repeated with the same IDs
     #[arg(long, value_name = "FILE")]
@@ -45,11 +47,7 @@ pub(crate) struct FollowOptions {
 
 impl FollowOptions {
     /// Builds the stream request. A stored position overrides `--after` and `--since`.
-    pub(crate) fn request(
-        &self,
-        since_ms: Option<u64>,
-        until_ms: Option<u64>,
-    ) -> Result<StreamRequest, CliError> {
+    pub fn request(&self, since_ms: Option<u64>, until_ms: Option<u64>) -> Result<StreamRequest, CliError> {
         let stored_id = self.cursor()?.and_then(|cursor| cursor.last_event_id());
         Ok(StreamRequest {
             after: stored_id.or(self.after),
@@ -60,12 +58,12 @@ impl FollowOptions {
     }
 
     /// Whether events are posted instead of printed.
-    pub(crate) fn has_webhook(&self) -> bool {
+    pub fn has_webhook(&self) -> bool {
         self.webhook.is_set()
     }
 
     /// Prints or posts events until the stream ends or standard output is closed.
-    pub(crate) async fn deliver_all<const COLUMNS: usize>(
+    pub async fn deliver_all<const COLUMNS: usize>(
         &self,
         follower: Follower,
         format: Format,
@@ -87,7 +85,7 @@ impl FollowOptions {
     }
 
     /// Passes each event to `take`, until the stream ends or `take` returns false.
-    pub(crate) async fn for_each_event(
+    pub async fn for_each_event(
         &self,
         follower: Follower,
         mut take: impl AsyncFnMut(&Received) -> Result<bool, CliError>,
@@ -136,14 +134,14 @@ fn print<const COLUMNS: usize>(
 }
 
 /// Reports a range of pruned events on standard error.
-pub(crate) fn report_pruned(message: &Received) -> Result<(), CliError> {
+pub fn report_pruned(message: &Received) -> Result<(), CliError> {
     let PrunedEvent { first, last } = data(message)?;
     eprintln!("Events {first} to {last} are missing because they were pruned or lost.");
     Ok(())
 }
 
 /// Deserializes an event's `data` field.
-pub(crate) fn data<T: serde::de::DeserializeOwned>(message: &Received) -> Result<T, CliError> {
+pub fn data<T: serde::de::DeserializeOwned>(message: &Received) -> Result<T, CliError> {
     let data = serde_json::from_value(message.event.data.clone());
     data.map_err(|error| CliError::Other(format!("cannot parse an event: {error}")))
 }

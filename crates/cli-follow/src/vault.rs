@@ -9,14 +9,14 @@ use serde_json::value::RawValue;
 
 /// An output format other than a table or CloudEvents.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
-pub(crate) enum AlternateFormat {
+pub enum AlternateFormat {
     /// The format of Vault's audit devices
     Vault,
 }
 
 impl AlternateFormat {
     /// The format's name in a stream request.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Vault => "vault",
         }
@@ -31,7 +31,7 @@ struct Event<'e> {
 }
 
 /// Prints an event's lines. Returns false if standard output is closed.
-pub(crate) fn write(message: &Received) -> Result<bool, CliError> {
+pub fn write(message: &Received) -> Result<bool, CliError> {
     if message.event.kind == PrunedEvent::KIND {
         return report_pruned(message).map(|()| true);
     }

@@ -6,13 +6,13 @@ use crate::{
     location::{LocationArgs, mount_hint},
     output::{Format, table},
     progress::Progress,
-    run::is_reserved_variable,
 };
 use clap::{Args, builder::NonEmptyStringValueParser};
 use conclave_client::{ClientError, PutOptions, StoreClient};
 use conclave_env::{
     dotenv::{self, Entry},
     names::{self, Objects},
+    reserved::is_reserved_variable,
 };
 use conclave_types::name::FullName;
 use futures::stream::{self, StreamExt};

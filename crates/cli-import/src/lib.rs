@@ -11,6 +11,8 @@
 //! | `runner` | drives the concurrent copies, and handles signals |
 //! | `report` | each object's outcome, and the summary |
 //! | `source_key` | reads the credential for the source server |
+//!
+//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env`, `conclave-migration` and the crates below them.
 
 mod env;
 mod report;
@@ -21,8 +23,14 @@ mod setec_copy;
 mod source_key;
 mod vault;
 
-use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
+use conclave_cli_connection::{connection, location};
+use conclave_cli_io::{
+    CliError, new_file,
+    output::{self, Format},
+    progress,
+};
+use futures::future::LocalBoxFuture;
 
 /// Import secrets from a .env file, Vault, OpenBao, setec or Scaleway
 #[derive(Args, Debug)]
@@ -40,12 +48,13 @@ enum Action {
 }
 
 impl Import {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    /// The future is boxed, so that it is compiled in this crate.
+    pub fn run(self, format: Format) -> LocalBoxFuture<'static, Result<(), CliError>> {
         match self.action {
-            Action::Env(env) => env.run(format).await,
-            Action::Setec(setec) => setec.run(format).await,
-            Action::Vault(vault) => vault.run(format).await,
-            Action::Scaleway(scaleway) => scaleway.run(format).await,
+            Action::Env(env) => Box::pin(env.run(format)),
+            Action::Setec(setec) => Box::pin(setec.run(format)),
+            Action::Vault(vault) => Box::pin(vault.run(format)),
+            Action::Scaleway(scaleway) => Box::pin(scaleway.run(format)),
         }
     }
 }

@@ -8,11 +8,11 @@ use conclave_types::{
 use zeroize::Zeroizing;
 
 /// A value, seen as named fields.
-pub(crate) struct Fields(Object);
+pub struct Fields(Object);
 
 /// A value lacks a field. The message names no other field, because their names are part of the plaintext.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum FieldError {
+pub enum FieldError {
     #[error("it has no field {0:?}")]
     Missing(String),
     #[error("it has no field {0:?}, because its value is not a JSON object")]
@@ -20,12 +20,12 @@ pub(crate) enum FieldError {
 }
 
 impl Fields {
-    pub(crate) fn of(value: &[u8]) -> Self {
+    pub fn of(value: &[u8]) -> Self {
         Self(Object::of_value(&Plaintext::new(value.to_vec())))
     }
 
     /// Each field's name and content, in order. The content of a string is its text, and that of any other type its JSON.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (Zeroizing<String>, Zeroizing<Vec<u8>>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (Zeroizing<String>, Zeroizing<Vec<u8>>)> {
         self.0.fields().map(|(name, json)| {
             let text = decode_json_string(json);
             let content = text.as_ref().map_or(json, |text| text.as_str());
@@ -35,7 +35,7 @@ impl Fields {
 }
 
 /// The content of one field, as [`Fields::iter`] gives it.
-pub(crate) fn select(value: &[u8], field: &str) -> Result<Zeroizing<Vec<u8>>, FieldError> {
+pub fn select(value: &[u8], field: &str) -> Result<Zeroizing<Vec<u8>>, FieldError> {
     let fields = Fields::of(value);
     let entry = fields.iter().find(|(name, _)| name.as_str() == field);
     match entry {

@@ -5,8 +5,10 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod exit;
+pub mod fields;
 pub mod input;
 pub mod new_file;
+pub mod omissions;
 pub mod output;
 pub mod progress;
 pub mod units;

@@ -5,7 +5,7 @@ use conclave_client::{ClientError, Omission, OmissionReason};
 use std::collections::BTreeSet;
 
 /// Writes one line per omission to standard error.
-pub(crate) fn report<'a>(omissions: impl IntoIterator<Item = &'a Omission>, format: Format) {
+pub fn report<'a>(omissions: impl IntoIterator<Item = &'a Omission>, format: Format) {
     for omission in omissions {
         let warning = format!("left out {omission}");
         format.print_stderr(&match format {
@@ -16,11 +16,7 @@ pub(crate) fn report<'a>(omissions: impl IntoIterator<Item = &'a Omission>, form
 }
 
 /// The error for a prefix without any value: `message`, and what was left out of it.
-pub(crate) fn empty_prefix_error(
-    mut message: String,
-    prefix: &str,
-    omissions: &BTreeSet<Omission>,
-) -> ClientError {
+pub fn empty_prefix_error(mut message: String, prefix: &str, omissions: &BTreeSet<Omission>) -> ClientError {
     let mut is_denied = false;
     for omission in omissions
         .iter()

@@ -1,4 +1,6 @@
 //! `conclave run`: runs a program with secrets in its environment or in in-memory files.
+//!
+//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env` and the crates below them.
 
 mod fetcher;
 mod inherited;
@@ -6,27 +8,27 @@ mod launch;
 mod memory_files;
 mod process_tree;
 mod reference;
-mod reserved;
 mod signals;
 mod supervisor;
 mod values;
 mod watcher;
 
 pub use launch::exec_if_launcher;
-pub(crate) use reserved::is_reserved_variable;
 
-use crate::{
-    CliError,
-    connection::Connection,
+use clap::{ArgGroup, Args, ValueHint};
+use conclave_cli_connection::{
+    connection::{self, Connection},
     join,
-    location::LocationArgs,
-    omissions,
-    output::{Format, print_stderr},
+    location::{self, LocationArgs},
+};
+use conclave_cli_io::{
+    CliError, fields, omissions,
+    output::{self, Format, print_stderr},
     units,
 };
-use clap::{ArgGroup, Args, ValueHint};
 use conclave_env::names::{self, Objects};
 use fetcher::Fetcher;
+use futures::future::BoxFuture;
 use launch::Program;
 use memory_files::MemoryFiles;
 use reference::{Reference, read_references};
@@ -97,7 +99,12 @@ pub struct Run {
 
 impl Run {
     /// Returns only if the program was not started.
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    /// The future is boxed, so that it is compiled in this crate.
+    pub fn run(self, format: Format) -> BoxFuture<'static, Result<(), CliError>> {
+        Box::pin(self.fetch_and_start(format))
+    }
+
+    async fn fetch_and_start(self, format: Format) -> Result<(), CliError> {
         let selection = self.selection()?;
         let program = self.program()?;
         let mut fetcher = Fetcher::new(&self.connection, &self.location, selection, &program)?;

@@ -3,9 +3,12 @@
 //! The order of precedence is `--env` and `--file`, then inherited variables, then everything else. Two sources of the same
 //! rank must not set one variable.
 
-use super::{is_reserved_variable, reference::Reference};
+use super::reference::Reference;
 use crate::{CliError, fields};
-use conclave_env::names::{self, Objects, Variable};
+use conclave_env::{
+    names::{self, Objects, Variable},
+    reserved::is_reserved_variable,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ffi::{OsStr, OsString},

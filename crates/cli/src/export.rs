@@ -7,13 +7,13 @@ use super::{
     new_file::NewFile,
     omissions,
     output::{Format, is_terminal_control, write_bytes},
-    run::is_reserved_variable,
 };
 use clap::{Args, ValueEnum};
 use conclave_env::{
     EnvError,
     export::Syntax,
     names::{self, Objects, Variable},
+    reserved::is_reserved_variable,
 };
 use std::{
     collections::BTreeSet,

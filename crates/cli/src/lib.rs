@@ -1,4 +1,5 @@
-//! The CLI: every subcommand of `conclave` except `server`, with one module per group of subcommands.
+//! The CLI: every subcommand of `conclave` except `server`, with one module per group of subcommands. The
+//! larger jobs have crates of their own: `cli-connection`, `cli-follow`, `cli-import` and `cli-run`.
 //!
 //! Results go to standard output, and everything else to standard error. Secret values are never taken from
 //! arguments. [`exit`] lists the exit codes.
@@ -16,33 +17,23 @@ mod bootstrap;
 mod cluster;
 mod completions;
 pub mod config;
-mod connection;
-mod context;
 mod dev;
 mod devices;
 mod doctor;
 mod events;
 mod export;
-mod fields;
-mod follow;
 mod health;
 pub mod help;
-mod import;
-mod join;
 mod keys;
 mod kubernetes;
-mod location;
-mod login;
 mod manual;
 mod mount;
-mod omissions;
 mod pki;
 mod read;
 mod recover;
 mod repair;
 mod report;
 mod restore;
-mod run;
 mod seal;
 mod standby;
 mod status;
@@ -52,10 +43,12 @@ mod views;
 mod write;
 
 pub use conclave_cli_io::{CliError, exit, output};
-pub use run::exec_if_launcher;
+pub use conclave_cli_run::exec_if_launcher;
 
 use clap::Subcommand;
-use conclave_cli_io::{input, new_file, progress, units};
+use conclave_cli_connection::{connection, context, join, location, login};
+use conclave_cli_follow as follow;
+use conclave_cli_io::{fields, input, new_file, omissions, progress, units};
 use output::Format;
 
 // No doc comment: clap would make it the description of the whole program.
@@ -76,7 +69,7 @@ pub enum Command {
     Metadata(write::Metadata),
     Delete(write::Delete),
     DeleteVersion(write::DeleteVersion),
-    Run(run::Run),
+    Run(conclave_cli_run::Run),
     Undelete(write::Undelete),
     Status(status::Status),
     Health(health::Health),
@@ -87,7 +80,7 @@ pub enum Command {
     Cluster(cluster::Cluster),
     Backup(backup::Backup),
     Restore(restore::Restore),
-    Import(import::Import),
+    Import(conclave_cli_import::Import),
     Export(export::Export),
     Seal(seal::Seal),
     Bench(bench::Bench),

@@ -5,6 +5,7 @@
 //! | [`dotenv`] | parses .env files |
 //! | [`names`] | maps secrets and their fields to variables |
 //! | [`export`] | writes variables in a format that other programs read |
+//! | [`reserved`] | the variables that a secret's name may not set |
 //!
 //! Nothing is expanded or executed, and no error quotes a value.
 //!
@@ -15,6 +16,7 @@
 pub mod dotenv;
 pub mod export;
 pub mod names;
+pub mod reserved;
 
 /// Why secrets cannot be turned into variables or exported. The message names the secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

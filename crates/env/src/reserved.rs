@@ -42,7 +42,7 @@ const EXCEPTIONS: [&str; 2] = ["PYTHONUNBUFFERED", "PYTHONDONTWRITEBYTECODE"];
 
 /// Whether only an explicit option may set this variable. Case is ignored, because many programs read `https_proxy` and
 /// `npm_config_registry` in either case.
-pub(crate) fn is_reserved_variable(name: &str) -> bool {
+pub fn is_reserved_variable(name: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let mut patterns = RESERVED_PATTERNS
         .iter()

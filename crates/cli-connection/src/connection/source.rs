@@ -21,7 +21,7 @@ static IN_USE: Mutex<Option<CredentialSource>> = Mutex::new(None);
 
 /// Where a command's credential comes from.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) enum CredentialSource {
+pub enum CredentialSource {
     /// The file in `--client-cert`, `CONCLAVE_CLIENT_CERT` or a context.
     Certificate(PathBuf),
     TokenVariable,
@@ -41,7 +41,7 @@ impl CredentialSource {
     }
 
     /// The next step after this denial, if its cause is the credential and not a missing permission.
-    pub(crate) fn advice(&self, denial: &str) -> Option<String> {
+    pub fn advice(&self, denial: &str) -> Option<String> {
         match self {
             Self::StoredToken {
                 context,
@@ -79,7 +79,7 @@ impl fmt::Display for CredentialSource {
 }
 
 /// Adds the next step to a command's error, if its credential was missing or invalid.
-pub(crate) fn suggest_login(error: CliError) -> CliError {
+pub fn suggest_login(error: CliError) -> CliError {
     let CliError::Client(ClientError::Denied(denial)) = &error else {
         return error;
     };
@@ -96,6 +96,6 @@ pub(crate) fn is_invalid_token(denial: &str) -> bool {
 }
 
 /// This host's time, in milliseconds since the Unix epoch.
-pub(crate) fn now_ms() -> u64 {
+pub fn now_ms() -> u64 {
     u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default()
 }

@@ -240,7 +240,7 @@ fn may_be_valid(token: &StoredToken) -> bool {
 }
 
 /// The names of all contexts, for shell completion. An unreadable file has none.
-pub(crate) fn names() -> Vec<String> {
+pub fn names() -> Vec<String> {
     let contexts = ContextsFile::read_default().unwrap_or_default();
     contexts.contexts.into_keys().collect()
 }

@@ -15,7 +15,8 @@ mod stay;
 mod trust;
 
 pub(crate) use directory::{DeviceDirectory, Enrollment};
-pub(crate) use renewal::{run_and_renew, use_device_certificate};
+pub use renewal::run_and_renew;
+pub(crate) use renewal::use_device_certificate;
 
 use super::{CliError, connection::TimeoutOption, output::Format};
 use certificate::{Certificate, format_time};
@@ -24,6 +25,7 @@ use conclave_client::{Client, ClientError, Settings};
 use conclave_files::text;
 use conclave_proto::messages::{self, IssuedDeviceCertificate, JoinResponse};
 use directory::{DirectoryLock, RequestKind};
+use futures::future::BoxFuture;
 use serde_json::json;
 use std::{
     io::Read,
@@ -77,7 +79,12 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 const KEY_BYTES_MAX: u64 = 1_024;
 
 impl Join {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    /// The future is boxed, so that it is compiled in this crate.
+    pub fn run(self, format: Format) -> BoxFuture<'static, Result<(), CliError>> {
+        Box::pin(self.enroll_and_stay(format))
+    }
+
+    async fn enroll_and_stay(self, format: Format) -> Result<(), CliError> {
         let directory = DeviceDirectory::locate(self.device_dir.as_deref()).ok_or_else(|| {
             CliError::Usage(
                 "neither XDG_STATE_HOME nor HOME is set: specify a directory with --device-dir".into(),

@@ -30,7 +30,7 @@ pub(crate) fn use_device_certificate(directory: &DeviceDirectory) {
 }
 
 /// Runs a command, and renews the device's certificate if the command uses it and renewal is due.
-pub(crate) async fn run_and_renew(
+pub async fn run_and_renew(
     command: impl Future<Output = Result<(), CliError>>,
     format: Format,
 ) -> Result<(), CliError> {

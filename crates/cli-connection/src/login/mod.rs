@@ -13,9 +13,9 @@ mod method;
 mod oidc;
 mod whoami;
 
-pub(crate) use logout::Logout;
+pub use logout::Logout;
 pub(crate) use method::LoginOptions;
-pub(crate) use whoami::Whoami;
+pub use whoami::Whoami;
 
 use super::{
     CliError,
@@ -27,6 +27,7 @@ use api::{AuthMount, IssuedToken};
 use clap::Args;
 use conclave_audit::format_time_ms;
 use conclave_client::{Client, ClientError, Settings};
+use futures::future::BoxFuture;
 use method::{LoginInput, Method};
 use serde_json::json;
 
@@ -64,7 +65,12 @@ struct Session {
 }
 
 impl Login {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
+    /// The future is boxed, so that it is compiled in this crate.
+    pub fn run(self, format: Format) -> BoxFuture<'static, Result<(), CliError>> {
+        Box::pin(self.log_in_and_store(format))
+    }
+
+    async fn log_in_and_store(self, format: Format) -> Result<(), CliError> {
         let file = ContextsFile::locate()?;
         let (name, mut context) = self.target(&file.read()?)?;
         let mut options = self

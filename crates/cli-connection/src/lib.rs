@@ -1,0 +1,19 @@
+//! How a CLI command reaches a cluster: which nodes, with which credential, and in which namespace and mount.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | [`connection`] | the connection options, and their order of precedence |
+//! | [`context`] | `conclave context`, and the file of contexts |
+//! | [`login`] | `conclave login`, `logout` and `whoami` |
+//! | [`join`] | `conclave join`, and the renewal of a device's certificate |
+//! | [`location`] | the `--mount` and `--namespace` options |
+//!
+//! May depend on `conclave-cli-io`, the client and the crates that read certificates; never on an API crate.
+
+pub mod connection;
+pub mod context;
+pub mod join;
+pub mod location;
+pub mod login;
+
+use conclave_cli_io::{CliError, input, new_file, output, units};
