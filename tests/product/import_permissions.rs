@@ -186,6 +186,124 @@ async fn no_role_gains_a_permission_and_everything_left_behind_is_named() {
     );
 }
 
+/// A mock of Vault 2.0.1 whose token may not read the mount tables. Each role's ID is its name.
+fn respond_as_vault(request: &ProviderRequest) -> Reply {
+    let data = |data: Value| Reply::of(json!({ "data": data }));
+    let rule =
+        |path: &str, capability: &str| format!("path {path:?} {{ capabilities = [{capability:?}] }}\n");
+    let policy = |text: String| data(json!({"policy": text, "expiration": "2100-01-01T00:00:00Z"}));
+    let path = request.path.split('?').next().unwrap_or_default();
+    match path.split('/').skip(2).collect::<Vec<_>>()[..] {
+        ["sys", "seal-status"] => Reply::of(json!({"version": "2.0.1"})),
+        ["sys", "mounts" | "auth" | "namespaces"] => {
+            Reply::with(403, json!({"errors": ["permission denied"]}))
+        }
+        ["sys", "internal", "ui", "mounts"] => data(json!({
+            "secret": {"secret/": {"type": "kv", "options": {"version": "2"}}},
+            "auth": {"approle/": {"type": "approle", "accessor": "a1"}, "mfa/": {"type": "approle", "accessor": "a2"}},
+        })),
+        ["sys", "policies", "acl", "lister"] => {
+            policy(rule("secret/metadata/*", "read") + &rule("secret/metadata/a/*", "list"))
+        }
+        ["sys", "policies", "acl", "detailed"] => policy(rule("secret/*", "list")),
+        // The servers decide a list of `secret/data/a/` differently, but neither has that route.
+        ["sys", "policies", "acl", "plain"] => {
+            policy(rule("secret/*", "read") + &rule("secret/data/a/*", "list"))
+        }
+        ["identity", "lookup", "entity"] => Reply::with(204, ""),
+        ["identity", "mfa", "login-enforcement"] => data(json!({"keys": ["totp"]})),
+        ["identity", "mfa", "login-enforcement", "totp"] => data(json!({"auth_method_accessors": ["a2"]})),
+        ["auth", "mfa", "role"] => data(json!({"keys": ["guarded"]})),
+        ["auth", _, "role"] => {
+            data(json!({"keys": ["detailed", "lister", "novel", "plain", "promoted", "resumed"]}))
+        }
+        ["auth", _, "role", name, "role-id"] => data(json!({ "role_id": name })),
+        ["auth", _, "role", name] => data(json!({
+            "token_policies": [name], "bind_secret_id": true, "token_type": "default", "future_constraint": name == "novel",
+        })),
+        _ => Reply::with(404, json!({"errors": []})),
+    }
+}
+
+#[tokio::test]
+async fn one_mount_blocks_the_roles_that_a_whole_import_blocks() {
+    let new = TestCluster::builder().nodes(1).start().await;
+    let here = Vault::root(&new);
+    here.post("sys/auth/approle", json!({"type": "approle"}))
+        .await
+        .expect(204);
+    // Only this cluster gives the logins of `promoted` an entity with a policy.
+    here.write_policy("wide", r#"path "secret/*" { capabilities = ["read"] }"#)
+        .await;
+    let entity = here
+        .post("identity/entity", json!({"policies": ["wide"]}))
+        .await
+        .expect(200)
+        .json();
+    let accessor = here.get("sys/auth/approle").await.expect(200).json()["data"]["accessor"].clone();
+    let alias = json!({"name": "promoted", "mount_accessor": accessor, "canonical_id": entity["data"]["id"]});
+    here.post("identity/entity-alias", alias).await.expect(200);
+    // An import was killed between staging and activating `resumed`.
+    let staged_role = json!({
+        "role_id": "resumed", "token_policies": ["resumed"], "token_bound_cidrs": ["192.0.2.0"],
+        "secret_id_bound_cidrs": ["192.0.2.0/32"],
+    });
+    here.post("auth/approle/role/resumed", staged_role)
+        .await
+        .expect(204);
+
+    let source = MockProviderServer::start(|request| future::ready(respond_as_vault(&request))).await;
+    for copied_outcome in ["copied", "alike"] {
+        let output = run(
+            &new,
+            &new.administrator(),
+            &source.url,
+            "token",
+            None,
+            &["--json"],
+        )
+        .await;
+        assert_eq!(output.status.code(), Some(5), "{output:?}");
+        for (role, expected_outcome, reason) in [
+            ("approle/lister", "refused", "gains list on secret/metadata/a/"),
+            (
+                "approle/detailed",
+                "refused",
+                "gains list on secret/detailed-metadata/",
+            ),
+            (
+                "approle/promoted",
+                "refused",
+                "policy wide is attached only in Conclave",
+            ),
+            ("mfa/guarded", "refused", "login-enforcement/totp restricts it"),
+            (
+                "approle/novel",
+                "differs",
+                "future_constraint; it is bound to 192.0.2.0",
+            ),
+            ("approle/plain", copied_outcome, ""),
+            ("approle/resumed", copied_outcome, ""),
+        ] {
+            let line = outcome(&output, &format!("auth/{role}"));
+            assert!(
+                line["outcome"] == expected_outcome && line.to_string().contains(reason),
+                "{line}"
+            );
+        }
+    }
+    for role in ["detailed", "lister", "novel", "plain", "promoted", "resumed"] {
+        let is_active = matches!(role, "plain" | "resumed");
+        assert_eq!(log_in(&here, role).await.is_some(), is_active, "{role}");
+    }
+    here.get("auth/mfa/role/guarded").await.expect(404);
+    let policy = here.get("sys/policies/acl/plain").await.expect(200).json();
+    assert!(
+        policy["data"]["expiration"].to_string().contains("2100-01-01"),
+        "{policy}"
+    );
+}
+
 #[tokio::test]
 async fn transient_errors_a_rate_limit_and_empty_lists_do_not_stop_it() {
     const SECRETS: usize = 40;

@@ -203,7 +203,7 @@ async fn a_mount_is_imported_with_its_history() {
         ("large", "copied"),
         ("shared", "another text"),
         ("auth/approle/batch", "missing or different in this cluster"),
-        ("auth/approle/web", "alike"),
+        ("auth/approle/web", "it may grant more here: it gains"),
         ("default", "it grants more here"),
     ] {
         let report_line = outcome(&later, name).to_string();

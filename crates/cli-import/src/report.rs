@@ -7,6 +7,7 @@ use crate::{
     output::{Format, table},
 };
 use conclave_client::ClientError;
+use conclave_migration::copy::one_mount::StepReport;
 pub(super) use conclave_migration::secrets::outcome::{ImportResult, Outcome};
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -163,11 +164,12 @@ impl Report {
         self.summary.notes.push(note.into());
     }
 
-    /// Names objects of one kind that stay at the source.
-    pub(super) fn not_copied(&mut self, kind: &'static str, names: Vec<String>) {
-        if !names.is_empty() {
-            self.summary.not_copied.insert(kind, names);
-        }
+    /// Moves everything from `step` into the report.
+    pub(super) fn append(&mut self, step: &mut StepReport) -> Result<(), CliError> {
+        self.summary.notes.append(&mut step.notes);
+        let not_copied = step.not_copied.drain(..).filter(|(_, names)| !names.is_empty());
+        self.summary.not_copied.extend(not_copied);
+        step.results.drain(..).try_for_each(|result| self.record(&result))
     }
 
     /// Marks the import as interrupted. `remaining` counts the secrets that were not reached, if that is known.

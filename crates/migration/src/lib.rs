@@ -6,8 +6,8 @@
 //! | `snapshot` | a namespace's mounts, roles, policies and identities |
 //! | `accessors` | rewrites mount accessors in policies |
 //! | `secrets` | lists and copies secrets |
-//! | `copy` | moves a whole Vault: `conclave import vault --all` |
-//! | `compare` | compares the values and permissions of both servers |
+//! | `copy` | moves a whole Vault, or one of its mounts |
+//! | `compare` | compares the values and permissions of both servers. It alone decides whether a role grants more |
 //! | `progress` | counts the work done |
 //! | `report` | the report of `--all` |
 //!

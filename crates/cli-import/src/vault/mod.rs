@@ -1,23 +1,11 @@
-//! `conclave import vault`: migrates a KV mount, policies and AppRole roles from Vault or OpenBao.
-//!
-//! In these modules, `there` is the source and `here` is the destination cluster.
+//! `conclave import vault`: its options, and the import of one mount. `conclave-migration` does the work.
 //!
 //! | module | purpose |
 //! |---|---|
 //! | `all` | `--all`, which moves a whole server |
 //! | `undelete` | the journal of `--undelete` |
-//! | `target` | creates the destination's namespace and mount |
-//! | `approle` | copies AppRole mounts and roles |
-//! | `policies` | copies ACL policies |
-//! | `identity` | finds permissions that come from entities and groups |
-//! | `inventory` | lists everything that is not copied |
 
 mod all;
-mod approle;
-mod identity;
-mod inventory;
-mod policies;
-mod target;
 mod undelete;
 
 use super::{
@@ -29,6 +17,7 @@ use crate::{CliError, connection::Connection, output::Format};
 use clap::Args;
 use conclave_client::{ClientError, KeyedClient};
 use conclave_migration::{
+    copy::one_mount::{MountImport, MountState, StepReport},
     secrets::{
         destination::{DESTINATION_ONLY_NOTE, Destination},
         destroyed::DestroyedVersions,
@@ -38,9 +27,7 @@ use conclave_migration::{
     server::{Server, full_path},
 };
 use futures::StreamExt;
-use inventory::ImportScope;
 use std::{path::PathBuf, rc::Rc};
-use target::{MountState, TargetCluster, report_recoverable};
 use undelete::UndeleteJournal;
 
 /// Import a whole Vault or OpenBao, or one of its KV mounts
@@ -113,11 +100,6 @@ pub(super) struct Vault {
 const SERVER: &str = "the source server";
 const DELETED_VALUES_NOTE: &str = "Versions that are deleted at the source were copied without their \
     values, and a later import cannot add those. To copy them, use --undelete on the first import.";
-const MOUNT_CONFIG_SKIPPED_NOTE: &str =
-    "The mount's max_versions, cas_required and delete_version_after were left out";
-const ADMINISTRATOR_NEEDED: &str = "copying them requires an administrator of this cluster (`operate` and every action \
-                                    on all secrets, or a root token without limits).";
-const MOUNT_CONFIG_ADVICE: &str = "Set them in this cluster before applications write, because a write destroys the versions beyond max_versions.";
 
 impl Vault {
     pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
@@ -142,7 +124,7 @@ impl Vault {
         let http = KeyedClient::of_server(&self.address, ca_path, self.allow_http, timeout)?;
         let server = Server::new(http, &token, &self.namespace)?;
         let client = self.connection.client()?;
-        let mut source = Source::open(server.clone(), &self.namespace, &self.mount).await?;
+        let mut source = Source::open(server, &self.namespace, &self.mount).await?;
 
         let mut report = Report::new(format, SERVER, self.dry_run);
         let mount = self.mount.trim_matches('/');
@@ -151,52 +133,35 @@ impl Vault {
                 report.note(note);
             }
         }
-        let to = self.to.as_deref().map_or(mount, |to| to.trim_matches('/'));
-        let cluster = TargetCluster::open(&client, &self.namespace).await?;
-        let store = match &cluster {
-            Some(cluster) => {
-                cluster
-                    .ensure_mount((&source, mount), to, self.dry_run, &mut report)
-                    .await?
-            }
-            None => MountState::Found,
-        };
-        match &source.rules {
-            None => report.note(format!(
-                "{MOUNT_CONFIG_SKIPPED_NOTE}: the source token may not read {mount}/config. {MOUNT_CONFIG_ADVICE}"
-            )),
-            Some(rules) if cluster.is_none() && !rules.are_default() => report.note(format!(
-                "{MOUNT_CONFIG_SKIPPED_NOTE}: {ADMINISTRATOR_NEEDED} {MOUNT_CONFIG_ADVICE}"
-            )),
-            Some(_) => {}
-        }
-        let mut scope = ImportScope {
+        let import = MountImport {
+            source: &source,
+            client: &client,
+            namespace: &self.namespace,
             mount,
-            has_policies_and_roles: false,
+            to: self.to.as_deref().map_or(mount, |to| to.trim_matches('/')),
+            is_only_secrets: self.only_secrets,
+            is_dry_run: self.dry_run,
+            concurrency: self.concurrency,
         };
-        let mut mount_tables = None;
-        if !self.only_secrets {
-            match &cluster {
-                Some(cluster) if to == mount => {
-                    let (mounts, _) = mount_tables.insert(server.all_mounts().await?);
-                    approle::copy(&server, mounts, cluster, self.dry_run, &mut report).await?;
-                    scope.has_policies_and_roles = true;
-                }
-                Some(_) => report.note(format!(
-                    "Policies and roles were left out: they refer to {mount}/, but --to names a different mount."
-                )),
-                None => report.note(
-                    format!("Policies and roles were left out: {ADMINISTRATOR_NEEDED}"),
-                ),
-            }
-        }
-        if let Some(cluster) = cluster {
-            cluster.revoke_token().await;
-        }
-        let mut destination = Destination::new(client, full_path(&self.namespace, to), self.dry_run);
-        destination.is_missing = store == MountState::Missing;
-        let destination_mount = to;
-        let (from, to) = (&source, &destination);
+        self.copy_mount(&import, report, format).await
+    }
+
+    async fn copy_mount(
+        &self,
+        import: &MountImport<'_>,
+        mut report: Report,
+        format: Format,
+    ) -> Result<(), CliError> {
+        let mut step = StepReport::default();
+        let preparation = import.prepare(&mut step).await;
+        report.append(&mut step)?;
+        let preparation = preparation?;
+        let mount_state = preparation.mount_state;
+
+        let path = full_path(import.namespace, import.to);
+        let mut destination = Destination::new(import.client.clone(), path, self.dry_run);
+        destination.is_missing = mount_state == MountState::Missing;
+        let (from, to) = (import.source, &destination);
         let copies = walk::all(from, &to.is_stopped).map(|walk_item| async move {
             match walk_item? {
                 WalkItem::Secret(name) => from.copy(&name, to).await,
@@ -209,27 +174,22 @@ impl Vault {
             destroyed_versions.extend(result.as_ref().ok().and_then(DestroyedVersions::of));
         });
         let mut run_result = copy_all(copies, None, &destination.is_stopped, &mut report, format).await?;
+
         if run_result.is_ok() {
-            run_result = report_recoverable(
-                &destination.client,
-                &self.namespace,
-                destination_mount,
-                destroyed_versions,
-                &mut report,
-            )
-            .await;
+            let result = import.report_recoverable(destroyed_versions, &mut step).await;
+            run_result = result.map_err(CliError::from);
         }
         if destination.is_stopped.into_inner() {
             report.mark_interrupted(0);
         } else if run_result.is_ok() {
-            run_result = inventory::report_not_copied(&server, mount_tables, &scope, &mut report)
-                .await
-                .map_err(CliError::from);
+            let result = import.report_not_copied(preparation, &mut step).await;
+            run_result = result.map_err(CliError::from);
         }
+        report.append(&mut step)?;
         if self.undelete.is_none() && report.has_versions_without_values() {
             report.note(DELETED_VALUES_NOTE);
         }
-        if store == MountState::Found {
+        if mount_state == MountState::Existing {
             report.note(DESTINATION_ONLY_NOTE);
         }
         report.finish(run_result)

@@ -3,7 +3,7 @@
 use super::{
     Finding, PathCapabilities, Verdict, extra_routes,
     index::{ServerIndex, TokenAccess, neutral_accessor},
-    listable::may_be_listed,
+    listable::{is_in_mount, may_be_listed},
 };
 use crate::snapshot::{Entity, Gap, Namespace};
 use conclave_types::name::NamespacePath;
@@ -125,8 +125,13 @@ impl<'a> AccessComparer<'a> {
             return Finding::default();
         }
         for (server, token) in self.servers.iter().zip(tokens) {
-            if let Some(problem) = token.policies.iter().find_map(|name| server.policy_problem(name)) {
-                return Finding::new(Verdict::Unverifiable, problem);
+            for name in &token.policies {
+                if let Some(problem) = server.policy_problem(name) {
+                    return Finding {
+                        restricting_policies: vec![name.clone()],
+                        ..Finding::new(Verdict::Unverifiable, problem)
+                    };
+                }
             }
         }
         let mut differences = self.differences(tokens, are_identical);
@@ -144,10 +149,17 @@ impl<'a> AccessComparer<'a> {
             };
             format!(
                 "policy {} {reason}",
-                self.deciding_policies(new, &difference.path)
+                self.deciding_policies(&self.servers[1], new, &difference.path)
+                    .join(", ")
             )
         });
         let causes: Vec<String> = causes.collect();
+        let restricting_policies = match differences.first() {
+            Some(first) if first.is_wider && gain_count == 0 => {
+                self.deciding_policies(&self.servers[0], old, &first.path)
+            }
+            _ => Vec::new(),
+        };
         self.hide_role_ids(tokens, &mut differences);
         let paths = differences
             .into_iter()
@@ -164,7 +176,10 @@ impl<'a> AccessComparer<'a> {
         if are_identical && finding.verdict == Verdict::Same {
             self.verified_sets.borrow_mut().insert(old.policies.clone());
         }
-        finding
+        Finding {
+            restricting_policies,
+            ..finding
+        }
     }
 
     /// A source that matches lists as Conclave does also has its routes.
@@ -186,34 +201,30 @@ impl<'a> AccessComparer<'a> {
         })
     }
 
-    /// Names the policies that have the rule which decides a path in Conclave.
-    fn deciding_policies(&self, token: &TokenAccess, path: &str) -> String {
+    /// The policies that have the rule which decides a path on one server.
+    fn deciding_policies(&self, server: &ServerIndex<'_>, token: &TokenAccess, path: &str) -> Vec<String> {
         let find_pattern = |policies: &BTreeSet<String>| {
-            let acl = acl(&self.servers[1], policies, &token.identity, self.now_ms);
+            let acl = acl(server, policies, &token.identity, self.now_ms);
             let pattern = |path| acl.deciding_pattern(&NamespacePath::root(), path);
             pattern(path).or_else(|| pattern(path.trim_end_matches('/')))
         };
-        let deciding_pattern = find_pattern(&token.policies);
+        let Some(deciding_pattern) = find_pattern(&token.policies) else {
+            return Vec::new();
+        };
         let names = token
             .policies
             .iter()
-            .filter(|name| find_pattern(&[(*name).clone()].into()) == deciding_pattern);
-        names.map(String::as_str).collect::<Vec<_>>().join(", ")
+            .filter(|name| find_pattern(&[(*name).clone()].into()).as_ref() == Some(&deciding_pattern));
+        names.cloned().collect()
     }
 
     /// A policy that differs counts even on a path without a mount, because the mount may be enabled later.
     fn is_listable(&self, directory: &str, are_policies_identical: bool) -> bool {
         let mut namespaces = self.servers.iter().map(|server| server.namespace);
         let is_mounted = || {
-            let mut mounts = self
-                .servers
+            self.servers
                 .iter()
-                .flat_map(|server| server.namespace.secret_mounts.keys());
-            mounts.any(|mount| {
-                directory
-                    .strip_prefix(mount.as_str())
-                    .is_some_and(|rest| rest.starts_with('/'))
-            })
+                .any(|server| is_in_mount(server.namespace, directory))
         };
         namespaces.any(|namespace| may_be_listed(namespace, directory))
             || !(are_policies_identical || is_mounted())

@@ -1,88 +1,57 @@
-//! Finds the permissions that a role's tokens get from their entity and groups. Identities are not copied, so
-//! a migration loses these.
+//! Rules whose path depends on a token's entity or groups. If the source does not reveal the entity, such a rule cannot
+//! be evaluated, and is assumed to apply wherever it may.
 
-use conclave_client::ClientError;
-use conclave_migration::{
-    accessors::alias_selector,
-    server::{Server, encode_path},
-};
-use conclave_vault_policy::RuleOutline;
-use reqwest::StatusCode;
-use serde::Deserialize;
-use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use crate::{accessors::alias_selector, snapshot::Namespace};
+use conclave_vault_policy::{DEFAULT, Policy, RuleOutline};
+use std::collections::BTreeSet;
 
-/// The entity that a role's logins belong to.
-pub(super) struct RoleEntity {
-    pub(super) is_disabled: bool,
-    /// Its own policies, and those of its direct and inherited groups.
-    pub(super) policies: BTreeSet<String>,
+/// The rules of these policies that depend on the entity of a login at the mount with this accessor. The stock rules
+/// with which a token reads its own entity are left out.
+pub(crate) fn entity_rules<'n>(
+    namespace: &Namespace,
+    policies: impl IntoIterator<Item = &'n String>,
+    accessor: &str,
+) -> Vec<RuleOutline> {
+    let (mut rules, stock_rules) = (rules_of(namespace, policies), outline(DEFAULT));
+    rules.retain(|rule| depends_on_entity(rule, accessor) && !stock_rules.contains(rule));
+    rules
 }
 
-/// Looks up entities at one server.
-pub(super) struct EntityLookup<'a> {
-    server: &'a Server,
-    policies_by_group: BTreeMap<String, Vec<String>>,
+/// The first of the [`entity_rules`] that restricts a token with these policies, for some entity.
+pub(super) fn restricting_rule(
+    namespace: &Namespace,
+    policies: &BTreeSet<String>,
+    accessor: &str,
+) -> Option<RuleOutline> {
+    let rules = rules_of(namespace, policies);
+    let mut candidates = entity_rules(namespace, policies, accessor).into_iter();
+    candidates.find(|rule| may_restrict(rule, &rules))
 }
 
-#[derive(Deserialize, Default)]
-#[serde(default)]
-struct IdentityRecord {
-    disabled: bool,
-    policies: Option<Vec<String>>,
-    /// Direct and inherited ones.
-    group_ids: Option<Vec<String>>,
+/// Why a role with this rule is not activated.
+pub(crate) fn describe(rule: &RuleOutline) -> String {
+    format!(
+        "the rule for {:?} restricts it by its entity, which is not copied",
+        rule.path
+    )
 }
 
-impl<'a> EntityLookup<'a> {
-    pub(super) fn new(server: &'a Server) -> Self {
-        Self {
-            server,
-            policies_by_group: BTreeMap::new(),
-        }
-    }
+fn rules_of<'n>(namespace: &Namespace, policies: impl IntoIterator<Item = &'n String>) -> Vec<RuleOutline> {
+    let texts = policies
+        .into_iter()
+        .filter_map(|name| namespace.policies.get(name));
+    texts.flat_map(|text| outline(text)).collect()
+}
 
-    /// The entity with an alias of this name at this auth mount. `None`: no one has logged in with it.
-    pub(super) async fn find(
-        &mut self,
-        accessor: &str,
-        alias: &str,
-    ) -> Result<Option<RoleEntity>, ClientError> {
-        #[derive(Deserialize)]
-        struct Response {
-            data: IdentityRecord,
-        }
-        let query = json!({ "alias_name": alias, "alias_mount_accessor": accessor });
-        let response = self.server.write("identity/lookup/entity", &query).await?;
-        if response.status == StatusCode::NO_CONTENT {
-            return Ok(None);
-        }
-        let Response { data: entity } = response.read()?;
-        let mut policies: BTreeSet<String> = entity.policies.into_iter().flatten().collect();
-        for id in entity.group_ids.into_iter().flatten() {
-            if !self.policies_by_group.contains_key(&id) {
-                let path = format!("identity/group/id/{}", encode_path(&id).unwrap_or_default());
-                let group: Option<IdentityRecord> = match self.server.read(&path).await {
-                    Err(ClientError::Denied(_)) => None,
-                    group => group?,
-                };
-                // The token may not read it, or it belongs to a parent namespace.
-                let group =
-                    group.ok_or_else(|| ClientError::Invalid(format!("its group {id} cannot be read")))?;
-                self.policies_by_group
-                    .insert(id.clone(), group.policies.unwrap_or_default());
-            }
-            policies.extend(self.policies_by_group[&id].iter().cloned());
-        }
-        Ok(Some(RoleEntity {
-            is_disabled: entity.disabled,
-            policies,
-        }))
-    }
+/// A policy that cannot be parsed is unverifiable for that reason.
+fn outline(text: &str) -> Vec<RuleOutline> {
+    Policy::parse(text)
+        .map(|policy| policy.outline())
+        .unwrap_or_default()
 }
 
 /// Whether a rule's path depends on more of the identity than a login at the mount with this accessor supplies.
-pub(super) fn depends_on_entity(rule: &RuleOutline, accessor: &str) -> bool {
+fn depends_on_entity(rule: &RuleOutline, accessor: &str) -> bool {
     let is_set_by_login = |selector: &str| {
         alias_selector(selector).is_some_and(|(mount, field)| {
             mount == accessor && (field == "name" || field.starts_with("metadata."))
@@ -93,7 +62,7 @@ pub(super) fn depends_on_entity(rule: &RuleOutline, accessor: &str) -> bool {
 
 /// Whether a token with `remaining_rules` may gain a permission by losing `lost_rule`. An ordinary rule restricts too
 /// where it is the more specific one: it then hides the capabilities of the wider rule.
-pub(super) fn loss_may_grant_more(lost_rule: &RuleOutline, remaining_rules: &[RuleOutline]) -> bool {
+fn may_restrict(lost_rule: &RuleOutline, remaining_rules: &[RuleOutline]) -> bool {
     let mut overlapping_rules = remaining_rules
         .iter()
         .filter(|rule| *rule != lost_rule && rule.may_overlap(lost_rule));
@@ -110,7 +79,6 @@ pub(super) fn loss_may_grant_more(lost_rule: &RuleOutline, remaining_rules: &[Ru
 #[cfg(test)]
 mod tests {
     use super::*;
-    use conclave_vault_policy::Policy;
 
     fn rule(path: &str, body: &str) -> RuleOutline {
         let policy = Policy::parse(&format!("path \"{path}\" {{ {body} }}"));
@@ -139,7 +107,7 @@ mod tests {
             ("kv/other", r#"capabilities = ["deny"]"#, false),
         ] {
             assert_eq!(
-                loss_may_grant_more(&rule(path, body), &remaining_rules),
+                may_restrict(&rule(path, body), &remaining_rules),
                 restricts,
                 "{path} {body}"
             );

@@ -12,8 +12,9 @@ const ANY_TEXT: char = '…';
 /// Whether a list of this sample path, which ends in a slash, may succeed in the namespace.
 pub(super) fn may_be_listed(namespace: &Namespace, directory: &str) -> bool {
     let is_below = |root: &str| may_be_below(directory, root);
-    namespace.gaps.contains(&Gap::MountTable)
-        || namespace.gaps.contains(&Gap::Namespaces)
+    let has_gap = namespace.gaps.contains(&Gap::MountTable) || namespace.gaps.contains(&Gap::Namespaces);
+    // No other mount or namespace can be inside a known mount.
+    (has_gap && !is_in_mount(namespace, directory))
         || BUILT_IN.into_iter().any(is_below)
         || namespace.children.keys().any(|name| is_below(name))
         || namespace
@@ -25,6 +26,15 @@ pub(super) fn may_be_listed(namespace: &Namespace, directory: &str) -> bool {
                     .any(|route| is_below(&format!("{path}/{route}"))),
                 false => is_below(path),
             })
+}
+
+/// Whether a sample path is inside one of the namespace's secrets engines.
+pub(super) fn is_in_mount(namespace: &Namespace, sample: &str) -> bool {
+    let mut relative_paths = namespace
+        .secret_mounts
+        .keys()
+        .filter_map(|mount| sample.strip_prefix(mount.as_str()));
+    relative_paths.any(|path| path.starts_with('/'))
 }
 
 /// Whether a sample path stands for `root` or a path below it. A last segment with any text may stand for several.

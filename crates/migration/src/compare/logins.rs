@@ -7,6 +7,7 @@
 use super::{
     Finding, PermissionComparison, Verdict,
     access::{AccessComparer, GENERATED_NAME_PREFIX, Pair},
+    entity_templates,
     index::{TokenAccess, neutral_accessor},
 };
 use crate::snapshot::{Entity, Fields, Gap, Group, Mount, Namespace};
@@ -151,7 +152,7 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             } else if has_one_holder {
                 let tokens = self.tokens_of_account(name, roles, &grants);
                 policies.clone_from(&tokens[0].policies);
-                self.comparer.compare("it", &tokens)
+                self.compare_account(old, &tokens)
             } else if self.engine == "token" {
                 let has_aliases = !lowercase_names(new_role, "allowed_entity_aliases").is_empty();
                 let holders = if has_aliases { &holders[..] } else { &holders[..1] };
@@ -183,6 +184,22 @@ impl<'c, 'a> MountComparer<'c, 'a> {
             return Some("the token may not list the policies that it allows");
         }
         self.comparer.identity_problem()
+    }
+
+    /// Compares the tokens of a user or an AppRole role at this mount of the source.
+    fn compare_account(&self, mount: &Mount, tokens: &Pair<TokenAccess>) -> Finding {
+        let (finding, source) = (
+            self.comparer.compare("it", tokens),
+            self.comparer.servers[0].namespace,
+        );
+        if finding.verdict.is_safe()
+            && source.gaps.contains(&Gap::EntityLookup)
+            && let Some(rule) =
+                entity_templates::restricting_rule(source, &tokens[0].policies, &mount.accessor)
+        {
+            return Finding::new(Verdict::Unverifiable, entity_templates::describe(&rule));
+        }
+        finding
     }
 
     /// The tokens of a user or an AppRole role, which always has the same alias.

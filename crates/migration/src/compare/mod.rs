@@ -5,11 +5,13 @@
 //! | `values` | reads every version of every secret from both servers |
 //! | `index` | one server's parsed policies, aliases and group memberships |
 //! | `access` | the policies and identity of a token, and their comparison |
+//! | `entity_templates` | what templates may restrict if a role's entity is unknown |
 //! | `extra_routes` | what a token gains through routes that Vault lacks |
 //! | `listable` | the directories that a server can list |
 //! | `logins` | enumerates the logins that each role admits |
 
 mod access;
+pub(crate) mod entity_templates;
 mod extra_routes;
 mod index;
 mod listable;
@@ -46,6 +48,9 @@ pub struct Finding {
     pub subject: String,
     /// The effective policies at the source. Those of a role that several entities share are its own.
     pub policies: Vec<String>,
+    /// The source's policies that deny the first wider path, or the one that cannot be evaluated.
+    #[serde(skip)]
+    pub restricting_policies: Vec<String>,
     /// The first paths on which the login with this verdict differs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub differences: Vec<PathCapabilities>,

@@ -1,4 +1,4 @@
-//! Moves a whole Vault or OpenBao: `conclave import vault --all`.
+//! Moves a whole Vault or OpenBao (`conclave import vault --all`), or one of its mounts.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -14,6 +14,7 @@
 //! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
 //! | `secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
 //! | `prune` | other objects that were deleted at the source |
+//! | `one_mount` | the import without `--all`, which keeps no ledger and only adds |
 //!
 //! Invariants:
 //! - A role is written only after all that it depends on, and only if its permissions are no wider than at the source.
@@ -31,6 +32,7 @@ mod ledger;
 mod login_blocks;
 mod mounts;
 mod namespace;
+pub mod one_mount;
 mod options;
 mod policies;
 mod prune;
@@ -43,7 +45,6 @@ mod unsupported;
 
 pub use credentials_file::Credentials;
 pub use options::{Choices, OpenUndeleteLog, Options};
-pub use policies::STOCK_DEFAULT_PATHS;
 
 use crate::{
     progress::Progress,
@@ -181,23 +182,37 @@ impl Run<'_> {
     async fn ensure_namespace(&self, path: &str, report: &mut Report) -> Result<bool, ClientError> {
         // A mistyped name must fail before anything is created.
         self.source.in_namespace(path)?.mounts().await?;
-        let (mut parent, mut exists) = (String::new(), true);
-        for name in path.split('/').filter(|name| !name.is_empty()) {
-            let invalid = || ClientError::Invalid(format!("{name:?} is not a valid namespace name"));
-            let url_path = format!("sys/namespaces/{}", encode_path(name).ok_or_else(invalid)?);
-            let server = self.destination.in_namespace(&parent)?;
-            if !exists || server.read::<Value>(&url_path).await?.is_none() {
-                exists = !self.options.is_dry_run;
-                if exists {
-                    server.write(&url_path, &json!({})).await?;
-                }
-                let label = full_path(&parent, &format!("sys/namespaces/{name}"));
-                report.record(Kind::Namespace, label, Status::Created, "");
-            }
-            parent = full_path(&parent, name);
-        }
-        Ok(exists)
+        let mut record = |parent: &str, name: &str| {
+            let label = full_path(parent, &format!("sys/namespaces/{name}"));
+            report.record(Kind::Namespace, label, Status::Created, "");
+        };
+        create_namespaces(self.destination, path, self.options.is_dry_run, &mut record).await
     }
+}
+
+/// Creates a namespace and those above it, and passes the parent and the name of each new one to `record`. Returns false
+/// if a dry run would have created any.
+async fn create_namespaces(
+    destination: &Server,
+    path: &str,
+    is_dry_run: bool,
+    record: &mut dyn FnMut(&str, &str),
+) -> Result<bool, ClientError> {
+    let (mut parent, mut exists) = (String::new(), true);
+    for name in path.split('/').filter(|name| !name.is_empty()) {
+        let invalid = || ClientError::Invalid(format!("{name:?} is not a valid namespace name"));
+        let url_path = format!("sys/namespaces/{}", encode_path(name).ok_or_else(invalid)?);
+        let server = destination.in_namespace(&parent)?;
+        if !exists || server.read::<Value>(&url_path).await?.is_none() {
+            exists = !is_dry_run;
+            if exists {
+                server.write(&url_path, &json!({})).await?;
+            }
+            record(&parent, name);
+        }
+        parent = full_path(&parent, name);
+    }
+    Ok(exists)
 }
 
 impl SealStatus {

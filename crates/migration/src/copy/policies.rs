@@ -9,7 +9,7 @@ use conclave_client::ClientError;
 use conclave_vault_policy::{Policy, RuleOutline};
 
 /// Paths of an unmodified `default` policy of Vault or OpenBao that another server's may lack.
-pub const STOCK_DEFAULT_PATHS: [&str; 6] = [
+pub(super) const STOCK_DEFAULT_PATHS: [&str; 6] = [
     "identity/oidc/provider/+/authorize",
     "sys/control-group/request",
     "sys/internal/ui/resultant-acl",
@@ -18,7 +18,7 @@ pub const STOCK_DEFAULT_PATHS: [&str; 6] = [
     "sys/tools/hash/*",
 ];
 /// Built into Vault 2.0, and copied only if something names it.
-const DEFAULT_CEILING: &str = "default-ceiling";
+pub(super) const DEFAULT_CEILING: &str = "default-ceiling";
 
 impl<'a> NamespaceCopy<'a> {
     pub(super) async fn copy_policies(&mut self) -> Result<(), ClientError> {
@@ -84,7 +84,7 @@ impl<'a> NamespaceCopy<'a> {
 }
 
 /// Whether a text has the rules of an unmodified `default` policy, of Vault, OpenBao or Conclave.
-fn is_stock_default(text: &str) -> bool {
+pub(super) fn is_stock_default(text: &str) -> bool {
     let common_rules = |text: &str| {
         let mut rules = Policy::parse(text).ok()?.outline();
         let is_optional = |rule: &RuleOutline| {

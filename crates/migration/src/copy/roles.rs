@@ -189,7 +189,7 @@ impl<'a> NamespaceCopy<'a> {
 
     fn finish_role(&mut self, mut outcome: Applied) {
         if self.is_staged(&outcome.object) {
-            outcome.detail += &format!("; it is bound to {STAGING_ADDRESS}, so no one can log in");
+            outcome.detail += &staged_note();
         }
         self.finish(outcome);
     }
@@ -200,31 +200,44 @@ impl<'a> NamespaceCopy<'a> {
     }
 
     pub(super) fn is_staged(&self, role: &Object) -> bool {
-        let destination_fields = role.get(&self.destination);
-        destination_fields.is_some_and(|destination_fields| {
-            destination_fields.get("token_bound_cidrs") == Some(&json!([STAGING_ADDRESS]))
-        })
+        role.get(&self.destination)
+            .as_ref()
+            .is_some_and(has_staging_address)
     }
 }
 
-/// The same change, for a role through which no one can log in.
-fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
-    let (mut staged_fields, mut extra) = (change.source_fields.clone(), Fields::new());
-    staged_fields.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
+pub(super) fn has_staging_address(role: &Fields) -> bool {
+    role.get("token_bound_cidrs") == Some(&json!([STAGING_ADDRESS]))
+}
+
+/// What the report adds for a role that stays staged.
+pub(super) fn staged_note() -> String {
+    format!("; it is bound to {STAGING_ADDRESS}, so no one can log in")
+}
+
+/// The same fields, for a role through which no one can log in.
+pub(super) fn staged_fields(role: &Fields) -> Fields {
+    let mut fields = role.clone();
+    fields.insert("token_bound_cidrs".to_owned(), json!([STAGING_ADDRESS]));
     // AppRole checks only this list at a login.
-    if staged_fields.contains_key("role_id") {
-        staged_fields.insert(
+    if fields.contains_key("role_id") {
+        fields.insert(
             "secret_id_bound_cidrs".to_owned(),
             json!([format!("{STAGING_ADDRESS}/32")]),
         );
     }
+    fields
+}
+
+fn staged_copy<'a>(change: &Change<'a>) -> Change<'a> {
+    let mut extra = Fields::new();
     let is_user = matches!(&change.object, Object::Role { directory, .. } if directory == "users");
     if is_user && change.decision == Decision::Create {
         extra.insert("password_hash".to_owned(), PLACEHOLDER_PASSWORD_HASH.into());
     }
     Change {
         object: change.object.clone(),
-        source_fields: staged_fields,
+        source_fields: staged_fields(&change.source_fields),
         decision: change.decision.clone(),
         extra,
         credential: None,

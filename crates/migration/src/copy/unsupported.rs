@@ -4,7 +4,7 @@
 use super::{login_blocks::LoginBlocks, namespace::NamespaceCopy, options::Choice};
 use crate::{
     report::{Kind, Status},
-    server::{encode_path, full_path},
+    server::{Server, encode_path, full_path},
     snapshot::{Gap, Namespace},
 };
 use conclave_client::ClientError;
@@ -67,8 +67,8 @@ impl NamespaceCopy<'_> {
                 let mut detail = format!("Conclave does not have {feature}");
                 if restricts && self.run.options.choices.of(&label) != Some(Choice::Keep) {
                     detail += "; the roles that this restricts are blocked until you accept that with --keep";
-                    let (label, enforcement) = (label.clone(), self.read_enforcement(&path).await?);
-                    self.restrictions.push(Restriction { label, enforcement });
+                    let restriction = Restriction::read(&self.source_server, &self.source, &path).await?;
+                    self.restrictions.push(restriction);
                 }
                 self.report
                     .record(Kind::Other, label, Status::Unsupported, detail);
@@ -106,17 +106,6 @@ impl NamespaceCopy<'_> {
         self.report.record(Kind::Other, label, Status::Unreadable, detail);
     }
 
-    /// `None` for anything but an MFA enforcement that the token may read.
-    async fn read_enforcement(&self, path: &str) -> Result<Option<MfaEnforcement>, ClientError> {
-        let Some(path) = encode_path(path).filter(|_| path.starts_with(MFA_ENFORCEMENTS)) else {
-            return Ok(None);
-        };
-        match self.source_server.read(&path).await {
-            Err(ClientError::Denied(_)) => Ok(None),
-            enforcement => enforcement,
-        }
-    }
-
     /// In Conclave a group applies only to members in its own namespace. The comparison cannot see the others, and they
     /// may lose a denial.
     fn report_foreign_members(&mut self) {
@@ -143,7 +132,41 @@ impl NamespaceCopy<'_> {
     }
 }
 
+/// The roles that are covered by a restriction which the token may list. `server` is a client of the namespace.
+pub(super) async fn visible_login_blocks(
+    server: &Server,
+    source: &Namespace,
+) -> Result<LoginBlocks, ClientError> {
+    let mut blocks = LoginBlocks::default();
+    for (directory, ..) in FEATURES.into_iter().filter(|(.., restricts)| *restricts) {
+        let names = match server.names_at_once(directory).await {
+            Err(ClientError::Invalid(_)) => None,
+            names => names?,
+        };
+        for name in names.into_iter().flatten() {
+            let restriction = Restriction::read(server, source, &format!("{directory}/{name}")).await?;
+            restriction.block_roles(source, &mut blocks);
+        }
+    }
+    Ok(blocks)
+}
+
 impl Restriction {
+    /// Reads the object at `path`. Only an MFA enforcement that the token may read shows which logins it covers.
+    async fn read(server: &Server, source: &Namespace, path: &str) -> Result<Self, ClientError> {
+        let enforcement = match encode_path(path).filter(|_| path.starts_with(MFA_ENFORCEMENTS)) {
+            Some(url_path) => match server.read(&url_path).await {
+                Err(ClientError::Denied(_)) => None,
+                enforcement => enforcement?,
+            },
+            None => None,
+        };
+        Ok(Self {
+            label: full_path(&source.path, path),
+            enforcement,
+        })
+    }
+
     fn block_roles(&self, source: &Namespace, blocks: &mut LoginBlocks) {
         let reason = format!("{} restricts it at the source", self.label);
         let lists =

@@ -4,12 +4,15 @@
 //! Paths have no leading or trailing slash. Entity, alias and group IDs are the same on both servers after an import.
 //! Mount accessors are not, so mounts are paired by path.
 
+mod entity_lookup;
 pub mod normalize;
 mod object;
 mod read;
 
 pub use object::{MOUNT_FLAGS, Object, to_fields};
 pub use read::{read_namespace, role_policies};
+
+pub(crate) use read::{ACL_POLICIES, Reader};
 
 use conclave_vault_policy::TemplateOptions;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -137,6 +140,9 @@ pub enum Gap {
     Policy(String),
     /// The list of entities, or at least one of them.
     Entities,
+    /// The lookup of an entity by its alias, in an import that copies no entities. Unlike [`Self::Entities`], it makes
+    /// only those roles unverifiable that a template may restrict.
+    EntityLookup,
     /// The list of groups, or at least one of them.
     Groups,
     /// The `config` of the mount at this path, such as `secret` or `auth/jwt`.

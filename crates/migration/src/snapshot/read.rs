@@ -21,21 +21,10 @@ pub async fn read_namespace(
     concurrency: usize,
     progress: &Progress<'_>,
 ) -> Result<Namespace, ClientError> {
-    let mut reader = Reader {
-        server,
-        side,
-        concurrency,
-        progress,
-        namespace: Namespace {
-            path: path.to_owned(),
-            ..Namespace::default()
-        },
-    };
+    let mut reader = Reader::new(server, path, side, concurrency, progress);
     reader.read_mounts().await?;
     reader.read_mount_contents().await?;
-    reader
-        .read_directory("sys/namespaces", Object::Namespace, Gap::Namespaces)
-        .await?;
+    reader.read_children().await?;
     reader
         .read_directory("identity/entity/id", Object::Entity, Gap::Entities)
         .await?;
@@ -62,20 +51,78 @@ pub async fn read_namespace(
     Ok(reader.namespace)
 }
 
+pub(crate) const ACL_POLICIES: &str = "sys/policies/acl";
 /// Mount types that every namespace has, and that hold nothing to copy.
 const BUILT_IN_ENGINES: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];
 /// Policies that the server defines, and that cannot be written.
 const FIXED_POLICIES: [&str; 3] = ["control-group", "response-wrapping", "root"];
 
-struct Reader<'a> {
-    server: &'a Server,
+/// Builds a snapshot, from a whole namespace or from selected objects.
+pub(crate) struct Reader<'a> {
+    pub(crate) server: &'a Server,
     side: &'a str,
     concurrency: usize,
     progress: &'a Progress<'a>,
-    namespace: Namespace,
+    pub(crate) namespace: Namespace,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub(crate) fn new(
+        server: &'a Server,
+        path: &str,
+        side: &'a str,
+        concurrency: usize,
+        progress: &'a Progress<'a>,
+    ) -> Self {
+        Self {
+            server,
+            side,
+            concurrency,
+            progress,
+            namespace: Namespace {
+                path: path.to_owned(),
+                ..Namespace::default()
+            },
+        }
+    }
+
+    pub(crate) async fn read_children(&mut self) -> Result<(), ClientError> {
+        self.read_directory("sys/namespaces", Object::Namespace, Gap::Namespaces)
+            .await
+    }
+
+    /// Reads these roles of an auth mount that the snapshot has. `directory` is its `role_directory`.
+    pub(crate) async fn read_roles(
+        &mut self,
+        mount: &str,
+        directory: &str,
+        names: &[String],
+    ) -> Result<(), ClientError> {
+        let roles = names.iter().map(|name| Object::Role {
+            mount: mount.to_owned(),
+            directory: directory.to_owned(),
+            name: name.clone(),
+        });
+        let gap = |role: &Object| match role {
+            Object::Role { name, .. } => Gap::Role(mount.to_owned(), name.clone()),
+            _ => Gap::Roles(mount.to_owned()),
+        };
+        self.read(&format!("auth/{mount}/{directory}"), roles.collect(), gap)
+            .await
+    }
+
+    pub(crate) async fn read_named_policies(&mut self, names: &BTreeSet<String>) -> Result<(), ClientError> {
+        let names = names
+            .iter()
+            .filter(|name| !FIXED_POLICIES.contains(&name.as_str()));
+        let gap = |policy: &Object| match policy {
+            Object::Policy(name) => Gap::Policy(name.clone()),
+            _ => Gap::Policies,
+        };
+        self.read(ACL_POLICIES, names.cloned().map(Object::Policy).collect(), gap)
+            .await
+    }
+
     async fn read_mounts(&mut self) -> Result<(), ClientError> {
         let (mounts, is_complete) = self.server.all_mounts().await?;
         if !is_complete {
@@ -125,36 +172,20 @@ impl Reader<'_> {
                 self.read_directory(&format!("{prefix}/crls"), crl, Gap::Crls(path.clone()))
                     .await?;
             }
-            let roles = format!("{prefix}/{directory}");
-            let role = |name: String| Object::Role {
-                mount: path.clone(),
-                directory: directory.to_owned(),
-                name,
-            };
-            let gap = |role: &Object| match role {
-                Object::Role { name, .. } => Gap::Role(path.clone(), name.clone()),
-                _ => Gap::Roles(path.clone()),
-            };
-            let names = self.list(&roles, Gap::Roles(path.clone())).await?;
-            self.read(&roles, names.into_iter().map(role).collect(), gap)
+            let names = self
+                .list(&format!("{prefix}/{directory}"), Gap::Roles(path.clone()))
                 .await?;
+            self.read_roles(&path, directory, &names).await?;
         }
         Ok(())
     }
 
     async fn read_policies(&mut self) -> Result<(), ClientError> {
-        const DIRECTORY: &str = "sys/policies/acl";
-        let mut names = BTreeSet::from_iter(self.list(DIRECTORY, Gap::Policies).await?);
+        let mut names = BTreeSet::from_iter(self.list(ACL_POLICIES, Gap::Policies).await?);
         if self.namespace.gaps.contains(&Gap::Policies) {
             names = self.namespace.named_policies();
         }
-        names.retain(|name| !FIXED_POLICIES.contains(&name.as_str()));
-        let gap = |policy: &Object| match policy {
-            Object::Policy(name) => Gap::Policy(name.clone()),
-            _ => Gap::Policies,
-        };
-        self.read(DIRECTORY, names.into_iter().map(Object::Policy).collect(), gap)
-            .await
+        self.read_named_policies(&names).await
     }
 
     async fn read_directory(

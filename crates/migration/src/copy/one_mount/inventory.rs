@@ -1,15 +1,12 @@
 //! Lists everything at the source that the import does not copy.
 
-use super::super::report::Report;
+use super::StepReport;
+use crate::{
+    server::{Mounts, Server},
+    snapshot::ACL_POLICIES,
+};
 use conclave_client::ClientError;
-use conclave_migration::server::{Mounts, Server};
 use serde_json::{Map, Value};
-
-/// What this run has already copied or reported.
-pub(super) struct ImportScope<'a> {
-    pub(super) mount: &'a str,
-    pub(super) has_policies_and_roles: bool,
-}
 
 /// Kinds of objects that are never copied, and where they are listed.
 const LISTS: [(&str, &str); 13] = [
@@ -30,13 +27,14 @@ const LISTS: [(&str, &str); 13] = [
 /// Mount types that every server or namespace has.
 const BUILT_IN_TYPES: [&str; 5] = ["agent_registry", "cubbyhole", "identity", "system", "token"];
 
-/// `mount_tables` is the result of [`Server::all_mounts`], if this run has it already.
+/// `mount` is the KV mount that was copied. `mount_tables` is set if policies and roles were copied too.
 pub(super) async fn report_not_copied(
     source: &Server,
+    mount: &str,
     mount_tables: Option<(Mounts, bool)>,
-    scope: &ImportScope<'_>,
-    report: &mut Report,
+    report: &mut StepReport,
 ) -> Result<(), ClientError> {
+    let has_policies_and_roles = mount_tables.is_some();
     let mut unlisted_kinds = Vec::new();
     let (mounts, is_complete) = match mount_tables {
         Some(tables) => tables,
@@ -45,16 +43,16 @@ pub(super) async fn report_not_copied(
     if !is_complete {
         unlisted_kinds.push("mounts that the token has no access to");
     }
-    let engines = describe(&mounts.secret, |path, _| path == scope.mount);
-    report.not_copied("secrets engines", engines);
+    let engines = describe(&mounts.secret, |path, _| path == mount);
+    report.not_copied.push(("secrets engines", engines));
     let methods = describe(&mounts.auth, |_, kind| {
-        scope.has_policies_and_roles && kind == "approle"
+        has_policies_and_roles && kind == "approle"
     });
-    report.not_copied("auth methods", methods);
-    let policies = (!scope.has_policies_and_roles).then_some(("policies", "sys/policies/acl"));
+    report.not_copied.push(("auth methods", methods));
+    let policies = (!has_policies_and_roles).then_some(("policies", ACL_POLICIES));
     for (kind, path) in policies.into_iter().chain(LISTS) {
         match source.names(path).await {
-            Ok(Some(names)) => report.not_copied(kind, names),
+            Ok(Some(names)) => report.not_copied.push((kind, names)),
             Ok(None) | Err(ClientError::Invalid(_) | ClientError::Other(_)) => unlisted_kinds.push(kind),
             Err(error) => return Err(error),
         }

@@ -1,173 +1,155 @@
-//! Copies ACL policies, and remembers their rules for the check of the roles.
+//! Copies ACL policies with the destination's accessors, and reports how the `default` policies differ.
 
-use super::{
-    super::report::{ImportResult, Outcome, Report},
-    approle::Servers,
+use super::access::{AccessCopy, INVALID_NAME};
+use crate::{
+    copy::{
+        fields,
+        policies::{DEFAULT_CEILING, STOCK_DEFAULT_PATHS, is_stock_default},
+    },
+    secrets::outcome::Outcome,
+    snapshot::{ACL_POLICIES, Gap, Object},
 };
-use crate::CliError;
 use conclave_client::ClientError;
-use conclave_migration::{accessors::AccessorMap, copy::STOCK_DEFAULT_PATHS, server::encode_path};
 use conclave_vault_policy::{Policy, RuleOutline};
-use serde::Deserialize;
-use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 pub(super) const DEFAULT: &str = "default";
 /// Every server has its own.
-pub(super) const BUILT_IN: [&str; 3] = [DEFAULT, "response-wrapping", "root"];
-/// Built into Vault 2.0, and copied only if a role names it.
-const DEFAULT_CEILING: &str = "default-ceiling";
-const POLICIES: &str = "sys/policies/acl";
+const BUILT_IN: [&str; 3] = [DEFAULT, "response-wrapping", "root"];
 
-pub(super) struct PolicyCopier<'a> {
-    servers: Servers<'a>,
-    accessors: AccessorMap,
-    copies: BTreeMap<String, CopiedPolicy>,
-}
-
-pub(super) struct CopiedPolicy {
-    pub(super) outcome: Outcome,
-    /// The rules at the source. `None`: they cannot be read or parsed.
-    pub(super) rules: Option<Vec<RuleOutline>>,
-}
-
-/// How the two servers' `default` policies differ.
+/// How the texts of the two `default` policies differ. It is only for the report.
 #[derive(Default)]
-pub(super) struct DefaultPolicy {
-    /// The destination's rules.
-    pub(super) rules: Vec<RuleOutline>,
-    /// Rules that an operator added at the source, and that the destination lacks.
-    pub(super) lost_rules: Vec<RuleOutline>,
-    /// Paths on which only the destination's grants something.
+pub(super) struct DefaultDifference {
+    /// Whether the destination lacks a rule that an operator added at the source.
+    pub(super) has_lost_rules: bool,
+    /// The paths of the rules that only the destination's has, and that grant something.
     pub(super) gained_paths: Vec<String>,
-    /// The source's has rules that Conclave does not support.
-    pub(super) is_unparsable: bool,
 }
 
-#[derive(Deserialize)]
-struct PolicyText {
-    policy: String,
-}
-
-impl<'a> PolicyCopier<'a> {
-    pub(super) fn new(servers: Servers<'a>, accessors: AccessorMap) -> Self {
-        Self {
-            servers,
-            accessors,
-            copies: BTreeMap::new(),
+impl AccessCopy<'_> {
+    /// Copies and reports the listed policies. Others are copied if a role or its entity names them.
+    pub(super) async fn copy_policies(&mut self) -> Result<(), ClientError> {
+        let listed_names = self.source.server.names(ACL_POLICIES).await?;
+        if listed_names.is_none() {
+            self.report
+                .note("Policies were left out: the source token may not list them.");
         }
-    }
-
-    pub(super) async fn copy_all(&mut self, report: &mut Report) -> Result<(), CliError> {
-        let Some(names) = self.servers.source.names(POLICIES).await? else {
-            report.note("Policies were left out: the source token may not list them.");
-            return Ok(());
-        };
-        for name in names {
-            if !BUILT_IN.contains(&name.as_str()) && name != DEFAULT_CEILING {
-                let outcome = self.copy(&name).await?.outcome.clone();
-                report.record(&ImportResult::other("policy", name, outcome))?;
+        let mut listed_names = BTreeSet::from_iter(listed_names.into_iter().flatten());
+        listed_names.remove(DEFAULT_CEILING);
+        let source_names = &listed_names | &self.source.namespace.named_policies();
+        let all_names = &source_names | &self.destination.namespace.named_policies();
+        self.source.read_named_policies(&source_names).await?;
+        self.destination.read_named_policies(&all_names).await?;
+        for name in source_names
+            .into_iter()
+            .filter(|name| !BUILT_IN.contains(&name.as_str()))
+        {
+            let outcome = self.copy_policy(&name).await?;
+            if listed_names.contains(&name) {
+                self.report.record("policy", &name, outcome.clone());
             }
+            self.policy_outcomes.insert(name, outcome);
         }
         Ok(())
     }
 
-    /// Copies a policy, unless that was tried already.
-    pub(super) async fn copy(&mut self, name: &str) -> Result<&CopiedPolicy, ClientError> {
-        if !self.copies.contains_key(name) {
-            let copied_policy = self.copy_once(name).await?;
-            self.copies.insert(name.to_owned(), copied_policy);
+    async fn copy_policy(&mut self, name: &str) -> Result<Outcome, ClientError> {
+        let (object, source) = (Object::Policy(name.to_owned()), &self.source.namespace);
+        if object.url_path().is_err() {
+            return Ok(Outcome::Refused(INVALID_NAME.to_owned()));
         }
-        Ok(&self.copies[name])
-    }
-
-    async fn copy_once(&self, name: &str) -> Result<CopiedPolicy, ClientError> {
-        let without_rules = |outcome| Ok(CopiedPolicy { outcome, rules: None });
-        let Some(path) = encode_path(name).map(|path| format!("{POLICIES}/{path}")) else {
-            return without_rules(Outcome::Refused(
-                "its name is not valid in a Vault path".to_owned(),
-            ));
+        if source.gaps.contains(&Gap::Policy(name.to_owned())) {
+            return Ok(Outcome::Unreadable);
+        }
+        let destination_fields = object.get(&self.destination.namespace);
+        let Some(mut source_fields) = object.get(source) else {
+            return Ok(match destination_fields {
+                Some(_) => Outcome::Differs("it exists only in this cluster".to_owned()),
+                None => Outcome::Alike,
+            });
         };
-        let source_policy: Option<PolicyText> = match self.servers.source.read(&path).await {
-            Err(ClientError::Denied(_)) => return without_rules(Outcome::Unreadable),
-            source_policy => source_policy?,
+        let text = &source.policies[name];
+        let rules = match Policy::parse(text) {
+            Ok(policy) => policy.outline(),
+            Err(error) => return Ok(Outcome::Refused(error.to_string())),
         };
-        let destination_policy: Option<PolicyText> = self.servers.destination.read(&path).await?;
-        let parse_result = source_policy
-            .as_ref()
-            .map(|source_policy| Policy::parse(&source_policy.policy));
-        let rules = match parse_result.transpose() {
-            Ok(policy) => policy.map(|policy| policy.outline()).unwrap_or_default(),
-            Err(error) => return without_rules(Outcome::Refused(error.to_string())),
-        };
-        let text = source_policy.map(|source_policy| self.accessors.rewrite(&source_policy.policy));
-        let outcome = match (self.accessors.unresolved(&rules), text, destination_policy) {
-            (Some(accessor), ..) => Outcome::Refused(format!(
+        if let Some(accessor) = self.accessors.unresolved(&rules) {
+            return Ok(Outcome::Refused(format!(
                 "its templates name the auth mount with the accessor {accessor}, which does not exist here; enable that \
                  mount at the same path and import again"
-            )),
-            (_, None, None) => Outcome::Alike,
-            (_, None, Some(_)) => Outcome::Differs("it exists only in this cluster".to_owned()),
-            (_, Some(text), None) => self.servers.create(&path, &json!({ "policy": text })).await?,
-            (_, Some(text), Some(destination_policy)) if text.trim() == destination_policy.policy.trim() => {
-                Outcome::Alike
-            }
-            (_, Some(_), Some(_)) => Outcome::Differs("it has another text here".to_owned()),
+            )));
+        }
+        source_fields.retain(|name, _| name == "expiration");
+        source_fields.insert("policy".to_owned(), self.accessors.rewrite(text).into());
+        let Some(destination_fields) = destination_fields else {
+            return self.write(&object, &source_fields).await;
         };
-        let rules = Some(rules);
-        Ok(CopiedPolicy { outcome, rules })
+        let different_fields = fields::differences(&object, &source_fields, &destination_fields);
+        Ok(if different_fields.is_empty() {
+            Outcome::Alike
+        } else if different_fields == ["expiration"] {
+            Outcome::Differs("it has another expiration here".to_owned())
+        } else {
+            Outcome::Differs("it has another text here".to_owned())
+        })
     }
 
-    /// Compares the `default` policies rule by rule, since their texts differ even where no one changed them.
-    pub(super) async fn compare_default(&self, report: &mut Report) -> Result<DefaultPolicy, ClientError> {
-        let path = format!("{POLICIES}/{DEFAULT}");
+    /// Compares the `default` policies rule by rule, since their texts differ even where no one changed them. If both are
+    /// unmodified or the source's is unknown, roles are compared as if the source had the destination's.
+    pub(super) fn compare_default(&mut self) -> DefaultDifference {
+        let (source, destination) = (&mut self.source.namespace, &mut self.destination.namespace);
+        // It is missing if a dry run has not created the namespace.
+        let destination_text = destination.policies.entry(DEFAULT.to_owned());
+        let destination_text = destination_text.or_insert_with(|| conclave_vault_policy::DEFAULT.to_owned());
+        if source.gaps.remove(&Gap::Policy(DEFAULT.to_owned())) {
+            self.report
+                .note("The policy \"default\" was not compared: the source token may not read it.");
+        }
+        let source_text = source
+            .policies
+            .get(DEFAULT)
+            .map(|text| self.accessors.rewrite(text));
+        let is_modified = |text: &String| !is_stock_default(text) || !is_stock_default(destination_text);
+        let Some(source_text) = source_text.filter(is_modified) else {
+            let object = Object::Policy(DEFAULT.to_owned());
+            object.set(source, object.get(destination));
+            return DefaultDifference::default();
+        };
         let outline = |text: &str| Policy::parse(text).map(|policy| policy.outline());
-        let destination_policy: Option<PolicyText> = self.servers.destination.read(&path).await?;
-        let mut default = DefaultPolicy {
-            rules: destination_policy
-                .and_then(|destination_policy| outline(&destination_policy.policy).ok())
-                .unwrap_or_default(),
-            ..DefaultPolicy::default()
-        };
-        let source_rules = match self.servers.source.read::<PolicyText>(&path).await {
-            Ok(Some(source_policy)) => outline(&self.accessors.rewrite(&source_policy.policy)),
-            Ok(None) => return Ok(default),
-            Err(ClientError::Denied(_)) => {
-                report.note("The policy \"default\" was not compared: the source token may not read it.");
-                return Ok(default);
-            }
-            Err(error) => return Err(error),
-        };
-        let lost_text = match source_rules {
+        let destination_rules = outline(destination_text).unwrap_or_default();
+        let (lost_text, gained_paths) = match outline(&source_text) {
             Ok(source_rules) => {
-                let is_stock = |rule: &RuleOutline| {
-                    !rule.is_restrictive && STOCK_DEFAULT_PATHS.contains(&rule.path.as_str())
-                };
-                let gained_rules = default
-                    .rules
-                    .iter()
-                    .filter(|rule| !source_rules.contains(rule) && !rule.capabilities.is_empty());
-                default.gained_paths = gained_rules
-                    .filter(|rule| !is_stock(rule))
-                    .map(|rule| rule.path.clone())
-                    .collect();
-                let lost_rules = source_rules
-                    .into_iter()
-                    .filter(|rule| !default.rules.contains(rule) && !is_stock(rule));
-                default.lost_rules = lost_rules.collect();
-                let paths: Vec<&str> = default.lost_rules.iter().map(|rule| rule.path.as_str()).collect();
-                paths.join(", ")
+                let lost_rules = added_rules(&source_rules, &destination_rules);
+                let lost_paths: Vec<&str> = lost_rules.map(|rule| rule.path.as_str()).collect();
+                let gained_rules = added_rules(&destination_rules, &source_rules)
+                    .filter(|rule| !rule.capabilities.is_empty());
+                (
+                    lost_paths.join(", "),
+                    gained_rules.map(|rule| rule.path.clone()).collect(),
+                )
             }
-            Err(error) => {
-                default.is_unparsable = true;
-                error.to_string()
-            }
+            Err(error) => (error.to_string(), Vec::new()),
         };
         if !lost_text.is_empty() {
-            report.note(format!(
+            self.report.note(format!(
                 "The policy \"default\" is different at the source and is not copied. This cluster lacks these rules: {lost_text}"
             ));
         }
-        Ok(default)
+        DefaultDifference {
+            has_lost_rules: !lost_text.is_empty(),
+            gained_paths,
+        }
     }
+}
+
+/// The rules that `others` lacks, without those that only some servers' unmodified policy has.
+fn added_rules<'r>(
+    rules: &'r [RuleOutline],
+    others: &'r [RuleOutline],
+) -> impl Iterator<Item = &'r RuleOutline> {
+    let is_stock =
+        |rule: &RuleOutline| !rule.is_restrictive && STOCK_DEFAULT_PATHS.contains(&rule.path.as_str());
+    rules
+        .iter()
+        .filter(move |rule| !others.contains(rule) && !is_stock(rule))
 }

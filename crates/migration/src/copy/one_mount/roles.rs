@@ -1,472 +1,329 @@
-//! Copies AppRole mounts, then policies, then roles, as far as the token may see them.
+//! Copies AppRole roles.
 //!
-//! Invariant: no role is created that grants more here than at the source, and an existing one that does is reported as
-//! a difference. Where the token cannot read enough to check this, the report says so.
+//! Invariant: a role is activated only if [`compare::permissions`] finds it no wider than at the source, and an existing
+//! one that is wider is reported as a difference. This file only words the reason.
 
 use super::{
-    super::report::{ImportResult, Outcome, Report},
-    identity::{EntityLookup, depends_on_entity, loss_may_grant_more},
-    policies::{BUILT_IN, DEFAULT, DefaultPolicy, PolicyCopier},
-    target::TargetCluster,
+    access::{AccessCopy, INVALID_NAME},
+    auth_mounts::AppRoleMount,
+    policies::{DEFAULT, DefaultDifference},
 };
-use crate::CliError;
+use crate::{
+    compare::{self, Finding, PermissionComparison, Verdict, entity_templates},
+    copy::{
+        SealStatus, fields,
+        login_blocks::LoginBlocks,
+        roles::{has_staging_address, staged_fields, staged_note},
+        unsupported::visible_login_blocks,
+    },
+    secrets::{destination::changed_at_source, outcome::Outcome},
+    snapshot::{Fields, Gap, Object, role_policies},
+};
 use conclave_client::ClientError;
-use conclave_migration::{
-    accessors::AccessorMap,
-    secrets::destination::changed_at_source,
-    server::{Mounts, Server, encode_path, warnings_of},
-};
 use conclave_vault_policy::RuleOutline;
-use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::Value;
+use std::collections::BTreeSet;
 
+/// A role that the source lists.
+pub(super) struct ListedRole {
+    /// Its mount's path below `auth/`.
+    mount: String,
+    name: String,
+    /// `None` if it could not be read.
+    fields: Option<Fields>,
+    entity: RoleEntity,
+}
+
+/// What the source shows of the entity that a role's logins belong to.
+enum RoleEntity {
+    /// No one has logged in, or the token may not look it up.
+    Unknown,
+    /// It cannot be read completely, for this reason.
+    Unreadable(String),
+    Known {
+        is_disabled: bool,
+        /// The policies of the entity and its groups that a login at the destination does not get.
+        lost_policies: BTreeSet<String>,
+    },
+}
+
+const DIRECTORY: &str = "role";
 const ENTITIES_UNCHECKED: &str = "Roles were not checked against their entities: the source token needs \
     `update` on identity/lookup/entity and `read` on identity/group/id/*. If a role's entity is disabled or \
     has a restricting policy, the copied role grants more than the original.";
+const ENTITY_REMEDY: &str = "create its entity, alias and groups here, and import again";
 
-pub(super) async fn copy(
-    source: &Server,
-    source_mounts: &Mounts,
-    destination: &TargetCluster,
-    is_dry_run: bool,
-    report: &mut Report,
-) -> Result<(), CliError> {
-    let servers = Servers {
-        source,
-        destination: &destination.server,
-        is_dry_run,
-    };
-    let (mounts, accessors) = servers.prepare_mounts(source_mounts, report).await?;
-    let mut policies = PolicyCopier::new(servers, accessors);
-    policies.copy_all(report).await?;
-    let mut roles = RoleCopier {
-        servers,
-        default: policies.compare_default(report).await?,
-        policies,
-        source_entities: EntityLookup::new(source),
-        destination_entities: EntityLookup::new(&destination.server),
-        are_entities_unchecked: false,
-        is_default_used: false,
-        reduced_roles: Vec::new(),
-    };
-    roles.copy_all(&mounts, report).await
-}
-
-/// The source and the destination.
-#[derive(Clone, Copy)]
-pub(super) struct Servers<'a> {
-    pub(super) source: &'a Server,
-    pub(super) destination: &'a Server,
-    is_dry_run: bool,
-}
-
-/// An AppRole mount whose roles can be copied.
-struct AppRoleMount {
-    name: String,
-    /// The URL path of its roles.
-    roles_path: String,
-    roles: Vec<String>,
-    source_accessor: String,
-    /// `None` in a dry run that would create it.
-    destination_accessor: Option<String>,
-}
-
-struct RoleCopier<'a> {
-    servers: Servers<'a>,
-    policies: PolicyCopier<'a>,
-    default: DefaultPolicy,
-    source_entities: EntityLookup<'a>,
-    destination_entities: EntityLookup<'a>,
-    are_entities_unchecked: bool,
-    is_default_used: bool,
-    /// Roles that lose permissions with their entity.
-    reduced_roles: Vec<String>,
-}
-
-/// An auth mount's default and maximum token TTL, in seconds.
-#[derive(Deserialize, Serialize, Clone, Copy, PartialEq, Eq, Default)]
-struct MountTtls {
-    default_lease_ttl: u64,
-    max_lease_ttl: u64,
-}
-
-impl Servers<'_> {
-    /// Creates the AppRole mounts that have roles, and pairs the auth mounts that have the same path and type on both servers.
-    async fn prepare_mounts(
-        &self,
-        source_mounts: &Mounts,
-        report: &mut Report,
-    ) -> Result<(Vec<AppRoleMount>, AccessorMap), CliError> {
-        let accessor = |mount_entry: &Value| mount_entry["accessor"].as_str().unwrap_or_default().to_owned();
-        let mut approle_mounts = Vec::new();
-        for (mount, source_mount) in source_mounts
-            .auth
-            .iter()
-            .filter(|(_, mount_entry)| mount_entry["type"] == "approle")
-        {
-            let mount = mount.trim_end_matches('/');
-            let roles_path = encode_path(mount).map(|path| format!("auth/{path}/role"));
-            let roles = match &roles_path {
-                Some(roles_path) => self.source.names(roles_path).await?,
-                None => None,
-            };
-            let (Some(roles_path), Some(roles)) = (roles_path, roles) else {
-                report.note(format!(
-                    "Roles of auth/{mount} were left out: the source token may not list them."
-                ));
-                continue;
-            };
-            if roles.is_empty() {
-                report.note(format!("auth/{mount} was left out: it has no roles."));
-            } else if self.ensure_auth_mount(mount, source_mount, report).await? {
-                approle_mounts.push(AppRoleMount {
-                    name: mount.to_owned(),
-                    roles_path,
-                    roles,
-                    source_accessor: accessor(source_mount),
-                    destination_accessor: None,
+impl AccessCopy<'_> {
+    /// Reads the roles and their entities from both servers.
+    pub(super) async fn read_roles(
+        &mut self,
+        mounts: Vec<AppRoleMount>,
+    ) -> Result<Vec<ListedRole>, ClientError> {
+        let mut roles = Vec::new();
+        for mount in mounts {
+            self.source
+                .read_roles(&mount.path, DIRECTORY, &mount.role_names)
+                .await?;
+            if !mount.is_new {
+                self.destination
+                    .read_roles(&mount.path, DIRECTORY, &mount.role_names)
+                    .await?;
+            }
+            for name in &mount.role_names {
+                let fields = self.source.namespace.auth_mounts[&mount.path]
+                    .roles
+                    .get(name)
+                    .cloned();
+                let entity = match &fields {
+                    Some(fields) => self.read_entity(&mount, fields).await?,
+                    None => RoleEntity::Unknown,
+                };
+                roles.push(ListedRole {
+                    mount: mount.path.clone(),
+                    name: name.clone(),
+                    fields,
+                    entity,
                 });
             }
         }
-        let destination_mounts = self.destination.mounts().await?;
-        let mut accessors = AccessorMap::default();
-        for mount in &mut approle_mounts {
-            mount.destination_accessor = destination_mounts
-                .auth
-                .get(&format!("{}/", mount.name))
-                .map(accessor);
-            // A placeholder that remains if a dry run has not created the mount.
-            accessors.insert(&mount.source_accessor, &mount.source_accessor);
+        Ok(roles)
+    }
+
+    pub(super) async fn copy_roles(
+        &mut self,
+        roles: &[ListedRole],
+        default: &DefaultDifference,
+    ) -> Result<(), ClientError> {
+        if roles.is_empty() {
+            return Ok(());
         }
-        for (path, source_mount) in &source_mounts.auth {
-            if let Some(destination_mount) = destination_mounts
-                .auth
-                .get(path)
-                .filter(|destination_mount| destination_mount["type"] == source_mount["type"])
-            {
-                accessors.insert(&accessor(source_mount), &accessor(destination_mount));
+        let comparison = self.compare_planned(roles).await?;
+        let blocks = visible_login_blocks(self.source.server, &self.source.namespace).await?;
+        let (mut has_copied, mut is_default_used, mut reduced_roles) = (false, false, Vec::new());
+        for role in roles {
+            let label = format!("auth/{}/{}", role.mount, role.name);
+            let Some(fields) = &role.fields else {
+                self.report.record("role", label, self.outcome_of_unread(role));
+                continue;
+            };
+            let finding = comparison.roles.get(&(role.mount.clone(), role.name.clone()));
+            let obstacle = self
+                .dependency_obstacle(role, fields, &blocks)
+                .or_else(|| match finding {
+                    Some(finding) if finding.verdict.is_safe() => None,
+                    Some(finding) => Some(self.explain(role, finding, default)),
+                    None => Some("its permissions could not be compared".to_owned()),
+                });
+            if obstacle.is_none() && finding.is_some_and(|finding| self.loses_with_entity(role, finding)) {
+                reduced_roles.push(label.clone());
             }
+            let outcome = self.copy_role(&role.object(), fields, obstacle).await?;
+            has_copied |= outcome == Outcome::Copied;
+            is_default_used |= role_policies(fields).contains(DEFAULT);
+            self.report.record("role", label, outcome);
         }
-        Ok((approle_mounts, accessors))
-    }
-
-    /// Creates the AppRole mount with the source's TTLs and token type, unless it exists. Returns false if it cannot be
-    /// created, or if the existing mount has another type or other settings.
-    async fn ensure_auth_mount(
-        &self,
-        mount: &str,
-        source_mount: &Value,
-        report: &mut Report,
-    ) -> Result<bool, CliError> {
-        let mounts = self.destination.mounts().await?;
-        let (name, path) = (format!("auth/{mount}"), encode_path(mount).unwrap_or_default());
-        let destination_mount = mounts.auth.get(&format!("{mount}/"));
-        let token_type = type_of_tokens(source_mount);
-        let outcome = match destination_mount {
-            Some(mount_entry) if mount_entry["type"] != "approle" => {
-                Outcome::Differs("a different auth method is enabled at this path".to_owned())
-            }
-            Some(mount_entry) if type_of_tokens(mount_entry) != token_type => Outcome::Differs(format!(
-                "its token type is different, so its roles were not copied; the source has token_type={token_type}"
-            )),
-            _ => match self.mount_ttls(&path, source_mount, destination_mount).await? {
-                (source_ttls, None) => {
-                    let mut request = json!({"type": "approle", "config": source_ttls});
-                    request["config"]["token_type"] = token_type.into();
-                    self.create(&format!("sys/auth/{path}"), &request).await?
-                }
-                (source_ttls, Some(destination_ttls)) if source_ttls == destination_ttls => return Ok(true),
-                (source_ttls, Some(_)) => Outcome::Differs(format!(
-                    "its token TTLs are different, so its roles were not copied; the source has default_lease_ttl={} \
-                     max_lease_ttl={}",
-                    source_ttls.default_lease_ttl, source_ttls.max_lease_ttl
-                )),
-            },
-        };
-        let is_created = outcome == Outcome::Copied;
-        report.record(&ImportResult::other("login", name, outcome))?;
-        Ok(is_created)
-    }
-
-    /// The TTLs of a mount at the source and at the destination. They include the server-wide defaults if the
-    /// token may read those.
-    async fn mount_ttls(
-        &self,
-        path: &str,
-        source_mount: &Value,
-        destination_mount: Option<&Value>,
-    ) -> Result<(MountTtls, Option<MountTtls>), ClientError> {
-        let tune_path = format!("sys/mounts/auth/{path}/tune");
-        match self.source.read(&tune_path).await {
-            Ok(Some(source_ttls)) if destination_mount.is_none() => Ok((source_ttls, None)),
-            Ok(Some(source_ttls)) => Ok((source_ttls, self.destination.read(&tune_path).await?)),
-            Ok(None) | Err(ClientError::Denied(_)) => Ok((
-                MountTtls::from_mount_entry(source_mount),
-                destination_mount.map(MountTtls::from_mount_entry),
-            )),
-            Err(error) => Err(error),
+        if is_default_used && !default.gained_paths.is_empty() {
+            let paths = default.gained_paths.join(", ");
+            let reason = format!("it grants more here, on {paths}; write the source's text here");
+            self.report.record("policy", DEFAULT, Outcome::Differs(reason));
         }
-    }
-
-    /// Writes an object that does not exist here yet. It differs if the destination ignores a field that has a value.
-    pub(super) async fn create(&self, path: &str, body: &Value) -> Result<Outcome, ClientError> {
-        if self.is_dry_run {
-            return Ok(Outcome::Copied);
-        }
-        let warnings = match self.destination.write(path, body).await {
-            Ok(response) => warnings_of(&response),
-            Err(ClientError::Invalid(reason)) => return Ok(Outcome::Refused(reason)),
-            Err(error) => return Err(error),
-        };
-        let lists = warnings
-            .iter()
-            .filter_map(|warning| warning.split_once("unrecognized parameters: ["));
-        let ignored_fields = lists.flat_map(|(_, list)| list.trim_end_matches(']').split(' '));
-        let ignored_fields: Vec<&str> = ignored_fields
-            .filter(|field| !is_same(&body[*field], None))
-            .collect();
-        Ok(match ignored_fields[..] {
-            [] => Outcome::Copied,
-            _ => Outcome::Differs(format!(
-                "it was copied without these unsupported fields: {}",
-                ignored_fields.join(", ")
-            )),
-        })
-    }
-}
-
-impl RoleCopier<'_> {
-    async fn copy_all(&mut self, mounts: &[AppRoleMount], report: &mut Report) -> Result<(), CliError> {
-        let mut has_copied = false;
-        for mount in mounts {
-            for role in &mount.roles {
-                let name = format!("auth/{}/{role}", mount.name);
-                let outcome = match encode_path(role) {
-                    Some(path) => {
-                        self.copy(mount, &name, &format!("{}/{path}", mount.roles_path))
-                            .await?
-                    }
-                    None => Outcome::Refused("its name is not valid in a Vault path".to_owned()),
-                };
-                has_copied |= outcome == Outcome::Copied;
-                report.record(&ImportResult::other("role", name, outcome))?;
-            }
-        }
-        if self.is_default_used && !self.default.gained_paths.is_empty() {
-            let reason = format!(
-                "it grants more here, on {}; write the source's text here",
-                self.default.gained_paths.join(", ")
-            );
-            report.record(&ImportResult::other("policy", DEFAULT, Outcome::Differs(reason)))?;
-        }
-        report.not_copied(
-            "permissions that these roles get from an entity or a group",
-            std::mem::take(&mut self.reduced_roles),
-        );
-        if self.are_entities_unchecked {
-            report.note(ENTITIES_UNCHECKED);
+        let kind = "permissions that these roles get from an entity or a group";
+        self.report.not_copied.push((kind, reduced_roles));
+        if self.source.namespace.gaps.contains(&Gap::EntityLookup) {
+            self.report.note(ENTITIES_UNCHECKED);
         }
         if has_copied {
-            report.note(
+            self.report.note(
                 "Roles keep their role-ids. Secret-ids cannot be read from the source, so create new ones.",
             );
         }
         Ok(())
     }
 
-    async fn copy(&mut self, mount: &AppRoleMount, name: &str, path: &str) -> Result<Outcome, ClientError> {
-        let mut source_role = match read_role(self.servers.source, path).await {
-            Ok(Some(role)) => role,
-            Ok(None) => return Ok(changed_at_source()),
-            Err(ClientError::Denied(_)) => return Ok(Outcome::Unreadable),
-            Err(error) => return Err(error),
-        };
-        let destination_role = match read_role(self.servers.destination, path).await {
-            // A dry run has not created the mount.
-            Err(ClientError::NotFound(_)) => None,
-            role => role?,
-        };
-        let obstacle = self.may_grant_more(mount, name, &source_role).await?;
-        let destination_role = match (destination_role, obstacle) {
-            (None, Some(reason)) => return Ok(Outcome::Refused(reason)),
-            (Some(_), Some(reason)) => {
-                return Ok(Outcome::Differs(format!("it may grant more here: {reason}")));
-            }
-            (None, None) => {
-                source_role.retain(|_, value| !value.is_null());
-                return self.servers.create(path, &source_role.into()).await;
-            }
-            (Some(destination_role), None) => destination_role,
-        };
-        let others: Vec<&str> = destination_role
-            .iter()
-            .filter(|(field, value)| !is_same(value, source_role.get(*field)))
-            .map(|(field, _)| field.as_str())
-            .collect();
-        Ok(match others.as_slice() {
-            [] => Outcome::Alike,
-            others => Outcome::Differs(format!("these fields are different: {}", others.join(", "))),
-        })
-    }
-
-    /// Why a token of this role may have a permission here that it lacks at the source.
-    async fn may_grant_more(
-        &mut self,
-        mount: &AppRoleMount,
-        name: &str,
-        role: &Map<String, Value>,
-    ) -> Result<Option<String>, ClientError> {
-        // `policies` is the field's name in older servers.
-        let policy_names =
-            ["token_policies", "policies"].map(|field| role.get(field).and_then(Value::as_array));
-        let policy_names: Vec<&str> = policy_names
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(Value::as_str)
-            .collect();
-        let mut role_rules = Vec::new();
-        for name in policy_names.iter().filter(|name| !BUILT_IN.contains(name)) {
-            let policy = self.policies.copy(name).await?;
-            if !matches!(policy.outcome, Outcome::Alike | Outcome::Copied) {
-                return Ok(Some(format!(
-                    "the role uses policy {name:?}, which is missing or different in this cluster"
-                )));
-            }
-            role_rules.extend(policy.rules.iter().flatten().cloned());
-        }
-        let mut rules = role_rules.clone();
-        if policy_names.contains(&DEFAULT) || role.get("token_no_default_policy") != Some(&Value::Bool(true))
-        {
-            self.is_default_used = true;
-            rules.extend(self.default.rules.iter().cloned());
-            if self.default.is_unparsable
-                || self
-                    .default
-                    .lost_rules
-                    .iter()
-                    .any(|lost_rule| loss_may_grant_more(lost_rule, &rules))
-            {
-                return Ok(Some(
-                    "the policy \"default\" restricts it there; write the same text here".to_owned(),
-                ));
-            }
-        }
+    /// Adds a role's entity to both snapshots.
+    async fn read_entity(&mut self, mount: &AppRoleMount, role: &Fields) -> Result<RoleEntity, ClientError> {
         let role_id = role.get("role_id").and_then(Value::as_str).unwrap_or_default();
-        self.loses_restriction_with_entity(mount, name, role_id, &role_rules, &rules)
-            .await
-    }
-
-    /// `role_rules` are those of the policies that the role names, and `rules` also those of `default`.
-    async fn loses_restriction_with_entity(
-        &mut self,
-        mount: &AppRoleMount,
-        name: &str,
-        role_id: &str,
-        role_rules: &[RuleOutline],
-        rules: &[RuleOutline],
-    ) -> Result<Option<String>, ClientError> {
-        let templated_rules = || {
-            role_rules
-                .iter()
-                .filter(|rule| depends_on_entity(rule, &mount.source_accessor))
-        };
-        let templated_restriction = templated_rules()
-            .find(|rule| loss_may_grant_more(rule, rules))
-            .map(|rule| {
-                format!(
-                    "the rule for {:?} restricts it by its entity, which is not copied",
-                    rule.path
-                )
-            });
-        let source_entity = match self.source_entities.find(&mount.source_accessor, role_id).await {
-            Ok(Some(entity)) => entity,
-            Ok(None) => return Ok(None),
+        let [source_accessor, destination_accessor] = [&self.source, &self.destination]
+            .map(|side| side.namespace.auth_mounts[&mount.path].accessor.clone());
+        let source_entity = match self.source.look_up_entity(&source_accessor, role_id).await {
             Err(ClientError::Denied(_) | ClientError::NotFound(_)) => {
-                self.are_entities_unchecked = true;
-                return Ok(templated_restriction);
+                self.source.namespace.gaps.insert(Gap::EntityLookup);
+                None
             }
-            Err(ClientError::Invalid(reason)) => {
-                return Ok(Some(format!("its entity cannot be checked: {reason}")));
+            Err(ClientError::Invalid(reason)) => return Ok(RoleEntity::Unreadable(reason)),
+            entity => entity?,
+        };
+        let destination_entity = match mount.is_new {
+            true => None,
+            false => {
+                self.destination
+                    .look_up_entity(&destination_accessor, role_id)
+                    .await?
             }
-            Err(error) => return Err(error),
         };
-        let destination_entity = match &mount.destination_accessor {
-            Some(accessor) => self.destination_entities.find(accessor, role_id).await?,
-            None => None,
-        };
-        const REMEDY: &str = "create its entity, alias and groups here, and import again";
-        if source_entity.is_disabled
-            && !destination_entity
-                .as_ref()
-                .is_some_and(|entity| entity.is_disabled)
-        {
-            return Ok(Some(format!("its entity is disabled there; {REMEDY}")));
+        let remaining_policies = &role_policies(role) | &destination_entity.unwrap_or_default().policies;
+        Ok(
+            source_entity.map_or(RoleEntity::Unknown, |entity| RoleEntity::Known {
+                is_disabled: entity.is_disabled,
+                lost_policies: &entity.policies - &remaining_policies,
+            }),
+        )
+    }
+
+    /// Compares the permissions as they would be if the destination had these roles and all of the source's KV mounts.
+    async fn compare_planned(&mut self, roles: &[ListedRole]) -> Result<PermissionComparison, ClientError> {
+        let source_status = SealStatus::read(&self.source.server.in_namespace("")?).await?;
+        self.source.namespace.server_version = source_status.version;
+        self.source.read_children().await?;
+        self.destination.read_children().await?;
+        let (source, mut planned) = (&self.source.namespace, self.destination.namespace.clone());
+        for (path, mount) in source.secret_mounts.iter().filter(|(_, mount)| mount.is_kv()) {
+            planned
+                .secret_mounts
+                .entry(path.clone())
+                .or_insert_with(|| mount.clone());
         }
-        if templated_restriction.is_some() {
-            return Ok(templated_restriction);
+        for role in roles {
+            role.object().set(&mut planned, role.fields.clone());
         }
-        let mut is_reduced = templated_rules().next().is_some();
-        let is_lost = |policy: &&String| {
-            *policy != DEFAULT
-                && !destination_entity
-                    .as_ref()
-                    .is_some_and(|entity| entity.policies.contains(*policy))
+        Ok(compare::permissions(source, &planned))
+    }
+
+    fn outcome_of_unread(&self, role: &ListedRole) -> Outcome {
+        let gap = Gap::Role(role.mount.clone(), role.name.clone());
+        if role.object().url_path().is_err() {
+            Outcome::Refused(INVALID_NAME.to_owned())
+        } else if self.source.namespace.gaps.contains(&gap) {
+            Outcome::Unreadable
+        } else {
+            changed_at_source()
+        }
+    }
+
+    /// Names something that the role depends on, and that did not move or cannot be read.
+    fn dependency_obstacle(
+        &self,
+        role: &ListedRole,
+        fields: &Fields,
+        blocks: &LoginBlocks,
+    ) -> Option<String> {
+        let has_failed = |name: &String| {
+            !matches!(
+                self.policy_outcomes.get(name),
+                None | Some(Outcome::Alike | Outcome::Copied)
+            )
         };
-        for policy in source_entity.policies.iter().filter(is_lost) {
-            let lost_rules = self.policies.copy(policy).await?.rules.as_ref();
-            if lost_rules.is_none_or(|lost_rules| {
-                lost_rules
-                    .iter()
-                    .any(|lost_rule| loss_may_grant_more(lost_rule, rules))
-            }) {
-                return Ok(Some(format!(
-                    "the policy {policy:?} of its entity or groups restricts it there; {REMEDY}"
-                )));
+        if let Some(name) = role_policies(fields).into_iter().find(has_failed) {
+            return Some(format!(
+                "the role uses policy {name:?}, which is missing or different in this cluster"
+            ));
+        }
+        if let RoleEntity::Unreadable(reason) = &role.entity {
+            return Some(format!("its entity cannot be checked: {reason}"));
+        }
+        let (_, reason) = blocks.of_role(&role.mount, &role.name, fields)?;
+        Some(format!(
+            "{reason}; to accept its loss, import with --all and --keep"
+        ))
+    }
+
+    /// Words a finding that is not safe, with a remedy if this import has one.
+    fn explain(&self, role: &ListedRole, finding: &Finding, default: &DefaultDifference) -> String {
+        let policies = &finding.restricting_policies;
+        if default.has_lost_rules && policies.iter().any(|name| name == DEFAULT) {
+            return "the policy \"default\" restricts it there; write the same text here".to_owned();
+        }
+        let RoleEntity::Known {
+            is_disabled,
+            lost_policies,
+        } = &role.entity
+        else {
+            return finding.detail.clone();
+        };
+        if *is_disabled {
+            return format!("its entity is disabled there; {ENTITY_REMEDY}");
+        }
+        if let Some(name) = policies.iter().find(|name| lost_policies.contains(*name)) {
+            return format!(
+                "the policy {name:?} of its entity or groups restricts it there; {ENTITY_REMEDY}"
+            );
+        }
+        let may_decide = |rule: &RuleOutline| {
+            let prefix = rule.path.split(['{', '+']).next().unwrap_or_default();
+            finding
+                .differences
+                .first()
+                .is_some_and(|first| first.path.starts_with(prefix))
+        };
+        let rule = self.entity_rules(role, policies).into_iter().find(may_decide);
+        rule.map_or_else(
+            || finding.detail.clone(),
+            |rule| entity_templates::describe(&rule),
+        )
+    }
+
+    /// Whether the role loses a permission that it may have from its entity or groups.
+    fn loses_with_entity(&self, role: &ListedRole, finding: &Finding) -> bool {
+        let RoleEntity::Known { lost_policies, .. } = &role.entity else {
+            return false;
+        };
+        finding.verdict == Verdict::Narrower
+            && !(lost_policies.is_empty() && self.entity_rules(role, &finding.policies).is_empty())
+    }
+
+    fn entity_rules(&self, role: &ListedRole, policies: &[String]) -> Vec<RuleOutline> {
+        let source = &self.source.namespace;
+        entity_templates::entity_rules(source, policies, &source.auth_mounts[&role.mount].accessor)
+    }
+
+    /// `obstacle` is why the role may grant more than at the source.
+    async fn copy_role(
+        &mut self,
+        object: &Object,
+        source_fields: &Fields,
+        obstacle: Option<String>,
+    ) -> Result<Outcome, ClientError> {
+        let staged_role = staged_fields(source_fields);
+        // An earlier run staged it, and did not activate it.
+        let is_unfinished = |role: &Fields| {
+            has_staging_address(role) && fields::differences(object, role, &staged_role).is_empty()
+        };
+        let destination_fields = object.get(&self.destination.namespace);
+        match (destination_fields.filter(|role| !is_unfinished(role)), obstacle) {
+            (None, Some(reason)) => Ok(Outcome::Refused(reason)),
+            (Some(_), Some(reason)) => Ok(Outcome::Differs(format!("it may grant more here: {reason}"))),
+            (Some(destination_fields), None) => {
+                Ok(compare_fields(object, source_fields, &destination_fields))
             }
-            is_reduced = true;
+            // It is staged first, because a field that the destination does not store may be a constraint.
+            (None, None) => match self.write(object, &staged_role).await? {
+                Outcome::Copied => self.write(object, source_fields).await,
+                Outcome::Differs(reason) => Ok(Outcome::Differs(reason + &staged_note())),
+                outcome => Ok(outcome),
+            },
         }
-        if is_reduced {
-            self.reduced_roles.push(name.to_owned());
-        }
-        Ok(None)
     }
 }
 
-impl MountTtls {
-    /// Reads the TTLs from a mount table entry, where 0 means the server-wide default.
-    fn from_mount_entry(mount_entry: &Value) -> Self {
-        Self::deserialize(&mount_entry["config"]).unwrap_or_default()
+impl ListedRole {
+    fn object(&self) -> Object {
+        Object::Role {
+            mount: self.mount.clone(),
+            directory: DIRECTORY.to_owned(),
+            name: self.name.clone(),
+        }
     }
 }
 
-/// The `token_type` in an auth mount's entry of the mount table.
-fn type_of_tokens(mount_entry: &Value) -> &str {
-    mount_entry["config"]["token_type"]
-        .as_str()
-        .unwrap_or("default-service")
-}
-
-/// Reads a role together with its role ID.
-async fn read_role(server: &Server, path: &str) -> Result<Option<Map<String, Value>>, ClientError> {
-    let Some(mut role) = server.read::<Map<String, Value>>(path).await? else {
-        return Ok(None);
-    };
-    let id: Option<Map<String, Value>> = server.read(&format!("{path}/role-id")).await?;
-    role.extend(id.into_iter().flatten());
-    Ok(Some(role))
-}
-
-/// Compares two field values, treating all spellings of "unset" as equal.
-fn is_same(destination: &Value, source: Option<&Value>) -> bool {
-    let source = source.unwrap_or(&Value::Null);
-    let is_unset = |value: &Value| match value {
-        Value::Null | Value::Bool(false) => true,
-        Value::String(text) => matches!(text.as_str(), "" | "default"),
-        Value::Number(number) => number.as_f64() == Some(0.0),
-        Value::Array(list) => list.is_empty(),
-        Value::Object(fields) => fields.is_empty(),
-        Value::Bool(true) => false,
-    };
-    destination == source || is_unset(destination) && is_unset(source)
+/// A field that only one server has counts too.
+fn compare_fields(role: &Object, source_fields: &Fields, destination_fields: &Fields) -> Outcome {
+    let mut names = BTreeSet::from_iter(fields::differences(role, source_fields, destination_fields));
+    names.extend(fields::differences(role, destination_fields, source_fields));
+    match names.is_empty() {
+        true => Outcome::Alike,
+        false => Outcome::Differs(format!(
+            "these fields are different: {}",
+            Vec::from_iter(names).join(", ")
+        )),
+    }
 }
