@@ -126,22 +126,7 @@ impl Cluster {
     pub async fn run(self, format: Format) -> Result<(), CliError> {
         match self.action {
             Action::List { connection } => list(&connection.client()?, format).await,
-            Action::Add { name, standby, long } => {
-                let client = long.waiting_client()?;
-                let request = AddMember {
-                    name: name.clone(),
-                    timeout_ms: long.timeout_ms(),
-                };
-                let addition = async {
-                    match standby {
-                        true => client.add_standby(&request).await,
-                        false => client.add_member(&request).await,
-                    }
-                };
-                let response = watch_members(format, &client, format!("adding {name}"), addition).await?;
-                let role = if standby { "standby" } else { "learner" };
-                report(format, response, |id| format!("{name} is a {role} with id {id}"))
-            }
+            Action::Add { name, standby, long } => add(&name, standby, &long, format).await,
             Action::Promote { member, long } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Learner).await?;
@@ -195,56 +180,73 @@ impl Cluster {
                 .await?;
                 report(format, response, |id| format!("{label} is replaced by {id}"))
             }
-            Action::Transfer { member, long } => {
-                let client = long.waiting_client()?;
-                let to = match &member {
-                    Some(member) => Some(
-                        resolve_member(&client, member, &long, RoleFilter::Voter)
-                            .await?
-                            .id,
-                    ),
-                    None => None,
-                };
-                let request = TransferLeadership {
-                    to,
-                    timeout_ms: long.timeout_ms(),
-                };
-                let response = watch_members(
-                    format,
-                    &client,
-                    "transferring leadership".into(),
-                    client.transfer_leadership(&request),
-                )
-                .await?;
-                let names = MemberNames::fetch(&client, format).await;
-                report(format, response, |id| {
-                    format!("{} is now the leader", names.label(id))
-                })
-            }
-            Action::Verify { wait_s, connection } => {
-                let client = waiting_client(&connection, wait_s)?;
-                let poll_client = client.with_timeout(POLL_TIMEOUT);
-                let verification = watch(
-                    format,
-                    "scanning every node's state".into(),
-                    client.verify(),
-                    async |progress: &Progress| {
-                        let statuses = statuses(&poll_client).await;
-                        let scans = statuses.iter().filter_map(|status| status.verification);
-                        // The nodes scan concurrently, so the slowest one determines the ETA.
-                        if let Some(slowest) = scans.min_by_key(|scan| scan.scanned_bytes) {
-                            progress.set_position(slowest.scanned_bytes, slowest.total_bytes);
-                        }
-                        describe_scan_progress(&statuses)
-                    },
-                )
-                .await?;
-                report_verification(format, &verification)
-            }
+            Action::Transfer { member, long } => transfer(member.as_deref(), &long, format).await,
+            Action::Verify { wait_s, connection } => verify(&connection, wait_s, format).await,
             Action::Recover(recover) => recover.run(format),
             Action::Repair(repair) => repair.run(format).await,
         }
     }
+}
+
+async fn add(name: &str, standby: bool, long: &WaitOptions, format: Format) -> Result<(), CliError> {
+    let client = long.waiting_client()?;
+    let request = AddMember {
+        name: name.to_owned(),
+        timeout_ms: long.timeout_ms(),
+    };
+    let addition = async {
+        match standby {
+            true => client.add_standby(&request).await,
+            false => client.add_member(&request).await,
+        }
+    };
+    let response = watch_members(format, &client, format!("adding {name}"), addition).await?;
+    let role = if standby { "standby" } else { "learner" };
+    report(format, response, |id| format!("{name} is a {role} with id {id}"))
+}
+
+async fn transfer(member: Option<&str>, long: &WaitOptions, format: Format) -> Result<(), CliError> {
+    let client = long.waiting_client()?;
+    let to = match member {
+        Some(member) => Some(resolve_member(&client, member, long, RoleFilter::Voter).await?.id),
+        None => None,
+    };
+    let request = TransferLeadership {
+        to,
+        timeout_ms: long.timeout_ms(),
+    };
+    let response = watch_members(
+        format,
+        &client,
+        "transferring leadership".into(),
+        client.transfer_leadership(&request),
+    )
+    .await?;
+    let names = MemberNames::fetch(&client, format).await;
+    report(format, response, |id| {
+        format!("{} is now the leader", names.label(id))
+    })
+}
+
+async fn verify(connection: &Connection, wait_s: u64, format: Format) -> Result<(), CliError> {
+    let client = waiting_client(connection, wait_s)?;
+    let poll_client = client.with_timeout(POLL_TIMEOUT);
+    let verification = watch(
+        format,
+        "scanning every node's state".into(),
+        client.verify(),
+        async |progress: &Progress| {
+            let statuses = statuses(&poll_client).await;
+            let scans = statuses.iter().filter_map(|status| status.verification);
+            // The nodes scan concurrently, so the slowest one determines the ETA.
+            if let Some(slowest) = scans.min_by_key(|scan| scan.scanned_bytes) {
+                progress.set_position(slowest.scanned_bytes, slowest.total_bytes);
+            }
+            describe_scan_progress(&statuses)
+        },
+    )
+    .await?;
+    report_verification(format, &verification)
 }
 
 async fn list(client: &Client, format: Format) -> Result<(), CliError> {

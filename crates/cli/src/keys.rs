@@ -46,7 +46,7 @@ enum Action {
         #[arg(long)]
         preauthorized: bool,
         #[command(flatten)]
-        said: KeyOptions,
+        options: KeyOptions,
     },
     /// Create a key for the Tailscale API
     ///
@@ -58,7 +58,7 @@ enum Action {
         #[arg(long, value_name = "SCOPE", required = true)]
         scope: Vec<String>,
         #[command(flatten)]
-        said: KeyOptions,
+        options: KeyOptions,
     },
     /// Create a key for the Scaleway API
     ///
@@ -133,31 +133,31 @@ impl Keys {
                 reusable,
                 ephemeral,
                 preauthorized,
-                said,
+                options,
             } => {
                 let request = CreateAuthKey {
                     reusable,
                     ephemeral,
                     preauthorized,
-                    tags: said.tags()?,
-                    ttl_ms: said.ttl.map(to_ms),
-                    description: said.description.clone(),
+                    tags: options.tags()?,
+                    ttl_ms: options.ttl.map(to_ms),
+                    description: options.description.clone(),
                 };
-                let file = said.file()?;
-                let created_key = said.connection.client()?.create_auth_key(&request).await?;
+                let file = options.file()?;
+                let created_key = options.connection.client()?.create_auth_key(&request).await?;
                 output_key(&created_key, file, format)
             }
-            Action::CreateApi { scope, said } => {
+            Action::CreateApi { scope, options } => {
                 let scopes =
                     Scopes::read(&scope).map_err(|error| CliError::Usage(format!("--scope: {error}")))?;
                 let request = CreateApiKey {
                     scopes,
-                    tags: said.tags()?,
-                    ttl_ms: said.ttl.map(to_ms),
-                    description: said.description.clone(),
+                    tags: options.tags()?,
+                    ttl_ms: options.ttl.map(to_ms),
+                    description: options.description.clone(),
                 };
-                let file = said.file()?;
-                let created_key = said.connection.client()?.create_api_key(&request).await?;
+                let file = options.file()?;
+                let created_key = options.connection.client()?.create_api_key(&request).await?;
                 output_key(&created_key, file, format)
             }
             Action::CreateScaleway {
@@ -181,55 +181,66 @@ impl Keys {
                     )
                 })
             }
-            Action::List { connection } => {
-                let list = connection.client()?.api_keys().await?;
-                let rows: Vec<_> = list.keys.iter().map(row).collect();
-                format.print(&list, || {
-                    table(
-                        [
-                            "ID",
-                            "KIND",
-                            "ALLOWS",
-                            "OWNER",
-                            "CREATED",
-                            "EXPIRES",
-                            "DESCRIPTION",
-                        ],
-                        &rows,
-                    )
-                })?;
-                if list.has_more && format == Format::Text {
-                    print_stderr("There are more keys than are listed.");
-                }
-                Ok(())
-            }
+            Action::List { connection } => list(&connection, format).await,
             Action::Delete {
                 id,
                 with_devices,
                 confirmation,
                 connection,
             } => {
-                let client = connection.client()?;
-                let devices = if with_devices {
-                    " and every device that joined with it"
-                } else {
-                    ""
-                };
-                // The ID is not repeated, because a whole key may have been pasted by mistake.
-                confirmation.ask_on_terminal(&format!("This key{devices} will be deleted permanently."))?;
                 let request = DeleteApiKey { id, with_devices };
-                let response = client.delete_api_key(&request).await?;
-                format.print(&response, || match response.devices {
-                    0 => format!("{} is deleted.", response.id),
-                    1 => format!("{} is deleted, and the machine that joined with it.", response.id),
-                    devices => format!(
-                        "{} is deleted, and {devices} machines that joined with it.",
-                        response.id
-                    ),
-                })
+                delete(&request, &confirmation, &connection, format).await
             }
         }
     }
+}
+
+async fn list(connection: &Connection, format: Format) -> Result<(), CliError> {
+    let list = connection.client()?.api_keys().await?;
+    let rows: Vec<_> = list.keys.iter().map(row).collect();
+    format.print(&list, || {
+        table(
+            [
+                "ID",
+                "KIND",
+                "ALLOWS",
+                "OWNER",
+                "CREATED",
+                "EXPIRES",
+                "DESCRIPTION",
+            ],
+            &rows,
+        )
+    })?;
+    if list.has_more && format == Format::Text {
+        print_stderr("There are more keys than are listed.");
+    }
+    Ok(())
+}
+
+async fn delete(
+    request: &DeleteApiKey,
+    confirmation: &Confirmation,
+    connection: &Connection,
+    format: Format,
+) -> Result<(), CliError> {
+    let client = connection.client()?;
+    let devices = if request.with_devices {
+        " and every device that joined with it"
+    } else {
+        ""
+    };
+    // The ID is not repeated, because a whole key may have been pasted by mistake.
+    confirmation.ask_on_terminal(&format!("This key{devices} will be deleted permanently."))?;
+    let response = client.delete_api_key(request).await?;
+    format.print(&response, || match response.devices {
+        0 => format!("{} is deleted.", response.id),
+        1 => format!("{} is deleted, and the machine that joined with it.", response.id),
+        devices => format!(
+            "{} is deleted, and {devices} machines that joined with it.",
+            response.id
+        ),
+    })
 }
 
 impl KeyOptions {

@@ -39,7 +39,7 @@ enum Action {
     /// their keys
     Init {
         #[command(flatten)]
-        folder: PkiDirectory,
+        directory: PkiDirectory,
         #[command(flatten)]
         cluster: ClusterName,
         /// How long it is valid, in whole days
@@ -54,7 +54,7 @@ enum Action {
         #[arg(long = "host", required = true)]
         hosts: Vec<String>,
         #[command(flatten)]
-        folder: PkiDirectory,
+        directory: PkiDirectory,
         #[command(flatten)]
         cluster: ClusterName,
         /// How long it is valid, in whole days
@@ -107,7 +107,7 @@ enum Action {
         #[arg(long = "output", short = 'o', alias = "file", default_value = "client")]
         file: String,
         #[command(flatten)]
-        folder: PkiDirectory,
+        directory: PkiDirectory,
         /// How long it is valid, in whole days
         #[arg(long = "valid-for", alias = "days", value_name = "DURATION", default_value = "397d", value_parser = parse_days)]
         days: u32,
@@ -302,93 +302,33 @@ impl Pki {
                 fingerprint,
                 yes,
                 connection,
-            } => {
-                let read = |path: PathBuf| {
-                    read_certificate(&path)
-                        .map_err(|reason| CliError::Invalid(format!("{}: {reason}", path.display())))
-                };
-                let request = RevokeCertificate {
-                    certificate: certificate.map(read).transpose()?,
-                    fingerprint,
-                    although_in_use: yes,
-                };
-                let client = connection.client()?;
-                if !yes {
-                    confirm_on_terminal(
-                        "The certificate will be revoked on every node. This cannot be undone.",
-                    )?;
-                }
-                let response = client.revoke_certificate(&request).await?;
-                format.print(&response, || {
-                    let name = response.name.as_deref().unwrap_or("unknown name");
-                    let since = if response.was_revoked {
-                        "was revoked before"
-                    } else {
-                        "is revoked"
-                    };
-                    format!("the certificate of {name} {since}: {}", response.fingerprint)
-                })
-            }
+            } => revoke(certificate, fingerprint, yes, &connection, format).await,
             Action::Rotate {
                 after_leak,
                 confirmation,
                 connection,
-            } => {
-                let client = connection.client()?;
-                if after_leak {
-                    confirmation
-                        .ask_on_terminal("Every device will lose its access until it joins again.")?;
-                }
-                let request = RotateAuthority { after_leak };
-                let response = client.rotate_authority(&request).await?;
-                format.print(&response, || {
-                    let until = response.earlier_until_ms.and_then(timestamp);
-                    let earlier = match until {
-                        Some(until) => format!("certificates from earlier CAs stay valid until {until:.0}"),
-                        None => "certificates from earlier CAs are no longer accepted".to_owned(),
-                    };
-                    format!("a new CA now signs device certificates; {earlier}")
-                })
-            }
+            } => rotate(after_leak, &confirmation, &connection, format).await,
             Action::Init {
-                folder,
+                directory,
                 cluster,
                 days,
-            } => {
-                create_private(&folder.path)?;
-                for (kind, name) in [(CaKind::Nodes, NODE_CA), (CaKind::Clients, CLIENT_CA)] {
-                    let ca =
-                        CertificateAuthority::generate(kind, &cluster.cluster_name, Validity::days(days))?;
-                    ca.write(&folder.pem(name), &folder.key(name))?;
-                    format.print(
-                        &json!({"certificate": folder.pem(name), "key": folder.key(name)}),
-                        || {
-                            format!(
-                                "{} with {}",
-                                folder.pem(name).display(),
-                                folder.key(name).display()
-                            )
-                        },
-                    )?;
-                }
-                Ok(())
-            }
+            } => create_cas(&directory, &cluster, days, format),
             Action::Node {
                 name,
                 hosts,
-                folder,
+                directory,
                 cluster,
                 days,
             } => {
                 let node_name = NodeName::new(&cluster.cluster_name, &name)
                     .map_err(|error| CliError::Invalid(error.to_string()))?;
-                let ca = folder.load(CaKind::Nodes, NODE_CA)?;
+                let ca = directory.load(CaKind::Nodes, NODE_CA)?;
                 let api = format!("{name}-api");
                 let validity = Validity::days(days);
                 let node = ca.issue_node(&node_name, validity)?;
-                folder.store(&node, &name, &node_name.to_string(), validity, format)?;
+                directory.store(&node, &name, &node_name.to_string(), validity, format)?;
                 let server = ca.issue_api_server(&hosts, validity)?;
-                folder.store(
+                directory.store(
                     &server,
                     &api,
                     &format!("the API at {}", hosts.join(", ")),
@@ -399,20 +339,97 @@ impl Pki {
             Action::Client {
                 principal,
                 file,
-                folder,
+                directory,
                 days,
             } => {
                 let name = ClientName::parse(&principal).ok_or_else(|| {
                     CliError::Invalid(format!("{principal:?} is not uri:…, email:…, dns:… or cn:…"))
                 })?;
                 let validity = Validity::days(days);
-                let issued_certificate = folder
+                let issued_certificate = directory
                     .load(CaKind::Clients, CLIENT_CA)?
                     .issue_client(&name, validity)?;
-                folder.store(&issued_certificate, &file, &name.to_string(), validity, format)
+                directory.store(&issued_certificate, &file, &name.to_string(), validity, format)
             }
         }
     }
+}
+
+async fn revoke(
+    certificate: Option<PathBuf>,
+    fingerprint: Option<String>,
+    is_confirmed: bool,
+    connection: &Connection,
+    format: Format,
+) -> Result<(), CliError> {
+    let read = |path: PathBuf| {
+        read_certificate(&path).map_err(|reason| CliError::Invalid(format!("{}: {reason}", path.display())))
+    };
+    let request = RevokeCertificate {
+        certificate: certificate.map(read).transpose()?,
+        fingerprint,
+        although_in_use: is_confirmed,
+    };
+    let client = connection.client()?;
+    if !is_confirmed {
+        confirm_on_terminal("The certificate will be revoked on every node. This cannot be undone.")?;
+    }
+    let response = client.revoke_certificate(&request).await?;
+    format.print(&response, || {
+        let name = response.name.as_deref().unwrap_or("unknown name");
+        let since = if response.was_revoked {
+            "was revoked before"
+        } else {
+            "is revoked"
+        };
+        format!("the certificate of {name} {since}: {}", response.fingerprint)
+    })
+}
+
+async fn rotate(
+    after_leak: bool,
+    confirmation: &Confirmation,
+    connection: &Connection,
+    format: Format,
+) -> Result<(), CliError> {
+    let client = connection.client()?;
+    if after_leak {
+        confirmation.ask_on_terminal("Every device will lose its access until it joins again.")?;
+    }
+    let request = RotateAuthority { after_leak };
+    let response = client.rotate_authority(&request).await?;
+    format.print(&response, || {
+        let until = response.earlier_until_ms.and_then(timestamp);
+        let earlier = match until {
+            Some(until) => format!("certificates from earlier CAs stay valid until {until:.0}"),
+            None => "certificates from earlier CAs are no longer accepted".to_owned(),
+        };
+        format!("a new CA now signs device certificates; {earlier}")
+    })
+}
+
+fn create_cas(
+    directory: &PkiDirectory,
+    cluster: &ClusterName,
+    days: u32,
+    format: Format,
+) -> Result<(), CliError> {
+    create_private(&directory.path)?;
+    for (kind, name) in [(CaKind::Nodes, NODE_CA), (CaKind::Clients, CLIENT_CA)] {
+        let ca = CertificateAuthority::generate(kind, &cluster.cluster_name, Validity::days(days))?;
+        ca.write(&directory.pem(name), &directory.key(name))?;
+        format.print(
+            &json!({"certificate": directory.pem(name), "key": directory.key(name)}),
+            || {
+                format!(
+                    "{} with {}",
+                    directory.pem(name).display(),
+                    directory.key(name).display()
+                )
+            },
+        )?;
+    }
+    Ok(())
 }
 
 const NODE_CA: &str = "node-ca";
