@@ -32,6 +32,8 @@ use std::{
 };
 use tokio::sync::Notify;
 
+const LOG_TARGET: &str = "conclave_cluster::state::database";
+
 /// The value of [`STATE_ROWS_READ`]. Rows are read before a metrics recorder is installed, so it is exported at each scrape.
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
 
@@ -379,6 +381,7 @@ impl Drop for Files {
         {
             // The next start removes it.
             tracing::warn!(
+                target: LOG_TARGET,
                 directory = %self.directory.display(),
                 %error,
                 "cannot delete a replaced state directory; the next start removes it"

@@ -49,6 +49,8 @@ use std::{
 };
 use tokio::sync::{Notify, broadcast, watch};
 
+const LOG_TARGET: &str = "conclave_cluster::state::store";
+
 /// How many change notifications a slow receiver may lag before it must rebuild its cache.
 const CHANGE_CHANNEL_CAPACITY: usize = 64 * 1024;
 /// How many snapshots of the state are retained for audit proofs, and for how many entries and how much state
@@ -650,7 +652,11 @@ fn close_when_unused(database: Arc<Database>) {
         .name("replaced-state".to_owned())
         .spawn(close)
     {
-        tracing::warn!(%error, "cannot start a thread to close a replaced state; its last reader closes it");
+        tracing::warn!(
+            target: LOG_TARGET,
+            %error,
+            "cannot start a thread to close a replaced state; its last reader closes it"
+        );
     }
 }
 

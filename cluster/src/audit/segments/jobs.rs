@@ -25,6 +25,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+const LOG_TARGET: &str = "conclave_cluster::audit::segments::jobs";
+
 /// How long a segment's job is paced. Under load, it has only until the next segment is full.
 const SEGMENT_PACED_FOR: Duration = Duration::from_millis(300);
 /// How long no job is paced after apply had to wait for one. That happens on a node that is catching up,
@@ -110,6 +112,7 @@ impl Jobs {
             match Job::of(set, id).and_then(|job| job.spawn(self.context.clone(), pace_duration)) {
                 Ok(thread) => drop(jobs.insert(id, Progress::Running(thread))),
                 Err(error) => tracing::warn!(
+                    target: LOG_TARGET,
                     file = %id.name(),
                     %error,
                     "cannot start writing an audit file in the background; apply will write it"
@@ -229,7 +232,12 @@ impl Job {
         thread.spawn(move || {
             self.run(&context, pace_duration).inspect_err(|error| {
                 if context.may_continue() {
-                    tracing::error!(file = %self.id.name(), %error, "cannot write an audit file");
+                    tracing::error!(
+                        target: LOG_TARGET,
+                        file = %self.id.name(),
+                        %error,
+                        "cannot write an audit file"
+                    );
                 }
             })
         })
