@@ -1,5 +1,9 @@
 //! This crate's metrics: names, units and help texts. No label names a secret or a person.
 
+pub use conclave_state_machine::metric_definitions::{
+    AUDIT_FILE_BYTES, AUDIT_FILE_WAITS, AUDIT_FILES, STATE_ROWS_READ,
+};
+
 use crate::node::ProposeError;
 use metrics::{
     Counter, Gauge, Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge,
@@ -22,16 +26,12 @@ pub const STALENESS_SECONDS: &str = "conclave_staleness_seconds";
 pub const CLOCK_SKEW_SECONDS: &str = "conclave_clock_skew_seconds";
 pub const DIGESTS_COMPARED: &str = "conclave_digests_compared_total";
 pub const DIGESTS_DIFFERING: &str = "conclave_digests_differing_total";
-pub const STATE_ROWS_READ: &str = "conclave_state_rows_read_total";
 pub const SCRUBS: &str = "conclave_scrubs_total";
 pub const AUDIT_SEQUENCE: &str = "conclave_audit_sequence";
 pub const AUDIT_CHECKPOINT_SECONDS: &str = "conclave_audit_checkpoint_timestamp_seconds";
 pub const AUDIT_RECORDS: &str = "conclave_audit_records";
 pub const AUDIT_BYTES: &str = "conclave_audit_bytes";
 pub const AUDIT_LIMIT_BYTES: &str = "conclave_audit_limit_bytes";
-pub const AUDIT_FILES: &str = "conclave_audit_files";
-pub const AUDIT_FILE_BYTES: &str = "conclave_audit_file_bytes";
-pub const AUDIT_FILE_WAITS: &str = "conclave_audit_file_waits_total";
 pub const AUDIT_FILES_REPAIRED: &str = "conclave_audit_files_repaired_total";
 pub const MEMBERS_JOINED: &str = "conclave_members_joined_total";
 
@@ -55,11 +55,7 @@ pub(crate) static HANDLES: LazyLock<CachedHandles> = LazyLock::new(|| CachedHand
 
 /// Registers each metric's help text and unit with the installed recorder.
 pub fn describe() {
-    describe_counter!(
-        STATE_ROWS_READ,
-        Unit::Count,
-        "Rows read from the state database, excluding scrubs and backups"
-    );
+    conclave_state_machine::metric_definitions::describe();
     describe_counter!(PROPOSALS, Unit::Count, "Commands that this node proposed");
     describe_counter!(
         PROPOSALS_FORWARDED,
@@ -137,17 +133,6 @@ pub fn describe() {
     describe_gauge!(AUDIT_RECORDS, Unit::Count, "Audit entries currently stored");
     describe_gauge!(AUDIT_BYTES, Unit::Bytes, "Size of the stored audit entries");
     describe_gauge!(AUDIT_LIMIT_BYTES, Unit::Bytes, "Size limit of the audit log");
-    describe_gauge!(AUDIT_FILES, Unit::Count, "Files that hold the audit log");
-    describe_gauge!(
-        AUDIT_FILE_BYTES,
-        Unit::Bytes,
-        "Size of the audit log's files, by kind. The next snapshot frees those of kind retired"
-    );
-    describe_counter!(
-        AUDIT_FILE_WAITS,
-        Unit::Count,
-        "Times that apply had to wait for an audit file to be written"
-    );
     describe_counter!(
         AUDIT_FILES_REPAIRED,
         Unit::Count,
@@ -168,7 +153,6 @@ pub fn describe() {
         DIGESTS_COMPARED,
         DIGESTS_DIFFERING,
         SCRUBS,
-        AUDIT_FILE_WAITS,
         AUDIT_FILES_REPAIRED,
         MEMBERS_JOINED,
     ] {

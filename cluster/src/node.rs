@@ -21,20 +21,20 @@ mod tasks;
 mod types;
 mod upkeep;
 
+pub use conclave_state_machine::state::{Change, ScannedDigest};
 pub use dependencies::ClusterDependencies;
 pub(crate) use leadership::Leadership;
 pub(crate) use options::tls_files;
 pub use options::{ClusterOptions, RejoinPolicy, StartError};
 pub use types::{
-    Change, ClusterStatus, CommandResponse, Freshness, MemberStatus, NodeVerification, OperateError,
-    ProposeError, ScanProgress, ScannedDigest, Verification,
+    ClusterStatus, CommandResponse, Freshness, MemberStatus, NodeVerification, OperateError, ProposeError,
+    ScanProgress, Verification,
 };
 
 use crate::{
-    agreement::{Scrubber, retry_on_corruption},
+    agreement::Scrubber,
     backup::Backup,
     command::{Command, LeaseView, Operation, Step},
-    disaster_recovery::{read_note, remove_note},
     model::{AuditKey, LeaseId, NameHmac},
     propose::Proposer,
     read::Barriers,
@@ -47,6 +47,10 @@ use conclave_raft::{
     node::{Evidence, MemberDisk, RaftNode, RaftStatus, Role, SnapshotProgress},
     runtime::{AsyncRuntime, Runtime},
     storage::{directory_lock::DirectoryLock, space::SpaceProbe},
+};
+use conclave_state_machine::{
+    disaster_recovery::{read_note, remove_note},
+    state::retry_on_corruption,
 };
 use joins::Joins;
 use peer_message::MemberOperation;

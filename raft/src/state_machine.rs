@@ -1,7 +1,7 @@
 //! The [`StateMachine`] trait, to which the log applies committed entries.
 //!
-//! Entries are opaque bytes here. The implementation is in `conclave-cluster`. It must be deterministic: the
-//! state after an entry depends only on the previous state and the entry.
+//! Entries are opaque bytes here. The implementation is in `conclave-state-machine`. It must be deterministic:
+//! the state after an entry depends only on the previous state and the entry.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};

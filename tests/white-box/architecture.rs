@@ -52,13 +52,14 @@ const FORBIDDEN_WORDS: [&str; 8] = [
     "../crates/",
 ];
 /// The crates that handle only ciphertext, and their directories.
-const CIPHERTEXT_ONLY: [(&str, &str); 7] = [
+const CIPHERTEXT_ONLY: [(&str, &str); 8] = [
     ("conclave-audit-files", "crates/audit-files"),
     ("conclave-audit-retention", "crates/audit-retention"),
     ("conclave-backoff", "crates/backoff"),
     ("conclave-cluster", "cluster"),
     ("conclave-files", "crates/files"),
     ("conclave-raft", "raft"),
+    ("conclave-state-machine", "crates/state-machine"),
     ("conclave-state-types", "crates/state-types"),
 ];
 /// Every crate of the server depends on this one, so a package without it is not recompiled when the server changes.

@@ -3,7 +3,7 @@
 
 use super::{
     comparison::{Digest, compare_digests},
-    fault::{Fault, retry_on_corruption},
+    fault::Fault,
 };
 use crate::{
     metric_definitions,
@@ -12,6 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use conclave_raft::{codec, identity::RaftId, node::RaftNode};
+use conclave_state_machine::state::retry_on_corruption;
 use futures::future::join_all;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;

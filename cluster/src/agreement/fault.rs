@@ -4,9 +4,9 @@
 //! Corruption that only this node sees is confirmed by a second read: a transient error (bad RAM, a cable)
 //! does not mean that the stored data is corrupt.
 
-use crate::repair::REMEDY;
 use conclave_audit_files::is_corrupt_file_error;
 use conclave_raft::node::{Evidence, RaftNode};
+use conclave_state_machine::state::REPAIR_REMEDY;
 use std::io;
 
 /// Why a node halts.
@@ -48,7 +48,7 @@ impl Fault {
             Self::Diverged(reason) => raft.halt_and_mark(reason, Evidence::Majority).await,
             Self::Corrupt(reason) => raft.halt_and_mark(reason, Evidence::OwnLook).await,
             Self::CorruptAuditFile(reason) => {
-                raft.halt_and_mark(format!("{reason}; {REMEDY}"), Evidence::OwnLook)
+                raft.halt_and_mark(format!("{reason}; {REPAIR_REMEDY}"), Evidence::OwnLook)
                     .await
             }
             Self::Transient(reason) => raft.halt(reason),
@@ -56,35 +56,9 @@ impl Fault {
     }
 }
 
-/// Runs a read and retries it once if it finds corruption. Use it wherever corruption would halt the node.
-pub(crate) fn retry_on_corruption<T>(mut read: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-    match read() {
-        Err(error) if error.kind() == io::ErrorKind::InvalidData => {
-            tracing::error!(%error, "a read of the state found corrupt data; retrying once");
-            read()
-        }
-        result => result,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_read_that_succeeds_on_retry_is_not_corruption() {
-        let of = |kinds: &[Option<io::ErrorKind>]| {
-            let mut looks = kinds.iter();
-            let result =
-                retry_on_corruption(|| looks.next().unwrap().map_or(Ok(()), |kind| Err(kind.into())));
-            (result.is_ok(), looks.len())
-        };
-        let (bad, failed) = (Some(io::ErrorKind::InvalidData), Some(io::ErrorKind::Other));
-        assert_eq!(of(&[None, bad]), (true, 1));
-        assert_eq!(of(&[bad, None]), (true, 0));
-        assert_eq!(of(&[bad, bad, None]), (false, 1));
-        assert_eq!(of(&[failed, None]), (false, 1));
-    }
 
     #[test]
     fn only_invalid_data_is_corruption() {

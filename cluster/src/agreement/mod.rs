@@ -17,5 +17,5 @@ mod fault;
 mod scrub;
 
 pub(crate) use exchange::DigestExchange;
-pub(crate) use fault::{Fault, retry_on_corruption};
+pub(crate) use fault::Fault;
 pub(crate) use scrub::{PAUSE as SCRUB_PAUSE, Scrubber};

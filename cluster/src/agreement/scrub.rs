@@ -101,7 +101,7 @@ impl Scrubber {
 
     async fn check_at_disk_speed(&self) -> Result<(), Fault> {
         let bytes_per_s = VERIFICATION_BYTES_PER_S.max(self.bytes_per_s);
-        self.scan_confirmed(bytes_per_s, |_| {}).await?.check()
+        check_digest(self.scan_confirmed(bytes_per_s, |_| {}).await?)
     }
 
     /// Scrubs until the node stops. Pauses before each scan, but starts early if a member reports that a
@@ -125,7 +125,7 @@ impl Scrubber {
             corruption_reports.mark_unchanged();
             earliest = Instant::now() + TRIGGERED_SCRUB_INTERVAL;
             let scan_result = self.scan_confirmed(self.bytes_per_s, |_| {}).await;
-            if let Err(fault) = scan_result.and_then(ScannedDigest::check)
+            if let Err(fault) = scan_result.and_then(check_digest)
                 && let Err(fault) = self.try_repair(fault).await
             {
                 return (self.halt)(fault).await;
@@ -143,7 +143,7 @@ impl Scrubber {
             let bytes_per_s = VERIFICATION_BYTES_PER_S.max(self.bytes_per_s);
             self.scan_confirmed(bytes_per_s, on_progress).await
         };
-        if let Err(fault) = scan_result.clone().and_then(ScannedDigest::check) {
+        if let Err(fault) = scan_result.clone().and_then(check_digest) {
             Runtime::spawn(async move {
                 // Let the response, which identifies the faulty node, go out first.
                 tokio::time::sleep(Duration::from_millis(500)).await;
@@ -172,7 +172,7 @@ impl Scrubber {
         });
         let scan_result = scan.await;
         if !matches!(
-            scan_result.clone().and_then(ScannedDigest::check),
+            scan_result.clone().and_then(check_digest),
             Ok(()) | Err(Fault::Transient(_))
         ) {
             metrics::counter!(metric_definitions::DIGESTS_DIFFERING).increment(1);
@@ -244,14 +244,13 @@ where
     Look: Future<Output = Result<ScannedDigest, Fault>>,
 {
     let first = scan().await;
-    let Err(Fault::Corrupt(reason) | Fault::CorruptAuditFile(reason)) =
-        first.clone().and_then(ScannedDigest::check)
+    let Err(Fault::Corrupt(reason) | Fault::CorruptAuditFile(reason)) = first.clone().and_then(check_digest)
     else {
         return first;
     };
     tracing::error!(reason, "the state appears to be corrupt; scanning it again");
     let second = scan().await;
-    if second.clone().and_then(ScannedDigest::check).is_ok() {
+    if second.clone().and_then(check_digest).is_ok() {
         tracing::error!(
             "the second scan found the state intact, so this host has intermittent read errors; check its \
              memory and disk"
@@ -260,27 +259,24 @@ where
     second
 }
 
-impl ScannedDigest {
-    fn check(self) -> Result<(), Fault> {
-        if self.scanned == self.running {
-            return Ok(());
-        }
-        Err(Fault::Corrupt(format!(
-            "the stored state at index {} is not what was written: it is corrupt and does not match its \
-             digest",
-            self.index
-        )))
+/// Fails if the scanned digest differs from the running one.
+fn check_digest(digest: ScannedDigest) -> Result<(), Fault> {
+    if digest.scanned == digest.running {
+        return Ok(());
     }
+    Err(Fault::Corrupt(format!(
+        "the stored state at index {} is not what was written: it is corrupt and does not match its digest",
+        digest.index
+    )))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        apply::tests::fixtures::{TestStateMachine, put},
-        state::Table,
-    };
+    use conclave_raft::state_machine::{CommittedEntry, CommittedPayload, LogPosition, StateMachine};
     use futures::FutureExt;
+    use rocksdb::{DB, Options, WriteOptions};
+    use std::path::PathBuf;
     use tokio::sync::mpsc;
 
     #[test]
@@ -337,10 +333,14 @@ mod tests {
 
     #[tokio::test]
     async fn the_background_scrub_halts_on_a_changed_pair() {
-        let mut bench = TestStateMachine::new();
-        bench.put(put(1, 10));
-        let TestStateMachine { store, directory, .. } = bench;
-        let store = Arc::new(store);
+        let directory = tempfile::tempdir().unwrap();
+        let store = Arc::new(Store::open(&directory.path().join("state")).unwrap());
+        let entry = CommittedEntry {
+            position: LogPosition { term: 1, index: 1 },
+            payload: CommittedPayload::Blank,
+            answered: false,
+        };
+        store.apply(vec![entry]).unwrap();
         let (halted, mut reasons) = mpsc::unbounded_channel();
         let halt = move |fault| {
             halted.send(fault).expect("the test waits for it");
@@ -352,10 +352,25 @@ mod tests {
         let sound = scrub.clone().verify().await.expect("a sound state is scanned");
         assert_eq!(sound.scanned, sound.running);
         assert!(!running.is_finished() && reasons.is_empty());
-        store.overwrite_for_test(Table::Value, b"cold", b"changed");
+        add_pair_outside_digest(&store, directory.path().join("copy"));
         let fault = reasons.recv().await.expect("it halts");
         assert!(matches!(&fault, Fault::Corrupt(reason) if reason.contains("not what was written")));
         running.await.expect("it ends");
-        drop(directory);
+    }
+
+    /// Replaces the state with a copy that has a pair which its digest lacks.
+    fn add_pair_outside_digest(store: &Store, scratch_directory: PathBuf) {
+        let copy = store.checkpoint(scratch_directory).unwrap();
+        let families = DB::list_cf(&Options::default(), &copy.directory).unwrap();
+        let database = DB::open_cf(&Options::default(), &copy.directory, families).unwrap();
+        let values = database.cf_handle("value").unwrap();
+        let mut without_log = WriteOptions::default();
+        without_log.disable_wal(true);
+        database
+            .put_cf_opt(values, b"cold", b"changed", &without_log)
+            .unwrap();
+        database.flush_cf(values).unwrap();
+        drop(database);
+        store.install(copy).unwrap();
     }
 }

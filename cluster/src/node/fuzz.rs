@@ -1,9 +1,10 @@
 //! Fuzz test of the decoders for messages between nodes.
 
 use super::peer_message::{PeerRequest, PeerResponse};
-use crate::{apply::tests::fixtures::read, command::EntryResponse};
-use conclave_fuzz::explore;
+use crate::command::EntryResponse;
+use conclave_fuzz::{check_round_trip, explore};
 use conclave_raft::codec;
+use serde::{Serialize, de::DeserializeOwned};
 
 #[test]
 fn peer_messages() {
@@ -23,4 +24,8 @@ fn peer_messages() {
         read::<PeerResponse>(input);
         read::<EntryResponse>(input);
     });
+}
+
+fn read<T: Serialize + DeserializeOwned>(input: &[u8]) {
+    check_round_trip(input, codec::decode::<T>, codec::encode::<T>);
 }

@@ -9,13 +9,13 @@ use super::{Inner, ProposeError};
 use crate::{
     command::{Command, Operation, Outcome, Step, StepResult},
     metric_definitions,
-    state::JoinTimes,
 };
 use conclave_raft::{
     formation::messages::{JoinGrant, JoinRejection},
     identity::{NodeRecord, RaftId},
     node::{Member, MembershipChange, MembershipError, Peer, RaftStatus},
 };
+use conclave_state_machine::state::JoinTimes;
 use std::{
     collections::BTreeMap,
     sync::{Mutex, PoisonError},

@@ -5,11 +5,8 @@
 //! this node's count of outdated buckets stands in for that of the others.
 
 use super::{Inner, joins};
-use crate::{
-    apply::{FETCH, MAPPED_PER_ENTRY_MAX, MaintenanceLimits},
-    command::Operation,
-    state::Rows,
-};
+use crate::{apply::FETCH, command::Operation};
+use conclave_state_machine::apply::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -94,18 +91,17 @@ impl Inner {
 
     /// Nothing can be hashed ahead of the checkpoint until the import is adopted.
     fn is_importing_many_heads(&self) -> bool {
-        let view = self.store.view();
-        let segments = view.audit_segments().meta();
-        segments.is_some_and(|meta| meta.heads.is_none() && meta.first_leaf > QUICK_IMPORT_ENTRIES_MAX)
+        self.store.view().importing_entries() > QUICK_IMPORT_ENTRIES_MAX
     }
 
     /// How many name keys or buckets are outdated, and how many one step updates.
     fn outdated_items(&self) -> Option<(u64, u64)> {
         let view = self.store.view();
         let rules = view.meta().rules_version;
-        let backlog = match view.audit_segments().meta() {
-            Some(_) => self.store.outdated_map_buckets(),
-            None => view.outdated_name_keys().ok().filter(|_| rules >= FETCH)?,
+        let backlog = if view.has_audit_segments() {
+            self.store.outdated_map_buckets()
+        } else {
+            view.outdated_name_keys().ok().filter(|_| rules >= FETCH)?
         };
         Some((backlog, MaintenanceLimits::for_version(rules).map_updates))
     }

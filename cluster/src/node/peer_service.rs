@@ -11,7 +11,7 @@ use super::{
     peer_message::{ForwardedProposal, PeerRequest, PeerResponse},
 };
 use crate::{
-    agreement::{Fault, retry_on_corruption},
+    agreement::Fault,
     command::Proposal,
     propose::{AdmissionPermit, AttemptResult, BATCH_COMMANDS, is_internal},
     repair::serve_part,
@@ -23,6 +23,7 @@ use conclave_raft::{
     identity::RaftId,
     node::{Peer, PeerService},
 };
+use conclave_state_machine::state::retry_on_corruption;
 use futures::{FutureExt, future::BoxFuture, future::join_all};
 use std::{
     sync::{Arc, OnceLock, Weak},

@@ -10,7 +10,6 @@ use crate::{
     propose::{AppendQueue, COMMAND_OVERHEAD_BYTES, ForwardQueue, Proposer},
     read::{Barriers, ReadIndexSource},
     repair::SegmentRepairer,
-    state::{self, Store},
     time::{ClockReport, ClockWatcher, LeaderClock},
 };
 use conclave_raft::{
@@ -19,6 +18,7 @@ use conclave_raft::{
     runtime::{AsyncRuntime, Runtime},
     storage::{directory_lock::DirectoryLock, engine::LogDisk, segments::SegmentDisk},
 };
+use conclave_state_machine::state::{self, Store};
 use futures::{FutureExt, future::BoxFuture};
 use std::{
     fs, io,

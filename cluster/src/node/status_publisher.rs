@@ -2,10 +2,11 @@
 
 use super::{ClusterStatus, Inner};
 use crate::{
-    agreement::{Fault, retry_on_corruption},
+    agreement::Fault,
     state::{DIGEST_INTERVAL, StateView},
 };
 use conclave_raft::node::RaftStatus;
+use conclave_state_machine::state::retry_on_corruption;
 use std::{io, sync::Arc, time::Duration};
 
 /// Refresh interval for values that change without an event.

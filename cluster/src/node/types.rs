@@ -1,6 +1,7 @@
 //! The results and errors of [`super::Cluster`]'s methods.
 
-use crate::{command::Outcome, model::SecretId};
+use super::ScannedDigest;
+use crate::command::Outcome;
 use conclave_raft::{identity::RaftId, node::RaftStatus};
 use serde::{Deserialize, Serialize};
 
@@ -59,16 +60,6 @@ impl Freshness {
     }
 }
 
-/// A notification that data which the API layer may have cached has changed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Change {
-    /// The entry at this index created, moved or deleted a secret, or wrote its name, metadata or settings.
-    /// In the system namespace, which holds the keyring, any change is reported.
-    Secret { secret: SecretId, index: u64 },
-    /// The whole state was replaced by a snapshot: rebuild what was cached.
-    Replaced,
-}
-
 /// A node's status: Raft's, plus that of the state machine, the clock and the disk.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct ClusterStatus {
@@ -118,17 +109,6 @@ pub struct NodeVerification {
     /// The index of the state that was scanned, the digest by scan and the running digest; or why
     /// the node could not verify.
     pub result: Result<ScannedDigest, String>,
-}
-
-/// The state digest from a full scan, next to the running digest. They match if the stored state is intact.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct ScannedDigest {
-    /// The index of the state that was scanned.
-    pub index: u64,
-    /// The digest computed from every stored pair.
-    pub scanned: [u8; 32],
-    /// The digest that apply updates with each write.
-    pub running: [u8; 32],
 }
 
 /// A member's replication status, as the leader sees it.

@@ -7,17 +7,16 @@
 
 use super::{Inner, Leadership, RejoinPolicy, joins, name_key_map::CheckpointGate};
 use crate::{
-    agreement::{Fault, retry_on_corruption},
-    apply::{
-        AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, LAST_PRUNED, is_importing_heads, min_version_of_operation,
-    },
+    agreement::Fault,
+    apply::{AUDIT_LIMIT_BYTES_MIN, CHECKED_RETENTION, min_version_of_operation},
     command::Operation,
-    state::{Meta, Rows, StateView},
+    state::{Meta, StateView},
 };
 use conclave_raft::{
     identity::RaftId,
     node::{MembershipChange, MembershipError, RaftStatus},
 };
+use conclave_state_machine::{apply::LAST_PRUNED, state::retry_on_corruption};
 use futures::FutureExt;
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -208,7 +207,7 @@ impl Inner {
     /// A checkpoint is never due without new audit entries, so an idle cluster's log does not grow. Nor is it
     /// due while the chain heads are imported after an upgrade, because all requests would wait for that.
     fn is_checkpoint_due(&self, view: &StateView, now_ms: u64) -> io::Result<bool> {
-        if is_importing_heads(view.audit_segments()) {
+        if view.is_importing_heads() {
             return Ok(false);
         }
         let last = view.newest_roots(1)?.pop();

@@ -79,11 +79,72 @@ fn is_certificate_revocation(put: &Put) -> bool {
 mod tests {
     use super::*;
     use crate::{
-        apply::tests::fixtures::{grant, lease, put, stub},
-        command::{Proposal, SecretRef, Stamp},
-        model::{ProposalId, SecretId},
+        command::{Activation, Create, Grant, NumberChoice, Proposal, SameValue, SecretRef, Stamp},
+        model::{AuditStub, Ciphertext, LeaseId, ProposalId, SecretId, SecretSettings, ValueDigest, ValueId},
     };
     use conclave_raft::identity::RaftId;
+
+    const HMAC: NameHmac = NameHmac([1; 16]);
+    const LEASE: LeaseId = LeaseId([1; 16]);
+
+    fn ciphertext() -> Ciphertext {
+        Ciphertext {
+            key_term: 1,
+            value_id: ValueId([1; 16]),
+            nonce: [1; 24],
+            ciphertext: Bytes::from_static(&[1; 24]),
+        }
+    }
+
+    fn put() -> Put {
+        Put {
+            place: NameKey {
+                namespace: HMAC,
+                store: HMAC,
+                name: HMAC,
+            },
+            secret: SecretId([1; 16]),
+            create: Some(Create {
+                name: ciphertext(),
+                metadata: None,
+                settings: SecretSettings::default(),
+            }),
+            number: NumberChoice::Next,
+            activation: Activation::WhenNoneActive,
+            same_value: SameValue::Store,
+            check_and_set: None,
+            value: ciphertext(),
+            digest: ValueDigest { key: 1, mac: [1; 32] },
+            metadata: None,
+            lifetime_ms: None,
+            disclosures: None,
+            on_end: None,
+        }
+    }
+
+    fn grant() -> Grant {
+        Grant {
+            lease: LEASE,
+            store: HMAC,
+            handle: HMAC,
+            parent: None,
+            lifetime_ms: None,
+            last_ms: None,
+            uses: None,
+            content: ciphertext(),
+            sealed_at_index: 0,
+        }
+    }
+
+    fn stub(action: Action) -> AuditStub {
+        AuditStub {
+            action,
+            identities: None,
+            principal: HMAC,
+            commitment: [1; 32],
+            sealed: ciphertext(),
+        }
+    }
 
     fn entry(operations: Vec<Operation>) -> Bytes {
         let proposals = operations.into_iter().map(|operation| {
@@ -164,7 +225,7 @@ mod tests {
             })))
         };
         let in_systems = |store, value_bytes: usize| {
-            let mut put = put(1, 1);
+            let mut put = put();
             put.place.namespace = NameHmac::SYSTEM_NAMESPACE;
             put.place.store = store;
             put.value.ciphertext = vec![1; value_bytes].into();
@@ -177,13 +238,13 @@ mod tests {
             "its name counts as well"
         );
         assert!(!passes(in_systems(NameHmac::NONE, 33), None));
-        assert!(!passes(Operation::Put(put(1, 1)), Some(stub(Action::Put))));
+        assert!(!passes(Operation::Put(put()), Some(stub(Action::Put))));
         let revoke = Operation::Revoke {
-            lease: lease(1),
+            lease: LEASE,
             release: false,
         };
         assert!(passes(revoke, Some(stub(Action::Revoke))));
-        assert!(!passes(Operation::Grant(grant(1)), Some(stub(Action::Grant))));
+        assert!(!passes(Operation::Grant(grant()), Some(stub(Action::Grant))));
         let look = Operation::Look(MetadataRead::Other);
         assert!(passes(look.clone(), Some(stub(Action::Operate))));
         assert!(!passes(look.clone(), Some(stub(Action::AuditRead))));

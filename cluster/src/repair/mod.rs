@@ -21,8 +21,3 @@ pub use stopped::{CorruptFile, MemberReply, RepairOptions, RepairedFile, Stopped
 
 pub(crate) use running::SegmentRepairer;
 pub(crate) use transfer::serve_part;
-
-/// Ends every error about a file that could not be repaired.
-pub(crate) const REMEDY: &str = "stop this node and run `conclave cluster repair`, which fetches the file from \
-                                 another member, or with --from from a backup. If no copy is left, its \
-                                 --record-lost brings the secrets back without those audit entries";

@@ -4,10 +4,7 @@
 //! file and the pruned file, so they halt the node, and are repaired before it starts again.
 
 use super::transfer::{FetchOutcome, FileSource, find_corruption, run_blocking};
-use crate::{
-    metric_definitions::AUDIT_FILES_REPAIRED,
-    state::{Rows, Store},
-};
+use crate::{metric_definitions::AUDIT_FILES_REPAIRED, state::Store};
 use conclave_audit_files::{AuditFile, FileKind};
 use conclave_raft::node::RaftNode;
 use std::{io, path::Path, sync::Arc};
@@ -45,7 +42,7 @@ impl SegmentRepairer {
         let _one_repair = self.one_repair.lock().await;
         // The view keeps the files and their directory from being deleted.
         let view = self.store.view();
-        let mut files = view.audit_segments().files();
+        let mut files = view.audit_file_handles();
         files.retain(|file| is_selected(file));
         for file in &files {
             if file.record().id.kind != FileKind::Segment {

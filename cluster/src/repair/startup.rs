@@ -4,7 +4,7 @@
 //! different files repair each other, and an operator can check that none has a copy.
 
 use super::{
-    MemberReply, REMEDY, RepairOptions, StoppedNodeRepair,
+    MemberReply, RepairOptions, StoppedNodeRepair,
     transfer::{respond, run_blocking},
 };
 use crate::{
@@ -26,6 +26,7 @@ use conclave_raft::{
     },
     transport::tls_network,
 };
+use conclave_state_machine::state::REPAIR_REMEDY;
 use futures::{FutureExt, future::BoxFuture};
 use std::{
     collections::BTreeSet,
@@ -157,9 +158,9 @@ fn describe(repair: &StoppedNodeRepair) -> String {
         parts.push(
             "if the other nodes have a quorum, empty this node's data directory, and it rejoins".to_owned(),
         );
-        parts.push(format!("otherwise {REMEDY}"));
+        parts.push(format!("otherwise {REPAIR_REMEDY}"));
     } else {
-        parts.push(REMEDY.to_owned());
+        parts.push(REPAIR_REMEDY.to_owned());
     }
     parts.join("; ")
 }

@@ -3,9 +3,8 @@
 
 use super::transfer::{FetchOutcome, FileSource, find_corruption};
 use crate::{
-    backup::{self, BackupError, Part},
+    backup::BackupError,
     disaster_recovery::{RecoveryNode, Survivor},
-    state::{self, OfflineAudit, Store},
 };
 use conclave_audit_files::{AuditFile, FileCache, FileKind, FileRecord, FileWriter, is_corrupt_file_error};
 use conclave_raft::{
@@ -16,6 +15,10 @@ use conclave_raft::{
         tls::{CertifiedName, NodeTls, TlsFiles},
         tls_network::TlsNetwork,
     },
+};
+use conclave_state_machine::{
+    backup::{self, FilePart},
+    state::{self, OfflineAudit, Store},
 };
 use std::{
     collections::BTreeMap,
@@ -209,10 +212,7 @@ impl StoppedNodeRepair {
     /// The backup is corrupt or cannot be read, or a copy cannot be written. Files before that point are repaired.
     pub fn copy_from_backup(&mut self, source: &mut dyn Read, name: &str) -> Result<(), BackupError> {
         let mut writer: Option<FileWriter> = None;
-        let take = |part: &Part| -> io::Result<()> {
-            let Part::File(part) = part else {
-                return Ok(());
-            };
+        let mut take = |part: &FilePart| -> io::Result<()> {
             let mut records = self.corrupt.iter().map(|file| file.record);
             let Some(record) = records.find(|record| record.id == part.file) else {
                 return Ok(());
@@ -233,7 +233,7 @@ impl StoppedNodeRepair {
             }
             Ok(())
         };
-        backup::read(source, take, |_, _| {}).map(drop)
+        backup::read_audit_files(source, &mut take).map(drop)
     }
 
     /// Asks each other member and configured node for the corrupt files.

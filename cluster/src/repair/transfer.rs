@@ -2,7 +2,7 @@
 
 use crate::{
     node::peer_message::{PeerRequest, PeerResponse},
-    state::{Rows, StateView},
+    state::StateView,
 };
 use bytes::Bytes;
 use conclave_audit_files::{AuditFile, FileRecord, FileWriter, is_corrupt_file_error, verify_file};
@@ -47,7 +47,7 @@ pub(super) enum FetchOutcome {
 
 /// Responds to a request for a part of one of a running node's files.
 pub(crate) async fn serve_part(view: &StateView, record: FileRecord, offset: u64) -> PeerResponse {
-    let files = view.audit_segments().files();
+    let files = view.audit_file_handles();
     let file = files.into_iter().find(|file| file.record() == record);
     respond(file, offset, true).await
 }

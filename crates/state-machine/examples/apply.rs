@@ -1,15 +1,20 @@
 //! Benchmark of apply on one node, in one thread and without a Raft log. Prints CPU time and RocksDB
 //! counters.
 //!
-//! `cargo run --release -p conclave-cluster --example apply -- KIND [SECRETS] [COMMANDS] [RULES]`
+//! `cargo run --release -p conclave-state-machine --example apply -- KIND [SECRETS] [COMMANDS] [RULES]`
 //!
 //! `KIND` is `put` or `get` (caller with a certificate), `kept-put` (the same for secrets that retain ten
 //! versions), or `kv-put` or `kv-get` (caller with a Vault token, from state machine version 7). With the
 //! prefix `follower-`, the node builds no responses. `RULES` is the state machine version. Use
 //! `valgrind --tool=callgrind` to count instructions.
 
-use conclave_cluster::{
-    apply::NEWEST_STATE_MACHINE_VERSION,
+use conclave_raft::{
+    codec,
+    identity::RaftId,
+    state_machine::{CommittedEntry, CommittedPayload, LogPosition, StateMachine},
+};
+use conclave_state_machine::{apply::NEWEST_STATE_MACHINE_VERSION, state::Store};
+use conclave_state_types::{
     command::{
         Activation, Command, Create, Entry, EntryResponse, Grant, NumberChoice, Operation, Outcome,
         Precondition, Proposal, Put, SameValue, SecretRef, Stamp, Step, VersionRef,
@@ -18,12 +23,6 @@ use conclave_cluster::{
         Action, AuditStub, Ciphertext, LeaseId, NameHmac, NameKey, ProposalId, SecretId, SecretSettings,
         ValueDigest, ValueId,
     },
-    state::Store,
-};
-use conclave_raft::{
-    codec,
-    identity::RaftId,
-    state_machine::{CommittedEntry, CommittedPayload, LogPosition, StateMachine},
 };
 use rand::{Rng, RngExt, SeedableRng, rngs::SmallRng};
 use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};

@@ -1,5 +1,5 @@
 //! The state machine's types: the records that it stores, and the commands that it applies. They hold only
-//! ciphertext (rule 1). Other crates use them through `conclave-cluster`.
+//! ciphertext (rule 1). The API layer uses them through `conclave-cluster`.
 //!
 //! May depend on `conclave-raft` and `conclave-audit-retention`, and on no cipher for data.
 //!

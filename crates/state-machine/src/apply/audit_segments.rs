@@ -113,13 +113,6 @@ pub(crate) fn segments_due_ms(segments: &SegmentSet) -> Option<u64> {
     due.into_iter().flatten().min()
 }
 
-/// Whether saving the roots now would make every node wait for the import of the heads.
-pub(crate) fn is_importing_heads(segments: &SegmentSet) -> bool {
-    segments
-        .meta()
-        .is_some_and(|meta| meta.heads.is_none() && meta.first_leaf > 0)
-}
-
 /// Whether the open segment takes no further block. One with a pruned block is complete too, so that its
 /// file can be deleted soon.
 fn is_complete(open: &Extent, meta: &Meta) -> bool {

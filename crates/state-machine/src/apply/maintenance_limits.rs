@@ -5,7 +5,7 @@
 use super::state_machine_versions::CHECKED_RETENTION;
 
 /// The most name keys, or from version 12 buckets, that one entry updates in the audit log's map on request.
-pub(crate) const MAPPED_PER_ENTRY_MAX: u64 = 1024;
+pub const MAPPED_PER_ENTRY_MAX: u64 = 1024;
 
 /// The most audit segments that one entry prunes, and the most that it drops. It closes at most one. Lower in
 /// tests.
@@ -16,17 +16,17 @@ pub(super) const LEGACY_MAP_ROWS_PER_ENTRY: usize = 64;
 
 /// The portions of one state machine version.
 #[derive(Clone, Copy)]
-pub(crate) struct MaintenanceLimits {
+pub struct MaintenanceLimits {
     /// Rows of audit entries pruned, in addition to twice as many as the Raft entry wrote.
     pub(crate) pruned_rows: u64,
     /// Leases ended, and leases removed, in addition to twice as many as the Raft entry granted.
     pub(crate) leases: usize,
     /// Name keys or buckets updated in the map for each `MapPlaces` step.
-    pub(crate) map_updates: u64,
+    pub map_updates: u64,
 }
 
 impl MaintenanceLimits {
-    pub(crate) const fn for_version(rules_version: u32) -> Self {
+    pub const fn for_version(rules_version: u32) -> Self {
         if rules_version >= CHECKED_RETENTION {
             Self {
                 pruned_rows: 64,

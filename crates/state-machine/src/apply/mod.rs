@@ -86,19 +86,18 @@ pub(crate) mod tests;
 
 pub use audit_log::AUDIT_LIMIT_BYTES_MIN;
 pub(crate) use audit_pruning::{oldest_block_index, oldest_expiring_block};
-pub(crate) use audit_segments::{is_importing_heads, segments_due_ms};
+pub(crate) use audit_segments::segments_due_ms;
 pub use cluster::{min_version_of_command, min_version_of_operation};
 pub use command::{DESCRIPTION_BYTES_MAX, IDENTITIES_MAX, PRECONDITIONS_MAX, STEPS_MAX};
 pub(crate) use legacy_map::LegacyMapCursor;
-pub(crate) use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
+pub use maintenance_limits::{MAPPED_PER_ENTRY_MAX, MaintenanceLimits};
 pub use response_limits::COMMAND_RESPONSE_BYTES_MAX;
 pub(crate) use response_limits::RunBudget;
 pub(crate) use restore_leases::{remove_unselected, survives};
 pub use retry_window::{WINDOW_BYTES, WINDOW_MS, WINDOW_OUTCOMES};
-pub(crate) use state_machine_versions::LAST_PRUNED;
 pub use state_machine_versions::{
-    AUDIT_SEGMENTS, CHECKED_RETENTION, FETCH, IDENTITY_INDEX, NEWEST_STATE_MACHINE_VERSION, RECORDED_GAPS,
-    SEAL_SLOTS,
+    AUDIT_SEGMENTS, CHECKED_RETENTION, FETCH, IDENTITY_INDEX, LAST_PRUNED, NEWEST_STATE_MACHINE_VERSION,
+    RECORDED_GAPS, SEAL_SLOTS,
 };
 pub(crate) use tree::has_leaves_to_delete;
 pub use version_count::VERSIONS_MAX;
@@ -255,10 +254,3 @@ fn apply_proposals(
     }
     Ok(outcomes)
 }
-
-// The released names of renamed items.
-#[doc(hidden)]
-pub use self::{
-    COMMAND_RESPONSE_BYTES_MAX as COMMAND_ANSWER_BYTES_MAX, NEWEST_STATE_MACHINE_VERSION as NEWEST_RULES,
-    min_version_of_command as first_rules_of_command, min_version_of_operation as first_rules,
-};

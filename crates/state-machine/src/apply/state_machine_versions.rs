@@ -17,7 +17,7 @@ pub(super) const AUDIT_AGE: u32 = 4;
 
 /// From this version, the leaf preimage of each name key's last pruned audit entry is stored, and version
 /// numbers jump after a restore or recovery.
-pub(crate) const LAST_PRUNED: u32 = 5;
+pub const LAST_PRUNED: u32 = 5;
 
 /// From this version, large version counts are stored, and few rows of destroyed versions are retained.
 pub(super) const COUNTED_VERSIONS: u32 = 6;

@@ -101,10 +101,3 @@ pub struct AuditPage {
     /// Where the next page starts; `None` at the end.
     pub next: Option<AuditKey>,
 }
-
-// The released names of renamed items.
-#[doc(hidden)]
-pub use self::{
-    NameKeyLeaf as PlaceLeaf, NameKeyPath as PlacePath, NameKeyProof as PlaceProof,
-    PrunedPreimage as PrunedRecord, SavedRoots as KeptRoots, parse_preimage as read_preimage,
-};

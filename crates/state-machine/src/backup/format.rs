@@ -54,7 +54,7 @@ pub(crate) enum Part {
 
 /// Consecutive bytes of an audit file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct FilePart {
+pub struct FilePart {
     /// The file's name is derived from this, so a backup cannot name any other path.
     pub file: FileId,
     pub offset: u64,

@@ -25,14 +25,10 @@ mod secret_rows;
 pub(crate) mod tests;
 mod writer;
 
-pub use format::Header;
-pub use reader::{BackupError, Contents, extract, parse_header, verify};
+pub use format::{FilePart, Header};
+pub use reader::{BackupError, Contents, extract, parse_header, read_audit_files, verify};
 pub use secret_rows::SecretRows;
 pub use writer::Backup;
 
 pub(crate) use format::Part;
 pub(crate) use reader::read;
-
-// The released names of renamed items.
-#[doc(hidden)]
-pub use self::parse_header as begins_as;

@@ -4,7 +4,7 @@
 use super::{
     SecretRows,
     file_parts::FileValidator,
-    format::{Header, LENGTH_BYTES, Pair, Part, TITLE},
+    format::{FilePart, Header, LENGTH_BYTES, Pair, Part, TITLE},
 };
 use crate::{
     apply::NEWEST_STATE_MACHINE_VERSION,
@@ -85,6 +85,18 @@ pub fn extract(
         _ => Ok(()),
     };
     read(source, take, on_progress)
+}
+
+/// Like [`verify`], and also passes each part of an audit file to `take`, before the file's hash is checked.
+pub fn read_audit_files(
+    source: &mut dyn Read,
+    take: &mut dyn FnMut(&FilePart) -> io::Result<()>,
+) -> Result<Contents, BackupError> {
+    let take_file = |part: &Part| match part {
+        Part::File(file_part) => take(file_part),
+        _ => Ok(()),
+    };
+    read(source, take_file, |_, _| {})
 }
 
 /// Like [`verify`], but passes the parts with pairs and files to `take`. The caller must discard them if this

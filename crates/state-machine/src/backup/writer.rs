@@ -35,7 +35,7 @@ impl Backup {
     ///
     /// # Errors
     /// The state is empty or corrupt.
-    pub(crate) fn new(
+    pub fn new(
         view: Arc<StateView>,
         cluster_id: ClusterId,
         cluster_name: String,

@@ -20,10 +20,9 @@ mod selection;
 #[cfg(test)]
 mod tests;
 
+pub use note::{read_note, remove_note};
 pub use recover::Survivor;
 pub use selection::LeaseSelection;
-
-pub(crate) use note::{read_note, remove_note};
 
 use crate::state::Store;
 use conclave_raft::{
@@ -189,7 +188,3 @@ fn next_position(last: LogPosition) -> io::Result<LogPosition> {
         index: next(last.index)?,
     })
 }
-
-// The released names of renamed items.
-#[doc(hidden)]
-pub use self::{RecoveryNode as Founder, RestoreReport as Founded};

@@ -13,7 +13,7 @@ pub(super) fn write_note(directory: &Path, words: &str) -> io::Result<()> {
 }
 
 /// Reads the note of a restore or recovery that is not audited yet, if there is one.
-pub(crate) fn read_note(data_dir: &Path) -> io::Result<Option<String>> {
+pub fn read_note(data_dir: &Path) -> io::Result<Option<String>> {
     match fs::read(data_dir.join(NOTE_FILE)) {
         Ok(bytes) => record::decode_checksummed(
             &bytes,
@@ -27,6 +27,6 @@ pub(crate) fn read_note(data_dir: &Path) -> io::Result<Option<String>> {
 }
 
 /// Removes the note after it was audited.
-pub(crate) fn remove_note(data_dir: &Path) -> io::Result<()> {
+pub fn remove_note(data_dir: &Path) -> io::Result<()> {
     fs::remove_file(data_dir.join(NOTE_FILE))
 }

@@ -93,7 +93,7 @@ impl Survivor {
     }
 
     /// Has the recovery record these audit files as lost.
-    pub(crate) fn with_lost_files(self, lost_files: Vec<FileId>, allows_changed_hashes: bool) -> Self {
+    pub fn with_lost_files(self, lost_files: Vec<FileId>, allows_changed_hashes: bool) -> Self {
         Self {
             lost_files,
             allows_changed_hashes,

@@ -20,6 +20,11 @@ use conclave_raft::{codec, storage::database_metrics::report_file_storage};
 use metrics::gauge;
 use std::{collections::BTreeSet, fs, io, path::Path, sync::Arc};
 
+/// Ends every error about a file that could not be repaired.
+pub const REPAIR_REMEDY: &str = "stop this node and run `conclave cluster repair`, which fetches the file from \
+                                 another member, or with --from from a backup. If no copy is left, its \
+                                 --record-lost brings the secrets back without those audit entries";
+
 /// The audit files of a writable state.
 pub(crate) struct AuditFiles {
     pub directory: Arc<AuditDirectory>,
@@ -127,7 +132,7 @@ pub(super) fn with_remedy(error: io::Error) -> io::Error {
     if !is_corrupt_file_error(&error) {
         return error;
     }
-    io::Error::new(error.kind(), format!("{error}; {}", crate::repair::REMEDY))
+    io::Error::new(error.kind(), format!("{error}; {REPAIR_REMEDY}"))
 }
 
 /// Hard-links files of the state in `from` into a snapshot's directory, which the caller syncs.

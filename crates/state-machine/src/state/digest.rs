@@ -16,6 +16,17 @@ pub const DIGEST_INTERVAL: u64 = 256;
 /// Maximum number of saved digests.
 pub const SAVED_DIGESTS_MAX: u64 = 64;
 
+/// The state digest from a full scan, next to the running digest. They match if the stored state is intact.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct ScannedDigest {
+    /// The index of the state that was scanned.
+    pub index: u64,
+    /// The digest computed from every stored pair.
+    pub scanned: [u8; 32],
+    /// The digest that apply updates with each write.
+    pub running: [u8; 32],
+}
+
 /// A multiset hash of stored pairs.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(crate) struct Digest([u64; 4]);

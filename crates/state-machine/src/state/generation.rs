@@ -64,8 +64,8 @@ pub(crate) fn copy(root: &Path, to: &Path) -> io::Result<()> {
     copy_checkpoint(&current(root)?, to)
 }
 
-/// Like [`copy`], from the directory of a RocksDB checkpoint, such as a snapshot.
-pub(crate) fn copy_checkpoint(directory: &Path, to: &Path) -> io::Result<()> {
+/// Copies a RocksDB checkpoint, such as a snapshot, to a new state in `to`, on the same file system.
+pub fn copy_checkpoint(directory: &Path, to: &Path) -> io::Result<()> {
     create_directory_durably(to)?;
     let name = format!("{PREFIX}1");
     let destination = to.join(&name);

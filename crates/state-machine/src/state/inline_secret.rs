@@ -20,10 +20,10 @@ use std::{io, mem};
 
 /// Maximum size of the inline fields, because each audit entry of the name key rewrites them. Changing it
 /// needs a new state machine version.
-pub(super) const INLINE_SECRET_BYTES_MAX: usize = 512;
+pub(crate) const INLINE_SECRET_BYTES_MAX: usize = 512;
 
 /// Number of audit entries per row of the index by name key. Changing it needs a new state machine version.
-pub(super) const AUDIT_KEYS_PER_ROW: usize = 8;
+pub(crate) const AUDIT_KEYS_PER_ROW: usize = 8;
 
 /// Both limits, lowered in tests.
 const EFFECTIVE_LIMITS: (usize, usize) = if cfg!(test) {

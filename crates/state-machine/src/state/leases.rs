@@ -20,7 +20,7 @@ const PAGE_BYTES: usize = 16 * 1024 * 1024;
 
 impl StateView {
     /// Looks up a lease. Its validity is evaluated at the later of `now_ms` and the state time. Take `now_ms`
-    /// from [`crate::node::Freshness::now_ms`], because an idle cluster's state time does not advance.
+    /// from `Freshness::now_ms`, because an idle cluster's state time does not advance.
     pub fn lease(&self, lease: LeaseId, now_ms: u64) -> io::Result<Option<LeaseView>> {
         match self.get::<LeaseRecord>(Table::Lease, &lease.0)? {
             Some(record) => self.lease_view(lease, record, now_ms),

@@ -75,7 +75,7 @@ impl Default for LeaseMeta {
 
 /// Each member's join time: Raft ID → the state time of the first membership that named it (0 for the
 /// founders).
-pub(crate) type JoinTimes = BTreeMap<u64, u64>;
+pub type JoinTimes = BTreeMap<u64, u64>;
 
 /// The audit limit of a new cluster, until [`crate::command::Operation::SetAuditRetention`].
 pub const DEFAULT_AUDIT_LIMIT_BYTES: u64 = 4 * 1024 * 1024 * 1024;

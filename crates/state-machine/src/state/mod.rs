@@ -22,9 +22,11 @@
 //! | `next_expiry` | when the next time-driven maintenance is due |
 //! | `name_keys` | reads of name keys: their secrets, audit chains and proofs |
 //! | `audit_files` | loads the audit log's files, and links them into snapshots |
+//! | `headroom` | the disk space that the audit files' jobs may need |
 //! | `offline_audit` | rebuilds the heads file of a stopped node, and records its audit files as lost |
 //! | `generation` | switches the database directory atomically |
 //! | `builder` | builds a database from a backup |
+//! | `retry` | confirms corruption with a second read |
 //! | `database` | RocksDB, its options and errors |
 
 mod active_versions;
@@ -35,6 +37,7 @@ mod database;
 mod deferred_delete_index;
 mod digest;
 mod generation;
+mod headroom;
 mod inline_secret;
 mod key_range;
 mod leases;
@@ -44,6 +47,7 @@ mod name_keys;
 mod next_expiry;
 mod offline_audit;
 mod parallel_scan;
+mod retry;
 mod row_cache;
 mod rows;
 mod store;
@@ -55,12 +59,17 @@ mod view;
 mod window_index;
 
 pub use crate::audit::{AuditFilter, AuditPage};
-pub use digest::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX};
+pub use audit_files::REPAIR_REMEDY;
+pub use digest::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX, ScannedDigest};
+pub use generation::copy_checkpoint;
 pub use meta::{
-    AuditMeta, AuditRetentionState, DEFAULT_AUDIT_LIMIT_BYTES, LogRename, Meta, RestorePoint, WindowMeta,
+    AuditMeta, AuditRetentionState, DEFAULT_AUDIT_LIMIT_BYTES, JoinTimes, LogRename, Meta, RestorePoint,
+    WindowMeta,
 };
 pub use name_keys::NameKeySecrets;
-pub use store::Store;
+pub use offline_audit::OfflineAudit;
+pub use retry::retry_on_corruption;
+pub use store::{Change, Store};
 pub use version_summaries::{VersionCursor, VersionSummary};
 pub use view::StateView;
 
@@ -69,7 +78,7 @@ pub(crate) use database::Cursor;
 #[cfg(test)]
 pub(crate) use database::ROWS_READ_BY_THREAD;
 pub(crate) use digest::{Digest, DigestTerm};
-pub(crate) use generation::{copy, copy_checkpoint};
+pub(crate) use generation::copy;
 #[cfg(test)]
 pub(crate) use inline_secret::{AUDIT_KEYS_PER_ROW, INLINE_SECRET_BYTES_MAX};
 pub(crate) use inline_secret::{InlineSecret, NameKeyRow, inline_location};
@@ -77,16 +86,16 @@ pub(crate) use key_range::{Direction, KeyRange};
 pub(crate) use leases::{all_ancestors, valid_lease};
 pub(crate) use meta::{
     AUDIT_RETENTION_STATE_KEY, AUDIT_TREE_KEY, AuditTreeMeta, IDENTITIES_SINCE_KEY, JOIN_TIMES_KEY,
-    JoinTimes, LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
+    LEASES_KEY, LeaseMeta, MEMBERSHIP_KEY, META_KEY, RESTORE_POINTS_KEY,
 };
-pub(crate) use offline_audit::{OfflineAudit, record_loss, skip_unknown_heads};
+pub(crate) use offline_audit::{record_loss, skip_unknown_heads};
 pub(crate) use rows::{DeferredDelete, Rows, StoredValue, VersionCount, WindowOutcome, WindowRow};
 pub(crate) use table::Table;
 pub(crate) use transaction::Transaction;
 pub(crate) use view::applied;
 
 /// The state's subdirectory of the data directory.
-pub(crate) const DIRECTORY: &str = "state";
+pub const DIRECTORY: &str = "state";
 
 pub(crate) mod keys {
     //! Key encodings.
@@ -96,10 +105,3 @@ pub(crate) mod keys {
         lease_child_key, lease_handle_key, lease_of_child_key, tree_key, version_key, version_of_key,
     };
 }
-
-// The released names of renamed items.
-#[doc(hidden)]
-pub use self::{
-    AuditRetentionState as AuditKeeping, LogRename as RenamedLog, RestorePoint as FoundedOn,
-    SAVED_DIGESTS_MAX as DIGESTS_KEPT, VersionSummary as Outline,
-};

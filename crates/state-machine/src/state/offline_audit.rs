@@ -37,7 +37,7 @@ use std::{io, path::Path};
 const LOST_RANGES_MAX: usize = 1000;
 
 /// The flushed state of a stopped node, without its audit files.
-pub(crate) struct OfflineAudit {
+pub struct OfflineAudit {
     database: Database,
     meta: Meta,
     segments: SegmentsMeta,
@@ -46,7 +46,7 @@ pub(crate) struct OfflineAudit {
 
 impl OfflineAudit {
     /// Opens the state in `root` for reading. `None` if it has no audit files yet.
-    pub(crate) fn open(root: &Path) -> io::Result<Option<Self>> {
+    pub fn open(root: &Path) -> io::Result<Option<Self>> {
         Self::of(Database::open_read_only(&generation::current(root)?)?)
     }
 
@@ -64,22 +64,22 @@ impl OfflineAudit {
     }
 
     /// The directory of the audit files.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.database.directory()
     }
 
     /// The files that the state names.
-    pub(crate) fn files(&self) -> Vec<FileRecord> {
+    pub fn files(&self) -> Vec<FileRecord> {
         file_records(&self.segments, &self.adopted_records).collect()
     }
 
     /// Whether a starting node takes chain heads from this file, or merges it into its successor.
-    pub(crate) fn is_read_at_start(&self, file: FileId) -> bool {
+    pub fn is_read_at_start(&self, file: FileId) -> bool {
         file.kind != FileKind::Segment || file.end_leaf > end_leaf(self.segments.heads)
     }
 
     /// The members of the last applied membership.
-    pub(crate) fn members(&self) -> io::Result<Vec<NodeRecord>> {
+    pub fn members(&self) -> io::Result<Vec<NodeRecord>> {
         let Some((_, membership)) = self.get::<(LogPosition, Bytes)>(MEMBERSHIP_KEY)? else {
             return Ok(Vec::new());
         };
@@ -89,7 +89,7 @@ impl OfflineAudit {
 
     /// Computes the heads file from the pruned file and the segments, which must be intact. Returns whether the
     /// result has the recorded hash and so has replaced the file.
-    pub(crate) fn rebuild_heads(&self) -> io::Result<bool> {
+    pub fn rebuild_heads(&self) -> io::Result<bool> {
         let Some(table) = self.segments.heads else {
             return Ok(false);
         };

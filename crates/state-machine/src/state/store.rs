@@ -17,6 +17,7 @@ use super::{
     },
     moment::Moment,
     parallel_scan,
+    retry::retry_on_corruption,
     row_cache::RowCache,
     rows::Rows,
     table::Table,
@@ -24,11 +25,9 @@ use super::{
     view::{StateView, stored_meta},
 };
 use crate::{
-    agreement::retry_on_corruption,
     apply,
     audit::segments::{MapHashes, Scheduling, SegmentSet},
-    model::LeaseRecord,
-    node::Change,
+    model::{LeaseRecord, SecretId},
 };
 use bytes::Bytes;
 use conclave_audit_files::FileId;
@@ -80,6 +79,16 @@ pub struct Store {
     roots_notifier: watch::Sender<()>,
     /// Notified when a read finds corruption.
     corruption_notifier: Arc<Notify>,
+}
+
+/// A notification that data which the API layer may have cached has changed.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// The entry at this index created, moved or deleted a secret, or wrote its name, metadata or settings.
+    /// In the system namespace, which holds the keyring, any change is reported.
+    Secret { secret: SecretId, index: u64 },
+    /// The whole state was replaced by a snapshot: rebuild what was cached.
+    Replaced,
 }
 
 /// The database in use, and the view that readers get.
@@ -150,7 +159,7 @@ impl Store {
 
     /// Number of buckets of the Merkle map that this node must rehash before it can save the roots. It is
     /// updated before each view is published.
-    pub(crate) fn outdated_map_buckets(&self) -> u64 {
+    pub fn outdated_map_buckets(&self) -> u64 {
         self.outdated_map_buckets.load(Ordering::Acquire)
     }
 
@@ -160,12 +169,12 @@ impl Store {
     }
 
     /// Waits until a read has found corruption, in an audit file or in the database. Only one task may wait.
-    pub(crate) async fn corruption_found(&self) {
+    pub async fn corruption_found(&self) {
         self.corruption_notifier.notified().await;
     }
 
     /// Whether a read has found the database corrupt since the last call.
-    pub(crate) fn take_database_suspicion(&self) -> bool {
+    pub fn take_database_suspicion(&self) -> bool {
         self.read().database.take_suspicion()
     }
 

@@ -94,7 +94,7 @@ pub(crate) struct FinishedRun {
     pub batch: WriteBatch,
     /// The digest after the run.
     pub digest: Digest,
-    /// The secrets to send a [`crate::node::Change::Secret`] for, with the entry's index.
+    /// The secrets to send a [`super::Change::Secret`] for, with the entry's index.
     pub changed: BTreeSet<(u64, SecretId)>,
     /// The audit segments after the run.
     pub segments: SegmentChanges,

@@ -3,7 +3,7 @@
 use super::{
     audit_files::load_segments,
     database::{Cursor, Database, count_row_read},
-    digest::Digest,
+    digest::{Digest, ScannedDigest},
     generation,
     inline_secret::{self, NameKeyRow},
     key_range::{Direction, KeyRange},
@@ -26,10 +26,9 @@ use crate::{
     },
     command::{SecretView, VersionView},
     model::{Ciphertext, NameKey, SecretDescription, SecretId, SecretRecord, Version, VersionRecord},
-    node::ScannedDigest,
 };
 use bytes::Bytes;
-use conclave_audit_files::{FileRecord, verify_file};
+use conclave_audit_files::{AuditFile, FileRecord, verify_file};
 use conclave_raft::state_machine::LogPosition;
 use rocksdb::{ReadOptions, Snapshot};
 use self_cell::self_cell;
@@ -105,7 +104,7 @@ impl StateView {
     }
 
     /// The join time of each member of the last applied membership.
-    pub(crate) fn join_times(&self) -> io::Result<JoinTimes> {
+    pub fn join_times(&self) -> io::Result<JoinTimes> {
         Ok(self.get(Table::Meta, JOIN_TIMES_KEY)?.unwrap_or_default())
     }
 
@@ -268,7 +267,7 @@ impl StateView {
     }
 
     /// Number of name keys that are out of date in the Merkle map.
-    pub(crate) fn outdated_name_keys(&self) -> io::Result<u64> {
+    pub fn outdated_name_keys(&self) -> io::Result<u64> {
         let tree: Option<AuditTreeMeta> = self.get(Table::Meta, AUDIT_TREE_KEY)?;
         Ok(tree.unwrap_or_default().changed_places)
     }
@@ -278,8 +277,29 @@ impl StateView {
         self.segments.files().iter().map(|file| file.record()).collect()
     }
 
+    /// The same files, for reading. Each stays on disk while its handle exists.
+    pub fn audit_file_handles(&self) -> Vec<Arc<AuditFile>> {
+        self.segments.files()
+    }
+
+    /// Whether audit entries are stored in segments, as they are from state machine version 12.
+    pub fn has_audit_segments(&self) -> bool {
+        self.segments.meta().is_some()
+    }
+
+    /// Number of legacy entries whose chain heads a job is still importing into the first heads file.
+    pub fn importing_entries(&self) -> u64 {
+        let importing = self.segments.meta().filter(|meta| meta.heads.is_none());
+        importing.map_or(0, |meta| meta.first_leaf)
+    }
+
+    /// Whether saving the roots now would make every node wait for that import.
+    pub fn is_importing_heads(&self) -> bool {
+        self.importing_entries() > 0
+    }
+
     /// The directory of the database and the audit files.
-    pub(crate) fn directory(&self) -> &Path {
+    pub fn directory(&self) -> &Path {
         self.database().directory()
     }
 
@@ -352,7 +372,7 @@ impl StateView {
     ///
     /// # Errors
     /// The stored state is corrupt or cannot be read.
-    pub(crate) fn check_digest(&self) -> io::Result<()> {
+    pub fn check_digest(&self) -> io::Result<()> {
         match self.scan_digest(None, || true)? {
             Some(digest) if digest.scanned == digest.running => Ok(()),
             _ => Err(self.corruption_error(
@@ -415,7 +435,7 @@ impl StateView {
     }
 
     /// An estimate of the number of name keys. A rewritten row counts again until it is compacted.
-    pub(crate) fn approximate_name_keys(&self) -> u64 {
+    pub(super) fn approximate_name_keys(&self) -> u64 {
         let keys = rocksdb::properties::ESTIMATE_NUM_KEYS;
         self.database().int_property(Table::Place, keys).unwrap_or(0)
     }

@@ -13,7 +13,6 @@ use crate::{
             HEADS_ENTRIES_MIN, PRUNED_WAIT_MS, SCALE_STEP_BYTES, SEGMENT_BLOCKS, SEGMENT_ENTRIES,
             SEGMENT_JOB_MS, SEGMENT_SPAN_MS, TABLE_JOB_MS,
         },
-        is_importing_heads,
         maintenance_limits::{LEGACY_MAP_ROWS_PER_ENTRY, SEGMENTS_PER_ENTRY_MAX},
     },
     audit::{
@@ -219,7 +218,7 @@ fn a_name_key_with_only_audit_entries_is_listed() {
 #[test]
 fn a_new_cluster_is_not_woken_for_its_empty_import() {
     let bench = TestStateMachine::with_newest_version();
-    assert!(!is_importing_heads(bench.store.view().audit_segments()));
+    assert!(!bench.store.view().is_importing_heads());
     assert_eq!(due_ms(&bench), due_ms(&TestStateMachine::at_version(AUDIT_ROWS)));
 }
 
@@ -430,7 +429,7 @@ fn an_idle_cluster_imports_the_heads_and_deletes_the_stored_map_in_portions() {
     assert!(before > 200 + 2 * LEGACY_MAP_ROWS_PER_ENTRY);
     bench.command(&raise());
     bench.command(&tick());
-    assert!(is_importing_heads(bench.store.view().audit_segments()));
+    assert!(bench.store.view().is_importing_heads());
     assert_eq!(map_rows(&bench), before);
     bench.time_ms = due_ms(&bench).unwrap();
     while due_ms(&bench).is_some_and(|due_ms| due_ms <= bench.time_ms) {

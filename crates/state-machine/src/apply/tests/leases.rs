@@ -585,7 +585,7 @@ fn thousands_of_ended_leases_leave_no_row() {
     println!("{took}");
 }
 
-/// cargo test --release -p conclave-cluster --lib a_million_ended -- --ignored --nocapture
+/// cargo test --release -p conclave-state-machine --lib a_million_ended -- --ignored --nocapture
 #[test]
 #[ignore = "a minute or more: a million leases"]
 fn a_million_ended_leases_leave_no_row() {
@@ -600,7 +600,7 @@ fn thousands_of_children_end_with_their_parent() {
     println!("{report}");
 }
 
-/// cargo test --release -p conclave-cluster --lib a_hundred_thousand_children -- --ignored --nocapture
+/// cargo test --release -p conclave-state-machine --lib a_hundred_thousand_children -- --ignored --nocapture
 #[test]
 #[ignore = "some seconds: a hundred thousand leases"]
 fn a_hundred_thousand_children_end_with_their_parent_within_ten_milliseconds() {

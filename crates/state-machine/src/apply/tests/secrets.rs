@@ -7,7 +7,7 @@ use crate::{
         StepRejection, StepResult, VersionChange, VersionRef,
     },
     model::{EndAction, SecretSettings, ValueDigest, VersionState},
-    node::Change,
+    state::Change,
 };
 
 #[test]

@@ -4,8 +4,7 @@ use super::fixtures::*;
 use crate::{
     command::{Operation, VersionRef},
     model::SecretSettings,
-    node::Change,
-    state::{DIGEST_INTERVAL, SAVED_DIGESTS_MAX, Store, Table},
+    state::{Change, DIGEST_INTERVAL, SAVED_DIGESTS_MAX, Store, Table},
 };
 use bytes::Bytes;
 use conclave_raft::state_machine::{CommittedPayload, LogPosition, StateMachine};
