@@ -1,6 +1,6 @@
 //! Retention settings: what happens when the audit log reaches its size limit, and when a version expires.
 //!
-//! They have a crate of their own because both the client and `conclave-cluster` need them, and neither may depend on the other.
+//! They have a crate of their own because both the client and the state machine need them, and neither may depend on the other.
 //!
 //! May depend on no other Conclave crate, and no cipher.
 //!
