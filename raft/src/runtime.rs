@@ -9,12 +9,16 @@
 //! Invariants: a task spawned inside a scope gets its own seed, derived from its parent's, so no two tasks or
 //! nodes in a process share a sequence. No thread is started inside a scope. Nothing in this crate or above
 //! it bypasses the runtime to spawn a task, start a thread or draw a random number.
+//!
+//! tokio's task code is compiled for each type that it spawns, about 25 kB each time. So the runtime boxes a future or a
+//! blocking function before it spawns it.
 
 mod scaled_clock;
 
 pub use openraft::AsyncRuntime;
 pub use scaled_clock::{ScaledClock, ScaledInstant};
 
+use futures::future::{BoxFuture, Either};
 use openraft::{
     OptionalSend,
     async_runtime::{Select2, Select3, Select4},
@@ -22,7 +26,8 @@ use openraft::{
 use openraft_rt_tokio::TokioRuntime;
 use rand::{Rng, SeedableRng, TryRng, rngs::SmallRng, rngs::ThreadRng};
 use rustix::rand::{GetRandomFlags, getrandom};
-use std::{cell::Cell, convert::Infallible, future::Future, io, thread, time::Duration};
+use std::{any::Any, cell::Cell, convert::Infallible, future::Future, io, thread, time::Duration};
+use tokio::task::JoinHandle;
 
 /// Tokio with an injectable source of randomness.
 #[derive(Debug)]
@@ -80,13 +85,20 @@ impl Runtime {
     /// Wraps `future` for a `JoinSet` or `TaskTracker`, so that it inherits the scope as with
     /// [`AsyncRuntime::spawn`].
     pub fn inherited<F: Future>(future: F) -> impl Future<Output = F::Output> + use<F> {
-        let scope = Scope::inherited();
-        async move {
-            match scope {
-                Some(scope) => SCOPE.scope(scope, future).await,
-                None => future.await,
-            }
+        match Scope::inherited() {
+            Some(scope) => Either::Left(SCOPE.scope(scope, future)),
+            None => Either::Right(future),
         }
+    }
+
+    /// Like [`AsyncRuntime::spawn`], but saves an allocation, and compiles tokio's task code for this future. Use it
+    /// only for tasks that are spawned per request or per Raft entry.
+    pub fn spawn_unboxed<F>(future: F) -> JoinHandle<F::Output>
+    where
+        F: Future + Send + 'static,
+        F::Output: Send + 'static,
+    {
+        tokio::spawn(Self::inherited(future))
     }
 
     /// Runs a blocking task on a dedicated thread or, inside a seeded scope, as an ordinary task.
@@ -97,14 +109,7 @@ impl Runtime {
         name: &str,
         task: impl Future<Output = ()> + Send + 'static,
     ) -> io::Result<DedicatedThread> {
-        let thread = if is_seeded() {
-            drop(Self::spawn(task));
-            None
-        } else {
-            let thread = thread::Builder::new().name(name.to_owned());
-            Some(thread.spawn(|| futures::executor::block_on(task))?)
-        };
-        Ok(DedicatedThread { thread })
+        DedicatedThread::start(name, Box::pin(task))
     }
 
     /// Returns 16 random bytes for a unique ID. Outside a seeded scope they come directly from the kernel, so
@@ -129,6 +134,19 @@ impl Runtime {
 #[derive(Debug)]
 pub struct DedicatedThread {
     thread: Option<thread::JoinHandle<()>>,
+}
+
+impl DedicatedThread {
+    fn start(name: &str, task: BoxFuture<'static, ()>) -> io::Result<Self> {
+        let thread = if is_seeded() {
+            drop(Runtime::spawn_unboxed(task));
+            None
+        } else {
+            let thread = thread::Builder::new().name(name.to_owned());
+            Some(thread.spawn(|| futures::executor::block_on(task))?)
+        };
+        Ok(Self { thread })
+    }
 }
 
 impl Drop for DedicatedThread {
@@ -195,10 +213,8 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        match Scope::inherited() {
-            Some(scope) => TokioRuntime::spawn(SCOPE.scope(scope, future)),
-            None => TokioRuntime::spawn(future),
-        }
+        let future: BoxFuture<'static, T::Output> = Box::pin(future);
+        Self::spawn_unboxed(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -288,13 +304,26 @@ impl AsyncRuntime for Runtime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        // Either way, the function runs to completion even if the future is dropped.
-        let task = if is_seeded() {
-            Self::spawn(async { function() })
-        } else {
-            tokio::task::spawn_blocking(function)
-        };
-        async { task.await.map_err(io::Error::other) }
+        let task = spawn_blocking_boxed(Box::new(move || -> AnyOutput { Box::new(function()) }));
+        async {
+            let output = task.await.map_err(io::Error::other)?;
+            Ok(*output
+                .downcast::<T>()
+                .expect("the task returns the function's output"))
+        }
+    }
+}
+
+/// The output of a blocking function of any type.
+type AnyOutput = Box<dyn Any + Send>;
+
+/// The function runs to completion even if the handle is dropped.
+#[inline(never)]
+fn spawn_blocking_boxed(function: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+    if is_seeded() {
+        Runtime::spawn(async { function() })
+    } else {
+        tokio::task::spawn_blocking(function)
     }
 }
 
@@ -387,6 +416,25 @@ mod tests {
         assert_eq!(first, Runtime::seeded(7, ids()).await.2);
         let (thread, blocking, _) = ids().await;
         assert!(thread != here && blocking != here);
+    }
+
+    #[tokio::test]
+    async fn a_blocking_function_returns_its_output_or_its_panic() {
+        let run = || async {
+            assert_eq!(Runtime::spawn_blocking(|| "output").await.unwrap(), "output");
+            let panicking = Runtime::spawn_blocking(|| -> u8 { panic!("on purpose") });
+            assert!(panicking.await.unwrap_err().to_string().contains("panicked"));
+        };
+        run().await;
+        Runtime::seeded(7, run()).await;
+    }
+
+    #[tokio::test]
+    async fn boxed_and_unboxed_tasks_inherit_the_same_seed() {
+        let draw = || async { Runtime::random_16_bytes() };
+        let boxed = Runtime::seeded(7, async { Runtime::spawn(draw()).await.unwrap() }).await;
+        let unboxed = Runtime::seeded(7, async { Runtime::spawn_unboxed(draw()).await.unwrap() }).await;
+        assert_eq!(boxed, unboxed);
     }
 
     #[test]

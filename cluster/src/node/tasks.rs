@@ -2,7 +2,7 @@
 //! look healthy while part of it is not running.
 
 use conclave_raft::runtime::Runtime;
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use std::panic::AssertUnwindSafe;
 use tokio::task::JoinSet;
 
@@ -26,6 +26,11 @@ impl<H: Fn(String) + Clone + Send + 'static> Tasks<H> {
         description: &'static str,
         task: impl Future<Output = ()> + Send + 'static,
     ) {
+        self.spawn_boxed(description, task.boxed());
+    }
+
+    /// Takes a boxed task, so that tokio's task code is compiled once.
+    fn spawn_boxed(&mut self, description: &'static str, task: BoxFuture<'static, ()>) {
         let halt = self.halt.clone();
         self.join_set.spawn(Runtime::inherited(async move {
             let exit_kind = match AssertUnwindSafe(task).catch_unwind().await {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use conclave_raft::{
     codec,
     node::{ProposalResult, ProposeError, RaftNode},
-    runtime::{AsyncRuntime, Runtime},
+    runtime::Runtime,
 };
 use std::sync::{
     Arc,
@@ -111,7 +111,7 @@ impl AppendQueue {
                 term: current_leadership.term,
                 response_sizes: self.response_sizes.clone(),
             };
-            Runtime::spawn(in_flight_entry.append(payload, replies, permit));
+            Runtime::spawn_unboxed(in_flight_entry.append(payload, replies, permit));
         }
     }
 }

@@ -20,7 +20,7 @@ use conclave_raft::{
     codec,
     identity::RaftId,
     node::{CallError, RaftNode},
-    runtime::{AsyncRuntime, Runtime},
+    runtime::Runtime,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::Instant};
@@ -70,7 +70,7 @@ impl ForwardQueue {
             }
             last_batch_size = proposals.len();
             metrics::counter!(metric_definitions::PROPOSALS_FORWARDED).increment(replies.len() as u64);
-            Runtime::spawn(forward(
+            Runtime::spawn_unboxed(forward(
                 raft.clone(),
                 leader,
                 leadership.clone(),

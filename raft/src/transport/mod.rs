@@ -51,6 +51,7 @@ mod golden;
 
 use crate::{identity::RaftId, runtime::Runtime};
 use acknowledged::Acknowledgements;
+use futures::FutureExt;
 use greeting::Lane;
 use host::Host;
 use multiplexed::Link;
@@ -141,6 +142,11 @@ impl Transport {
 
     /// Runs a task until it ends or the transport stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_unboxed(task.boxed());
+    }
+
+    /// Like [`Self::spawn`], for a task per request: see [`Runtime::spawn_unboxed`].
+    pub(crate) fn spawn_unboxed(&self, task: impl Future<Output = ()> + Send + 'static) {
         let stop_token = self.stop_token.clone();
         let task = Runtime::inherited(async move {
             stop_token.run_until_cancelled_owned(task).await;

@@ -146,7 +146,7 @@ async fn heartbeat(
             .max(HEARTBEAT_TIMEOUT);
     let (response_sender, response_receiver) = oneshot::channel();
     let (task_transport, target) = (Arc::clone(transport), target.clone());
-    transport.spawn(async move {
+    transport.spawn_unboxed(async move {
         let _ = response_sender.send(send_heartbeat(&task_transport, &target, request, deadline).await);
     });
     response_receiver

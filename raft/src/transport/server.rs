@@ -172,7 +172,7 @@ async fn serve_requests(transport: &Arc<Transport>, connection: Connection) -> i
             let permit = wait_for_capacity(Arc::clone(&requests).acquire_owned()).await?;
             let (task_transport, peer, response_sender) =
                 (Arc::clone(transport), peer.clone(), response_sender.clone());
-            transport.spawn(async move {
+            transport.spawn_unboxed(async move {
                 let (reply, body) = handle_request(&task_transport, peer, request.question, body).await;
                 let response = LinkResponse {
                     id: request.id,
