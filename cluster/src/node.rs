@@ -1,6 +1,7 @@
 //! [`Cluster`], the API layer's handle to a running node. It proposes commands, confirms reads and exposes
 //! the local state. Callers need not know which node is the leader.
 
+mod boxed;
 mod change_records;
 mod dependencies;
 mod disk_headroom;
@@ -94,7 +95,7 @@ impl Cluster {
     /// # Errors
     /// The state is corrupt or the directory cannot be read.
     pub async fn rescan(data_dir: PathBuf) -> Result<(), StartError> {
-        start::rescan(data_dir).await
+        boxed::rescan(data_dir).await
     }
 
     /// Proposes a command, through the leader wherever it is, and returns its outcome. Retries with
@@ -107,8 +108,7 @@ impl Cluster {
         self.remove_unsupported_identities(&mut command);
         let saves_roots = |step: &Step| step.operation == Operation::KeepRoots;
         if command.guards.iter().chain(&command.steps).any(saves_roots) {
-            // Boxed, because few commands take this branch.
-            Box::pin(self.inner.update_name_key_map(deadline)).await;
+            boxed::update_name_key_map(&self.inner, deadline).await;
         }
         let response = self.inner.proposer.propose(&command, deadline).await?;
         let mut steps = command.guards.iter().chain(&command.steps);
@@ -331,9 +331,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
         let name = name.to_owned();
-        self.inner
-            .operate(MemberOperation::Add { name }, record, deadline)
-            .await
+        boxed::operate(&self.inner, MemberOperation::Add { name }, record, deadline).await
     }
 
     /// Like [`Self::add_member`], but the learner is a standby, which cannot be promoted. The caller must check
@@ -345,7 +343,7 @@ impl Cluster {
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
         let operation = MemberOperation::AddStandby { name: name.into() };
-        self.inner.operate(operation, record, deadline).await
+        boxed::operate(&self.inner, operation, record, deadline).await
     }
 
     /// Makes a learner that has caught up a voter.
@@ -355,10 +353,14 @@ impl Cluster {
         record: AuditKey,
         deadline: Instant,
     ) -> Result<(), OperateError> {
-        self.inner
-            .operate(MemberOperation::Promote { raft_id }, record, deadline)
-            .await
-            .map(drop)
+        boxed::operate(
+            &self.inner,
+            MemberOperation::Promote { raft_id },
+            record,
+            deadline,
+        )
+        .await
+        .map(drop)
     }
 
     /// Removes a member. Rejected if the remaining voters would have no quorum.
@@ -368,8 +370,7 @@ impl Cluster {
         record: AuditKey,
         deadline: Instant,
     ) -> Result<(), OperateError> {
-        self.inner
-            .operate(MemberOperation::Remove { raft_id }, record, deadline)
+        boxed::operate(&self.inner, MemberOperation::Remove { raft_id }, record, deadline)
             .await
             .map(drop)
     }
@@ -382,9 +383,13 @@ impl Cluster {
         record: AuditKey,
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
-        self.inner
-            .operate(MemberOperation::Replace { predecessor }, record, deadline)
-            .await
+        boxed::operate(
+            &self.inner,
+            MemberOperation::Replace { predecessor },
+            record,
+            deadline,
+        )
+        .await
     }
 
     /// Transfers leadership to `to`, or to the most up-to-date voter.
@@ -394,9 +399,7 @@ impl Cluster {
         record: AuditKey,
         deadline: Instant,
     ) -> Result<RaftId, OperateError> {
-        self.inner
-            .operate(MemberOperation::Transfer { to }, record, deadline)
-            .await
+        boxed::operate(&self.inner, MemberOperation::Transfer { to }, record, deadline).await
     }
 
     /// The Raft status, with every membership change committed before the call. If no quorum responds by the
@@ -410,12 +413,12 @@ impl Cluster {
     /// # Errors
     /// [`OperateError::NoLeader`]: no leader responded in time, or its build does not support the request.
     pub async fn member_status(&self, deadline: Instant) -> Result<Vec<MemberStatus>, OperateError> {
-        self.inner.member_status(deadline).await
+        boxed::member_status(&self.inner, deadline).await
     }
 
     /// Has every node rescan its stored state, and compares the digests.
     pub async fn verify(&self, deadline: Instant) -> Result<Verification, OperateError> {
-        self.inner.verify(deadline).await
+        boxed::verify(&self.inner, deadline).await
     }
 
     /// Progress of the verification that runs on this node, if any.
@@ -446,7 +449,7 @@ impl Cluster {
 
     /// Drains accepted proposals, transfers leadership and stops.
     pub async fn shutdown(&self, grace: Duration) {
-        self.inner.shutdown(grace).await;
+        boxed::shutdown(&self.inner, grace).await;
     }
 
     #[doc(hidden)]

@@ -44,6 +44,7 @@ use crate::{
     types::Raft,
 };
 use bytes::Bytes;
+use futures::{FutureExt, future::BoxFuture};
 use openraft::{
     ReadPolicy,
     errors::{LinearizableReadError, RaftError},
@@ -90,18 +91,7 @@ impl RaftNode {
         state_machine: Arc<dyn StateMachine>,
         service: Arc<dyn PeerService>,
     ) -> Result<Self, StartError> {
-        let (core, transport) = life::start(options, parts, state_machine, service).await?;
-        let (proposals, queue) = mpsc::channel(proposing::QUEUE_CAPACITY);
-        let proposal_task = proposing::run(Arc::clone(&core), queue);
-        transport.spawn(Arc::clone(&core).supervise("hands proposals to Raft", proposal_task));
-        Ok(Self {
-            inner: Arc::new(Inner {
-                core,
-                transport,
-                proposals,
-                gauges: gauges::NodeGauges::default(),
-            }),
-        })
+        Self::start_boxed(options, parts, state_machine, service).await
     }
 
     /// Proposes `payload` as one entry, if this node leads in exactly `term`. Resolves when the
@@ -296,15 +286,7 @@ impl RaftNode {
         change: MembershipChange,
         deadline: Instant,
     ) -> Result<(), MembershipError> {
-        let operation = async {
-            let _one_at_a_time = self.inner.core.membership_lock.lock().await;
-            membership::change(&self.inner.core, change).await
-        };
-        timeout_at(deadline, operation).await.unwrap_or_else(|_| {
-            Err(MembershipError::Unfinished(
-                "the change did not finish in time".into(),
-            ))
-        })
+        self.change_membership_boxed(change, deadline).await
     }
 
     /// Transfers leadership to `to`, or to the voter with the longest flushed log. Returns when another node
@@ -318,7 +300,7 @@ impl RaftNode {
         deadline: Instant,
     ) -> Result<RaftId, MembershipError> {
         let to = to.map_or(membership::Successor::Any, membership::Successor::This);
-        membership::transfer(&self.inner.core, to, deadline).await
+        self.transfer_boxed(to, deadline).await
     }
 
     /// Whether this node may stand for election (a node whose clock is wrong may not).
@@ -362,8 +344,7 @@ impl RaftNode {
     /// Shuts the node down. A leader first transfers leadership, if another voter responds and `grace` is not
     /// zero. Afterwards the data directory can be opened again.
     pub async fn shutdown(&self, grace: Duration) {
-        life::transfer_before_shutdown(&self.inner.core, &self.inner.transport, grace).await;
-        life::stop(&self.inner.core, &self.inner.transport).await;
+        self.shutdown_boxed(grace).await;
     }
 
     fn queue(
@@ -410,6 +391,68 @@ impl RaftNode {
     #[deprecated(note = "renamed to `halt_and_mark`")]
     pub async fn halt_for_good(&self, reason: String, evidence: Evidence) {
         self.halt_and_mark(reason, evidence).await
+    }
+}
+
+/// Large futures are boxed here, so that they and openraft are compiled in this crate and not again in each caller's.
+impl RaftNode {
+    #[inline(never)]
+    fn start_boxed(
+        options: RaftOptions,
+        parts: NodeDependencies,
+        state_machine: Arc<dyn StateMachine>,
+        service: Arc<dyn PeerService>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Box::pin(async move {
+            let (core, transport) = life::start(options, parts, state_machine, service).await?;
+            let (proposals, queue) = mpsc::channel(proposing::QUEUE_CAPACITY);
+            let proposal_task = proposing::run(Arc::clone(&core), queue);
+            transport.spawn(Arc::clone(&core).supervise("hands proposals to Raft", proposal_task.boxed()));
+            Ok(Self {
+                inner: Arc::new(Inner {
+                    core,
+                    transport,
+                    proposals,
+                    gauges: gauges::NodeGauges::default(),
+                }),
+            })
+        })
+    }
+
+    #[inline(never)]
+    fn change_membership_boxed(
+        &self,
+        change: MembershipChange,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
+        Box::pin(async move {
+            let operation = async {
+                let _one_at_a_time = self.inner.core.membership_lock.lock().await;
+                membership::change(&self.inner.core, change).await
+            };
+            timeout_at(deadline, operation).await.unwrap_or_else(|_| {
+                Err(MembershipError::Unfinished(
+                    "the change did not finish in time".into(),
+                ))
+            })
+        })
+    }
+
+    #[inline(never)]
+    fn transfer_boxed(
+        &self,
+        to: membership::Successor,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<RaftId, MembershipError>> {
+        Box::pin(membership::transfer(&self.inner.core, to, deadline))
+    }
+
+    #[inline(never)]
+    fn shutdown_boxed(&self, grace: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            life::transfer_before_shutdown(&self.inner.core, &self.inner.transport, grace).await;
+            life::stop(&self.inner.core, &self.inner.transport).await;
+        })
     }
 }
 

@@ -102,9 +102,18 @@ pub fn read_audit_files(
 /// Like [`verify`], but passes the parts with pairs and files to `take`. The caller must discard them if this
 /// returns an error.
 pub(crate) fn read(
-    source: impl Read,
+    mut source: impl Read,
     mut take: impl FnMut(&Part) -> io::Result<()>,
     mut on_progress: impl FnMut(&Header, u64),
+) -> Result<Contents, BackupError> {
+    read_parts(&mut source, &mut take, &mut on_progress)
+}
+
+/// Not generic, so that it is compiled once.
+fn read_parts(
+    source: &mut dyn Read,
+    take: &mut dyn FnMut(&Part) -> io::Result<()>,
+    on_progress: &mut dyn FnMut(&Header, u64),
 ) -> Result<Contents, BackupError> {
     let (mut parts, header) = PartReader::begin(source)?;
     if header.rules_version > NEWEST_STATE_MACHINE_VERSION {
