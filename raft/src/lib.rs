@@ -9,6 +9,7 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod codec;
+pub mod collections;
 pub mod formation;
 pub mod identity;
 mod members;

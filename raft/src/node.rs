@@ -31,6 +31,7 @@ pub use types::{
 
 use self::core::Core;
 use crate::{
+    collections::CollectMap,
     identity::RaftId,
     metric_definitions,
     state_machine::StateMachine,
@@ -223,7 +224,7 @@ impl RaftNode {
         let members = status.members.iter();
         members
             .map(|(raft_id, member)| (*raft_id, disk(*raft_id, member)))
-            .collect()
+            .collect_map()
     }
 
     /// The effective election timeout: as configured, or derived from the round-trip time to the farthest

@@ -5,6 +5,7 @@
 
 use crate::{
     codec::{self, CodecError},
+    collections::CollectMap,
     identity::NodeRecord,
     runtime::Runtime,
     state_machine::LogPosition,
@@ -110,7 +111,10 @@ struct MembershipRecord {
 pub fn encode_membership(membership: &Membership) -> Bytes {
     let record = MembershipRecord {
         voters: membership.get_joint_config().clone(),
-        nodes: membership.nodes().map(|(id, node)| (*id, node.clone())).collect(),
+        nodes: membership
+            .nodes()
+            .map(|(id, node)| (*id, node.clone()))
+            .collect_map(),
     };
     codec::encode(&record).into()
 }

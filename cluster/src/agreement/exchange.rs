@@ -11,7 +11,7 @@ use crate::{
     state::Store,
 };
 use bytes::Bytes;
-use conclave_raft::{codec, identity::RaftId, node::RaftNode};
+use conclave_raft::{codec, collections::CollectMap, identity::RaftId, node::RaftNode};
 use conclave_state_machine::state::retry_on_corruption;
 use futures::future::join_all;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -55,7 +55,7 @@ impl DigestExchange {
         let local_digests: BTreeMap<u64, Digest> = saved_digests
             .into_iter()
             .filter(|&(index, _)| index > *agreed_index)
-            .collect();
+            .collect_map();
         let status = self.raft.status().borrow().clone();
         let (Some(local_id), false) = (status.raft_id, local_digests.is_empty()) else {
             return Ok(());
@@ -99,7 +99,7 @@ impl DigestExchange {
             .await
             .ok()?;
         match codec::decode(&response).ok()? {
-            PeerResponse::Digests(digests) => Some(digests.into_iter().collect()),
+            PeerResponse::Digests(digests) => Some(digests.into_iter().collect_map()),
             _ => None,
         }
     }

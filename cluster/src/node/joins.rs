@@ -11,6 +11,7 @@ use crate::{
     metric_definitions,
 };
 use conclave_raft::{
+    collections::CollectMap,
     formation::messages::{JoinGrant, JoinRejection},
     identity::{NodeRecord, RaftId},
     node::{Member, MembershipChange, MembershipError, Peer, RaftStatus},
@@ -151,7 +152,7 @@ impl Inner {
                 .members
                 .into_iter()
                 .map(|(raft_id, member)| (raft_id, member.record))
-                .collect(),
+                .collect_map(),
             dev: self.raft.dev(),
         })
     }

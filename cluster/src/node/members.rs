@@ -6,7 +6,7 @@ use super::{
 };
 use crate::apply::NEWEST_STATE_MACHINE_VERSION;
 use bytes::Bytes;
-use conclave_raft::{codec, identity::RaftId};
+use conclave_raft::{codec, collections::CollectMap, identity::RaftId};
 use futures::future::join_all;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -80,6 +80,6 @@ impl Cluster {
 impl Inner {
     pub(super) fn standby_lags_ms(&self) -> BTreeMap<RaftId, u64> {
         let lags = self.raft.standby_lags().into_iter();
-        lags.map(|(id, lag)| (id, lag.as_millis() as u64)).collect()
+        lags.map(|(id, lag)| (id, lag.as_millis() as u64)).collect_map()
     }
 }

@@ -7,6 +7,7 @@ use super::{
     other_nodes, send_to_configured,
 };
 use crate::{
+    collections::CollectMap,
     identity::{ClusterId, NodeRecord, RaftId},
     members::Peer,
     runtime::Runtime,
@@ -32,7 +33,7 @@ pub(super) async fn propose(identity: &OwnIdentity) -> io::Result<()> {
                 };
                 (raft_id, record)
             })
-            .collect(),
+            .collect_map(),
         dev: config.dev,
     };
     let formation = formation_of(config, &proposal, true)
@@ -146,7 +147,7 @@ pub(crate) fn member_records(formation: &Formation) -> BTreeMap<RaftId, NodeReco
             };
             (*raft_id, record)
         })
-        .collect()
+        .collect_map()
 }
 
 fn formation_of(config: &ClusterConfig, proposal: &Proposal, proposer: bool) -> Option<Formation> {
@@ -164,7 +165,7 @@ fn formation_of(config: &ClusterConfig, proposal: &Proposal, proposer: bool) -> 
             .members
             .iter()
             .map(|(raft_id, record)| (record.name.clone(), (*raft_id, record.address.clone())))
-            .collect(),
+            .collect_map(),
         dev: proposal.dev,
         proposer,
         initialised: false,

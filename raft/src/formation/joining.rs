@@ -10,6 +10,7 @@ use super::{
     other_nodes, send_to_configured,
 };
 use crate::{
+    collections::CollectMap,
     identity::{ClusterId, NodeRecord},
     storage::identity_store::{Formation, Identity},
     transport::{Transport, multiplexed::jittered},
@@ -229,7 +230,7 @@ fn formation_of(config: &ClusterConfig, grant: JoinGrant) -> Formation {
             .members
             .into_iter()
             .map(|(raft_id, record)| (record.name, (raft_id, record.address)))
-            .collect(),
+            .collect_map(),
         dev: grant.dev,
         proposer: false,
         initialised: true,

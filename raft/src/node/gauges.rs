@@ -4,7 +4,7 @@
 //! the follower leaves.
 
 use super::{Member, RaftStatus, Role};
-use crate::{identity::RaftId, metric_definitions as metric};
+use crate::{collections::CollectMap, identity::RaftId, metric_definitions as metric};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Mutex, PoisonError},
@@ -73,7 +73,7 @@ fn update_by_member(
             let member = status.members.get(raft_id)?;
             Some((member.record.name.as_str(), *duration))
         })
-        .collect();
+        .collect_map();
     let mut reported_names = reported_names.lock().unwrap_or_else(PoisonError::into_inner);
     for name in reported_names
         .iter()
@@ -94,7 +94,7 @@ fn followers(status: &RaftStatus) -> BTreeMap<&str, &Member> {
     members
         .filter(|(raft_id, _)| Some(**raft_id) != status.raft_id)
         .map(|(_, member)| (member.record.name.as_str(), member))
-        .collect()
+        .collect_map()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use super::{
     peer_rtt, status,
 };
 use crate::{
+    collections::CollectMap,
     formation::{
         self, ClusterConfig, OwnIdentity,
         directory::SNAPSHOT_DIRECTORY,
@@ -396,7 +397,7 @@ async fn initialise(raft: &Raft, formation: &Formation) -> io::Result<()> {
     let members: BTreeMap<u64, _> = formation::member_records(formation)
         .into_iter()
         .map(|(raft_id, record)| (raft_id.0, record))
-        .collect();
+        .collect_map();
     match raft.initialize(members).await {
         Ok(()) => {
             tracing::info!(cluster_id = %formation.cluster_id, "the cluster is formed");

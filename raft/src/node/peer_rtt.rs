@@ -7,6 +7,7 @@
 
 use super::core::Core;
 use crate::{
+    collections::CollectMap,
     formation::{self, messages::FormationRequest},
     identity::{NodeRecord, RaftId},
     runtime::ScaledClock,
@@ -63,7 +64,7 @@ impl PeerRoundTrips {
         peers
             .iter()
             .filter_map(|(member, samples)| Some((*member, samples.round_trip()?)))
-            .collect()
+            .collect_map()
     }
 
     /// The members that responded recently.
@@ -223,7 +224,7 @@ fn other_members(core: &Core) -> BTreeMap<RaftId, NodeRecord> {
             let members = status.members.iter();
             members
                 .map(|(raft_id, member)| (*raft_id, member.record.clone()))
-                .collect()
+                .collect_map()
         }
     };
     members.remove(&formation.raft_id);

@@ -5,7 +5,7 @@
 //! A new leader has no earlier times, and counts from its election.
 
 use super::{Member, RaftStatus, Role};
-use crate::identity::RaftId;
+use crate::{collections::CollectMap, identity::RaftId};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::{Mutex, MutexGuard, PoisonError},
@@ -55,7 +55,7 @@ impl StandbyLags {
         backlogs
             .iter()
             .map(|(raft_id, backlog)| (*raft_id, backlog.lag(now)))
-            .collect()
+            .collect_map()
     }
 
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RaftId, Backlog>> {

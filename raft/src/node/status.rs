@@ -2,6 +2,7 @@
 
 use super::{Member, RaftStatus, Role, core::Core, disproof};
 use crate::{
+    collections::CollectMap,
     identity::{NodeRecord, RaftId},
     storage::{identity_store::Evidence, space::SpaceLevel},
     transport::{Transport, host::Host},
@@ -239,7 +240,7 @@ pub(super) fn members(core: &Core, metrics: &Metrics) -> BTreeMap<RaftId, Member
             };
             (RaftId(*raft_id), member)
         })
-        .collect()
+        .collect_map()
 }
 
 #[cfg(test)]
