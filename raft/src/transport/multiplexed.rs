@@ -12,6 +12,7 @@ use super::{
 };
 use crate::runtime::Runtime;
 use bytes::Bytes;
+use conclave_backoff::Backoff;
 use openraft::AsyncRuntime;
 use rand::RngExt;
 use std::{
@@ -139,10 +140,11 @@ struct LinkTask {
 
 impl LinkTask {
     async fn run(mut self) {
-        let mut pause = ReconnectBackoff::default();
+        let mut backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+        let mut next_dial = Instant::now();
         let mut reason = String::new();
         while let Some(first) = self.questions.recv().await {
-            if pause.is_active() {
+            if Instant::now() < next_dial {
                 first.waiter.fail(&reason);
                 continue;
             }
@@ -158,7 +160,7 @@ impl LinkTask {
                     } else {
                         tracing::info!(peer = %self.target.name, lane = ?self.lane, "reconnected to node");
                     }
-                    pause = ReconnectBackoff::default();
+                    backoff.reset();
                     reason.clear();
                     run_connection(connection, first, &mut self.questions).await
                 }
@@ -174,7 +176,7 @@ impl LinkTask {
                 tracing::warn!(peer = %self.target.name, lane = ?self.lane, reason = %new_reason, "no connection to node");
                 reason = new_reason;
             }
-            pause.increase();
+            next_dial = Instant::now() + jittered(backoff.pause());
             while let Ok(request) = self.questions.try_recv() {
                 request.waiter.fail(&reason);
             }
@@ -249,24 +251,6 @@ async fn run_connection(
         waiter.fail(&reason);
     }
     reason
-}
-
-/// The backoff before reconnecting.
-#[derive(Default)]
-struct ReconnectBackoff {
-    length: Duration,
-    until: Option<Instant>,
-}
-
-impl ReconnectBackoff {
-    fn is_active(&self) -> bool {
-        self.until.is_some_and(|until| Instant::now() < until)
-    }
-
-    fn increase(&mut self) {
-        self.length = (self.length * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        self.until = Some(Instant::now() + jittered(self.length));
-    }
 }
 
 /// Randomizes a duration by ±25%, so that nodes do not act in lockstep.
