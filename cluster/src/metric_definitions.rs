@@ -56,6 +56,13 @@ pub(crate) static HANDLES: LazyLock<CachedHandles> = LazyLock::new(|| CachedHand
 /// Registers each metric's help text and unit with the installed recorder.
 pub fn describe() {
     conclave_state_machine::metric_definitions::describe();
+    describe_proposals();
+    describe_audit_log();
+    describe_replica();
+    export_zeros();
+}
+
+fn describe_proposals() {
     describe_counter!(PROPOSALS, Unit::Count, "Commands that this node proposed");
     describe_counter!(
         PROPOSALS_FORWARDED,
@@ -85,6 +92,30 @@ pub fn describe() {
         Unit::Count,
         "Committed Raft entries that this node has not yet applied"
     );
+}
+
+fn describe_audit_log() {
+    describe_gauge!(
+        AUDIT_SEQUENCE,
+        Unit::Count,
+        "Number of audit entries ever added to the Merkle tree, including pruned ones"
+    );
+    describe_gauge!(
+        AUDIT_CHECKPOINT_SECONDS,
+        Unit::Seconds,
+        "Unix time of the last audit checkpoint"
+    );
+    describe_gauge!(AUDIT_RECORDS, Unit::Count, "Audit entries currently stored");
+    describe_gauge!(AUDIT_BYTES, Unit::Bytes, "Size of the stored audit entries");
+    describe_gauge!(AUDIT_LIMIT_BYTES, Unit::Bytes, "Size limit of the audit log");
+    describe_counter!(
+        AUDIT_FILES_REPAIRED,
+        Unit::Count,
+        "Corrupt or missing audit files that this node replaced with another member's copy while it was running"
+    );
+}
+
+fn describe_replica() {
     describe_counter!(
         READ_ROUNDS,
         Unit::Count,
@@ -120,30 +151,15 @@ pub fn describe() {
         Unit::Count,
         "Completed integrity scans of the stored state"
     );
-    describe_gauge!(
-        AUDIT_SEQUENCE,
-        Unit::Count,
-        "Number of audit entries ever added to the Merkle tree, including pruned ones"
-    );
-    describe_gauge!(
-        AUDIT_CHECKPOINT_SECONDS,
-        Unit::Seconds,
-        "Unix time of the last audit checkpoint"
-    );
-    describe_gauge!(AUDIT_RECORDS, Unit::Count, "Audit entries currently stored");
-    describe_gauge!(AUDIT_BYTES, Unit::Bytes, "Size of the stored audit entries");
-    describe_gauge!(AUDIT_LIMIT_BYTES, Unit::Bytes, "Size limit of the audit log");
-    describe_counter!(
-        AUDIT_FILES_REPAIRED,
-        Unit::Count,
-        "Corrupt or missing audit files that this node replaced with another member's copy while it was running"
-    );
     describe_counter!(
         MEMBERS_JOINED,
         Unit::Count,
         "Nodes with an empty data directory that this leader added as learners"
     );
-    // Export counters at zero from the start, so that the first event shows as an increase.
+}
+
+/// Exports counters at zero from the start, so that the first event shows as an increase.
+fn export_zeros() {
     for name in [
         PROPOSALS,
         PROPOSALS_FORWARDED,

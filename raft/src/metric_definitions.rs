@@ -124,74 +124,14 @@ pub const HISTOGRAM_BUCKETS: &[(&str, &[f64])] = &[
 
 /// Gives the recorder every metric's unit and help. Called once, after it is installed.
 pub fn describe() {
-    describe_gauge!(LAST_LOG_INDEX, Unit::Count, "Index of the last entry in the log.");
-    describe_gauge!(
-        COMMITTED_INDEX,
-        Unit::Count,
-        "Index of the last entry that this node knows to be committed."
-    );
-    describe_gauge!(
-        APPLIED_INDEX,
-        Unit::Count,
-        "Index of the last entry applied on this node."
-    );
-    describe_gauge!(
-        FOLLOWER_LAG,
-        Unit::Count,
-        "Entries of the leader's log that are not yet durable on a follower; NaN if this node is not the \
-         leader."
-    );
-    describe_gauge!(
-        FOLLOWER_SILENCE_SECONDS,
-        Unit::Seconds,
-        "Time since a follower last responded, infinite if it never did; NaN if this node is not the \
-         leader."
-    );
-    describe_gauge!(
-        STANDBY_LAG_SECONDS,
-        Unit::Seconds,
-        "Age of the oldest committed entry that a standby has not acknowledged, or the time since its last \
-         response if that is longer; NaN if this node is not the leader."
-    );
-    describe_gauge!(
-        ROUND_TRIP_SECONDS,
-        Unit::Seconds,
-        "Round-trip time to another member; NaN if it does not respond."
-    );
-    describe_gauge!(
-        ELECTION_TIMEOUT_SECONDS,
-        Unit::Seconds,
-        "Effective election timeout: as configured, or derived from the round-trip time to the farthest \
-         voter."
-    );
-    describe_gauge!(
-        CERTIFICATE_EXPIRY_SECONDS,
-        Unit::Seconds,
-        "Expiry of this node's cluster certificate, in Unix time."
-    );
-    describe_gauge!(
-        REVOCATION_LISTS_EXPIRY_SECONDS,
-        Unit::Seconds,
-        "Earliest expiry among the revocation lists of the client or node CA, in Unix time; NaN if there \
-         is none."
-    );
-    describe_counter!(LOG_SYNCS, Unit::Count, "Synced writes of the log.");
-    describe_histogram!(
-        LOG_SYNC_SECONDS,
-        Unit::Seconds,
-        "How long a synced write of the log took."
-    );
-    describe_histogram!(
-        LOG_BATCH_ENTRIES,
-        Unit::Count,
-        "Entries per synced write of the log."
-    );
-    describe_histogram!(
-        LOG_BATCH_BYTES,
-        Unit::Bytes,
-        "Bytes of entries per synced write of the log."
-    );
-    describe_gauge!(LOG_BYTES, Unit::Bytes, "Size of the entries in the log.");
+    describe_snapshots();
+    describe_connections();
+    describe_storage();
+    describe_replication();
+    export_zeros();
+}
+
+fn describe_snapshots() {
     describe_counter!(SNAPSHOTS_TAKEN, Unit::Count, "Snapshots that this node took.");
     describe_counter!(
         SNAPSHOTS_INSTALLED,
@@ -224,10 +164,24 @@ pub fn describe() {
         "Snapshots from other nodes that were rejected: for lack of space, corrupted in transit, or \
          invalid."
     );
-    describe_counter!(
-        APPEND_SENT_BYTES,
-        Unit::Bytes,
-        "Bytes of log entries sent to followers."
+}
+
+fn describe_connections() {
+    describe_gauge!(
+        ROUND_TRIP_SECONDS,
+        Unit::Seconds,
+        "Round-trip time to another member; NaN if it does not respond."
+    );
+    describe_gauge!(
+        CERTIFICATE_EXPIRY_SECONDS,
+        Unit::Seconds,
+        "Expiry of this node's cluster certificate, in Unix time."
+    );
+    describe_gauge!(
+        REVOCATION_LISTS_EXPIRY_SECONDS,
+        Unit::Seconds,
+        "Earliest expiry among the revocation lists of the client or node CA, in Unix time; NaN if there \
+         is none."
     );
     describe_counter!(
         CONNECTIONS_MADE,
@@ -244,6 +198,26 @@ pub fn describe() {
         Unit::Count,
         "Attempts to connect to another node that failed or were refused."
     );
+}
+
+fn describe_storage() {
+    describe_counter!(LOG_SYNCS, Unit::Count, "Synced writes of the log.");
+    describe_histogram!(
+        LOG_SYNC_SECONDS,
+        Unit::Seconds,
+        "How long a synced write of the log took."
+    );
+    describe_histogram!(
+        LOG_BATCH_ENTRIES,
+        Unit::Count,
+        "Entries per synced write of the log."
+    );
+    describe_histogram!(
+        LOG_BATCH_BYTES,
+        Unit::Bytes,
+        "Bytes of entries per synced write of the log."
+    );
+    describe_gauge!(LOG_BYTES, Unit::Bytes, "Size of the entries in the log.");
     describe_gauge!(
         SPACE_FREE_BYTES,
         Unit::Bytes,
@@ -263,12 +237,6 @@ pub fn describe() {
         SPACE_REJECTIONS,
         Unit::Count,
         "Proposals and appends rejected for lack of disk space."
-    );
-    describe_counter!(APPLIED_ENTRIES, Unit::Count, "Entries applied to the state.");
-    describe_histogram!(
-        APPLY_SECONDS,
-        Unit::Seconds,
-        "How long one batch of entries took to apply."
     );
     describe_gauge!(
         TABLE_BYTES,
@@ -300,7 +268,59 @@ pub fn describe() {
         Unit::Count,
         "How often writes were slowed or stopped until flushes or compactions had caught up, by database."
     );
-    // Register counters and rare events up front, so that the first event shows as an increase.
+}
+
+fn describe_replication() {
+    describe_gauge!(LAST_LOG_INDEX, Unit::Count, "Index of the last entry in the log.");
+    describe_gauge!(
+        COMMITTED_INDEX,
+        Unit::Count,
+        "Index of the last entry that this node knows to be committed."
+    );
+    describe_gauge!(
+        APPLIED_INDEX,
+        Unit::Count,
+        "Index of the last entry applied on this node."
+    );
+    describe_gauge!(
+        FOLLOWER_LAG,
+        Unit::Count,
+        "Entries of the leader's log that are not yet durable on a follower; NaN if this node is not the \
+         leader."
+    );
+    describe_gauge!(
+        FOLLOWER_SILENCE_SECONDS,
+        Unit::Seconds,
+        "Time since a follower last responded, infinite if it never did; NaN if this node is not the \
+         leader."
+    );
+    describe_gauge!(
+        STANDBY_LAG_SECONDS,
+        Unit::Seconds,
+        "Age of the oldest committed entry that a standby has not acknowledged, or the time since its last \
+         response if that is longer; NaN if this node is not the leader."
+    );
+    describe_gauge!(
+        ELECTION_TIMEOUT_SECONDS,
+        Unit::Seconds,
+        "Effective election timeout: as configured, or derived from the round-trip time to the farthest \
+         voter."
+    );
+    describe_counter!(
+        APPEND_SENT_BYTES,
+        Unit::Bytes,
+        "Bytes of log entries sent to followers."
+    );
+    describe_counter!(APPLIED_ENTRIES, Unit::Count, "Entries applied to the state.");
+    describe_histogram!(
+        APPLY_SECONDS,
+        Unit::Seconds,
+        "How long one batch of entries took to apply."
+    );
+}
+
+/// Registers counters and rare events up front, so that the first event shows as an increase.
+fn export_zeros() {
     for name in [SNAPSHOT_SECONDS, SNAPSHOT_INSTALL_SECONDS] {
         let _ = histogram!(name);
     }

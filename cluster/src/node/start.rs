@@ -64,8 +64,6 @@ async fn open_and_spawn(
     let leadership = watch::Sender::new(Leadership::default());
     let clock = Arc::new(LeaderClock::new(clocks.clone()));
     let clock_report = watch::Sender::new(ClockReport::default());
-    let entries = Arc::new(AppendQueue::new(options.batch_bytes));
-    let forwards = Arc::new(ForwardQueue::new(options.batch_bytes));
     let barriers = Barriers::start(
         ReadIndexSource {
             raft: raft.clone(),
@@ -77,59 +75,15 @@ async fn open_and_spawn(
         options.staleness_bound,
     );
     let proposer = Proposer {
-        entries: entries.clone(),
-        forwards: forwards.clone(),
+        entries: Arc::new(AppendQueue::new(options.batch_bytes)),
+        forwards: Arc::new(ForwardQueue::new(options.batch_bytes)),
         leadership: leadership.subscribe(),
         status: raft.status(),
         admission: Arc::new(Semaphore::new(options.proposal_queue_bytes)),
         command_limit_bytes: options.batch_bytes.saturating_sub(COMMAND_OVERHEAD_BYTES),
     };
 
-    let raft_handle = raft.clone();
-    let mut tasks = Tasks::new(move |reason| raft_handle.halt(reason));
-    tasks.spawn(
-        "tracks the leader",
-        leadership::publish_changes(raft.status(), leadership.clone()),
-    );
-    tasks.spawn(
-        "appends proposals",
-        entries.run(raft.clone(), clock.clone(), leadership.subscribe()),
-    );
-    tasks.spawn(
-        "forwards proposals",
-        forwards.run(raft.clone(), leadership.subscribe()),
-    );
-    let watcher = ClockWatcher {
-        raft: raft.clone(),
-        clocks: clocks.clone(),
-        clock: clock.clone(),
-        store: store.clone(),
-        leadership: leadership.subscribe(),
-        bound: options.clock_skew_bound,
-        rules_known: crate::apply::NEWEST_STATE_MACHINE_VERSION,
-        report: clock_report.clone(),
-    };
-    tasks.spawn("watches the clocks", watcher.run());
-    let exchange = DigestExchange {
-        raft: raft.clone(),
-        store: store.clone(),
-    };
-    tasks.spawn("exchanges digests", exchange.run());
-    let raft_handle = raft.clone();
-    let scrub = Scrubber::new(
-        move |fault: Fault| {
-            let raft = raft_handle.clone();
-            async move { fault.halt(&raft).await }.boxed()
-        },
-        store.clone(),
-        options.scrub_bytes_per_s,
-    );
-    let scrub = Arc::new(scrub.with_repairer(SegmentRepairer::new(raft.clone(), store.clone())));
-    tasks.spawn("responds to corruption", scrub.clone().respond_to_corruption());
-    tasks.spawn(
-        "scrubs the state",
-        scrub.clone().run(SCRUB_PAUSE, raft.snapshot_rejections()),
-    );
+    let scrub = Arc::new(new_scrubber(&raft, &store, options.scrub_bytes_per_s));
 
     let node = Arc::new(Inner {
         forwarded_admission: Arc::new(Semaphore::new(options.proposal_queue_bytes)),
@@ -152,6 +106,10 @@ async fn open_and_spawn(
         tasks: Mutex::default(),
         _directory: directory,
     });
+    let raft_handle = node.raft.clone();
+    let mut tasks = Tasks::new(move |reason| raft_handle.halt(reason));
+    spawn_proposal_tasks(&node, &mut tasks);
+    spawn_check_tasks(&node, &mut tasks);
     service.attach(&node);
     let status = node
         .current_status(node.raft.status().borrow().clone())
@@ -165,6 +123,68 @@ async fn open_and_spawn(
     tasks.spawn("keeps reads fresh", freshness);
     *node.tasks.lock().unwrap_or_else(PoisonError::into_inner) = tasks.into_running();
     Ok(node)
+}
+
+fn new_scrubber(raft: &RaftNode, store: &Arc<Store>, bytes_per_s: u64) -> Scrubber {
+    let raft_handle = raft.clone();
+    let halt = move |fault: Fault| {
+        let raft = raft_handle.clone();
+        async move { fault.halt(&raft).await }.boxed()
+    };
+    Scrubber::new(halt, store.clone(), bytes_per_s)
+        .with_repairer(SegmentRepairer::new(raft.clone(), store.clone()))
+}
+
+/// Spawns the tasks that get proposals into the leader's log.
+fn spawn_proposal_tasks(node: &Inner, tasks: &mut Tasks<impl Fn(String) + Clone + Send + 'static>) {
+    let Inner {
+        raft,
+        clock,
+        leadership,
+        proposer,
+        ..
+    } = node;
+    tasks.spawn(
+        "tracks the leader",
+        leadership::publish_changes(raft.status(), leadership.clone()),
+    );
+    let (entries, forwards) = (proposer.entries.clone(), proposer.forwards.clone());
+    tasks.spawn(
+        "appends proposals",
+        entries.run(raft.clone(), clock.clone(), leadership.subscribe()),
+    );
+    tasks.spawn(
+        "forwards proposals",
+        forwards.run(raft.clone(), leadership.subscribe()),
+    );
+}
+
+/// Spawns the tasks that check this node's clock and state.
+fn spawn_check_tasks(node: &Inner, tasks: &mut Tasks<impl Fn(String) + Clone + Send + 'static>) {
+    let Inner {
+        raft, store, scrub, ..
+    } = node;
+    let watcher = ClockWatcher {
+        raft: raft.clone(),
+        clocks: node.clocks.clone(),
+        clock: node.clock.clone(),
+        store: store.clone(),
+        leadership: node.leadership.subscribe(),
+        bound: node.options.clock_skew_bound,
+        rules_known: crate::apply::NEWEST_STATE_MACHINE_VERSION,
+        report: node.clock_report.clone(),
+    };
+    tasks.spawn("watches the clocks", watcher.run());
+    let exchange = DigestExchange {
+        raft: raft.clone(),
+        store: store.clone(),
+    };
+    tasks.spawn("exchanges digests", exchange.run());
+    tasks.spawn("responds to corruption", scrub.clone().respond_to_corruption());
+    tasks.spawn(
+        "scrubs the state",
+        scrub.clone().run(SCRUB_PAUSE, raft.snapshot_rejections()),
+    );
 }
 
 impl From<conclave_raft::node::StartError> for StartError {

@@ -26,7 +26,15 @@ const CLUSTER: ClusterId = ClusterId([9; 16]);
 #[test]
 fn the_wire_format_is_stable() {
     let mut golden = Golden::default();
+    record_greetings(&mut golden);
+    record_requests(&mut golden);
+    record_appends(&mut golden);
+    record_snapshots(&mut golden);
+    record_formation(&mut golden);
+    golden.compare();
+}
 
+fn record_greetings(golden: &mut Golden) {
     golden.record("greeting", &greeting());
     golden.kinds(
         "lane",
@@ -37,7 +45,9 @@ fn the_wire_format_is_stable() {
         &[Verdict::Accepted, Verdict::Refused(Rejection::NoLane)],
     );
     golden.kinds("rejection", &rejections());
+}
 
+fn record_requests(golden: &mut Golden) {
     golden.record(
         "request",
         &LinkRequest {
@@ -99,7 +109,9 @@ fn the_wire_format_is_stable() {
             },
         ],
     );
+}
 
+fn record_appends(golden: &mut Golden) {
     golden.record(
         "append_frame",
         &AppendFrame {
@@ -130,7 +142,9 @@ fn the_wire_format_is_stable() {
             EntryKind::Membership { bytes: 9 },
         ],
     );
+}
 
+fn record_snapshots(golden: &mut Golden) {
     golden.kinds(
         "snapshot_frame",
         &[
@@ -155,7 +169,9 @@ fn the_wire_format_is_stable() {
             SnapshotFrameResponse::Refused(RequestRejection::Snapshot("why".to_owned())),
         ],
     );
+}
 
+fn record_formation(golden: &mut Golden) {
     golden.kinds(
         "formation_request",
         &[
@@ -196,7 +212,6 @@ fn the_wire_format_is_stable() {
             FormationState::SetAside(CLUSTER),
         ],
     );
-    golden.compare();
 }
 
 fn greeting() -> Greeting {

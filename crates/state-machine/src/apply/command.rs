@@ -9,7 +9,7 @@ use super::{
     metadata_read, precondition, put, reencrypt,
     rejection::{malformed, outcome_kind},
     response_limits::StepResults,
-    secret_read, secrets, unaudited, versions,
+    secret_read, secrets, tree, unaudited, versions,
 };
 use crate::{
     command::{
@@ -149,6 +149,16 @@ fn execute_step(
     // With several steps, the value counts towards the response size limit, so every node must read it.
     let is_alone = command.guards.len() + command.steps.len() == 1;
     let value_is_needed = machine.is_answered || !is_alone;
+    execute_operation(machine, command, step, value_is_needed, subject)
+}
+
+fn execute_operation(
+    machine: &mut Machine<'_, '_>,
+    command: &Command,
+    step: &Step,
+    value_is_needed: bool,
+    subject: &mut AuditTarget,
+) -> Result<StepResult, StepError> {
     match &step.operation {
         Operation::Create {
             place,
@@ -167,19 +177,11 @@ fn execute_step(
             spare_active,
             refuse_destroyed,
         } => {
-            let policy = versions::RejectPolicy {
-                active: *spare_active,
-                destroyed: *refuse_destroyed,
-                unfit: true,
-            };
+            let policy = versions::RejectPolicy::strict(*spare_active, *refuse_destroyed);
             versions::change(machine, *at, versions, *change, policy, subject)
         }
         Operation::ChangeKnownVersions { at, versions, change } => {
-            let policy = versions::RejectPolicy {
-                active: false,
-                destroyed: true,
-                unfit: false,
-            };
+            let policy = versions::RejectPolicy::ONLY_DESTROYED;
             versions::change(machine, *at, versions, *change, policy, subject)
         }
         Operation::Delete { at, recoverable_ms } => secrets::delete(machine, *at, *recoverable_ms),
@@ -244,17 +246,8 @@ fn execute_step(
         } => leases::replace_content(machine, *lease, content, *at_revision),
         Operation::Revoke { lease, release } => leases::revoke(machine, *lease, *release),
         Operation::Tick => Ok(StepResult::Done),
-        Operation::MapPlaces => {
-            machine.growth.map_portions += 1;
-            Ok(StepResult::Done)
-        }
-        Operation::KeepRoots => {
-            machine.growth.keep_roots = true;
-            if !command.is_internal() {
-                machine.rows.request_view();
-            }
-            Ok(StepResult::Done)
-        }
+        Operation::MapPlaces => Ok(tree::request_map_update(machine)),
+        Operation::KeepRoots => Ok(tree::request_roots(machine, command)),
     }
 }
 

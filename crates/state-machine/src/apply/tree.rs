@@ -15,6 +15,7 @@ use crate::{
         AuditTree, HASH_BYTES, NameKeyLeaf, NameKeyPath, RETAINED_TILE, SavedRoots, TILE_HASHES, leaf_hash,
         name_key_map, preimage,
     },
+    command::{Command, StepResult},
     model::{AuditKey, AuditRecord, NameKey, NameKeyRecord},
     state::{AUDIT_TREE_KEY, AuditMeta, AuditTreeMeta, Direction, KeyRange, Rows, Table, keys},
 };
@@ -35,6 +36,21 @@ const SAVED_ROOTS_MAX: u64 = 1024;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// The leaves of pruned audit entries are deleted once there are this many.
 const PRUNED_LEAVES: u64 = 16 * TILE_HASHES;
+
+/// Has this entry update one more portion of the map.
+pub(super) fn request_map_update(machine: &mut Machine<'_, '_>) -> StepResult {
+    machine.growth.map_portions += 1;
+    StepResult::Done
+}
+
+/// Has this entry save the roots. A caller's command also retains a view of that state, for its proofs.
+pub(super) fn request_roots(machine: &mut Machine<'_, '_>, command: &Command) -> StepResult {
+    machine.growth.keep_roots = true;
+    if !command.is_internal() {
+        machine.rows.request_view();
+    }
+    StepResult::Done
+}
 
 /// Starts the tree, with the existing audit entries if there are few.
 pub(super) fn begin(machine: &mut Machine<'_, '_>) -> io::Result<()> {

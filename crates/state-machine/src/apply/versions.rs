@@ -39,11 +39,29 @@ pub(super) fn activate(
 /// Which kinds of version make the whole change fail.
 #[derive(Clone, Copy)]
 pub(super) struct RejectPolicy {
-    pub(super) active: bool,
+    active: bool,
     /// Versions that are already destroyed, even if the change would leave them so.
-    pub(super) destroyed: bool,
+    destroyed: bool,
     /// Versions that do not exist or whose state does not allow the change. If false, they are skipped.
-    pub(super) unfit: bool,
+    unfit: bool,
+}
+
+impl RejectPolicy {
+    /// Skips the versions that the change does not fit, unless they are destroyed.
+    pub(super) const ONLY_DESTROYED: Self = Self {
+        active: false,
+        destroyed: true,
+        unfit: false,
+    };
+
+    /// Skips no version.
+    pub(super) fn strict(active: bool, destroyed: bool) -> Self {
+        Self {
+            active,
+            destroyed,
+            unfit: true,
+        }
+    }
 }
 
 /// Changes the state of versions. Those already in the target state are left alone.
