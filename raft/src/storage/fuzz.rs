@@ -49,7 +49,7 @@ fn log_disks() {
 
         let identities = IdentityStore::new(engine, OnFatal::exit());
         match in_bounded_memory(input.len(), || identities.load()) {
-            Ok(found) => assert_eq!(found == Identity::Empty, identity.is_none_or(<[u8]>::is_empty)),
+            Ok(loaded) => assert_eq!(loaded == Identity::Empty, identity.is_none_or(<[u8]>::is_empty)),
             Err(_) => assert!(identity.is_some()),
         }
     });
@@ -106,15 +106,15 @@ fn write_ahead_logs() {
     explore!("write_ahead_logs", seeds, |input: &[u8]| {
         let mut file = input.to_vec();
         correct_checksums(&mut file);
-        let found = in_bounded_memory(file.len(), || examine(&file));
-        if let Some(from) = found.bad_from {
+        let report = in_bounded_memory(file.len(), || examine(&file));
+        if let Some(from) = report.bad_from {
             assert!(from <= file.len());
             // After truncation the file is intact and has the same writes.
             let left = examine(&file[..from]);
             let whole = FileReport {
                 bad_from: None,
                 writes_after: false,
-                ..found
+                ..report
             };
             assert_eq!(left, whole);
         }

@@ -338,7 +338,7 @@ mod tests {
             };
             insert(&mut bucket, item);
             insert(&mut bucket, item);
-            assert_eq!(bucket.iter().filter(|held| held.tag == item.tag).count(), 1);
+            assert_eq!(bucket.iter().filter(|cached| cached.tag == item.tag).count(), 1);
             assert!(bucket.capacity() < bucket.len() + BUCKET_GROWTH_ITEMS);
         }
         assert_eq!(bucket.len(), BUCKET_ITEMS_MAX);

@@ -625,8 +625,8 @@ proptest! {
         write_image(machine.directory.path(), &files);
         match SegmentEngine::open_with(machine.directory.path(), SMALL) {
             Ok(engine) => {
-                let found = pairs_of(&engine);
-                prop_assert!(found == machine.pairs() || found == before);
+                let recovered = pairs_of(&engine);
+                prop_assert!(recovered == machine.pairs() || recovered == before);
             }
             Err(error) => {
                 prop_assert_eq!(error.kind(), io::ErrorKind::InvalidData);

@@ -344,18 +344,18 @@ proptest! {
             expected.reverse();
         }
         let view = bench.store.view();
-        let mut found = Vec::new();
+        let mut records = Vec::new();
         let mut from = None;
         loop {
             let answer = view.audit(&filter, from, page, descending).unwrap();
             prop_assert!(answer.records.len() <= page);
-            found.extend(answer.records);
+            records.extend(answer.records);
             match answer.next {
                 Some(next) => from = Some(next),
                 None => break,
             }
         }
-        prop_assert_eq!(found, expected);
+        prop_assert_eq!(records, expected);
     }
 }
 

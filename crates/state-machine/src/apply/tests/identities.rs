@@ -142,7 +142,7 @@ proptest! {
     #[test]
     fn a_query_finds_its_identities_and_the_unknown(
         entries in entries(),
-        wanted in prop::collection::vec(0_u8..6, 1..3),
+        queried in prop::collection::vec(0_u8..6, 1..3),
         version in IDENTITY_INDEX..=NEWEST_STATE_MACHINE_VERSION,
     ) {
         let mut bench = TestStateMachine::at_version(version);
@@ -151,14 +151,14 @@ proptest! {
             let mut proposals = Vec::new();
             for (position, identities) in (0..).zip(commands) {
                 proposals.push(bench.proposal(&read_by(identities.as_deref())));
-                if identities.as_ref().is_none_or(|known| known.iter().any(|one| wanted.contains(one))) {
+                if identities.as_ref().is_none_or(|known| known.iter().any(|one| queried.contains(one))) {
                     expected.push(AuditKey { index: bench.index, position, step: 0 });
                 }
             }
             bench.apply(proposals);
         }
-        prop_assert_eq!(&find(&bench, &wanted, false), &expected);
+        prop_assert_eq!(&find(&bench, &queried, false), &expected);
         expected.reverse();
-        prop_assert_eq!(find(&bench, &wanted, true), expected);
+        prop_assert_eq!(find(&bench, &queried, true), expected);
     }
 }

@@ -139,7 +139,7 @@ proptest! {
     fn the_map_proves_each_name_keys_last_audit_entry(
         rules in prop::sample::select(vec![FETCH - 1, FETCH, AUDIT_SEGMENTS]),
         entries in prop::collection::vec(prop::collection::vec(0_u16..3_000, 0..300), 1..20),
-        asked in prop::collection::vec(0_u16..6_000, 8),
+        queried in prop::collection::vec(0_u16..6_000, 8),
     ) {
         let mut bench = TestStateMachine::new();
         bench.raise_version_to(rules);
@@ -159,12 +159,12 @@ proptest! {
         };
         let all: Vec<NameKeyLeaf> = known.iter().map(|&name| leaf(name)).collect();
         prop_assert_eq!(roots.places, map_hash(&all, 0));
-        for name in asked {
+        for name in queried {
             let proof = view.prove_name_key(&numbered_name_key(name)).unwrap();
             let path = NameKeyPath::of(numbered_name_key(name));
             prop_assert_eq!(proof.root(path), Some(roots.places));
-            let found = proof.found.filter(|found| found.path == path);
-            prop_assert_eq!(found, known.contains(&name).then(|| leaf(name)));
+            let proven = proof.found.filter(|leaf| leaf.path == path);
+            prop_assert_eq!(proven, known.contains(&name).then(|| leaf(name)));
         }
         bench.scanned_digest();
     }

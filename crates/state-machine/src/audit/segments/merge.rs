@@ -339,18 +339,18 @@ mod tests {
                 let newest = expected.entry(path(number)).or_default();
                 *newest = count.max(*newest);
             }
-            let (mut pass, mut found) = (Pass::new(), Vec::new());
+            let (mut pass, mut counts) = (Pass::new(), Vec::new());
             loop {
                 for &(number, count) in &rows {
                     pass.insert(path(number), count, head(count));
                 }
                 pass.keep_newest_rows();
-                found.extend(pass.rows.iter().map(|row| (row.path, row.value.count)));
+                counts.extend(pass.rows.iter().map(|row| (row.path, row.value.count)));
                 if !pass.advance() {
                     break;
                 }
             }
-            prop_assert_eq!(found, Vec::from_iter(expected));
+            prop_assert_eq!(counts, Vec::from_iter(expected));
         }
     }
 
