@@ -12,7 +12,7 @@ use conclave_cluster::{
 };
 
 /// An audit stub.
-pub fn stub(action: Action) -> AuditStub {
+pub(crate) fn stub(action: Action) -> AuditStub {
     AuditStub {
         action,
         identities: None,
@@ -22,7 +22,7 @@ pub fn stub(action: Action) -> AuditStub {
     }
 }
 
-pub fn ciphertext_of(ciphertext: &[u8]) -> Ciphertext {
+pub(crate) fn ciphertext_of(ciphertext: &[u8]) -> Ciphertext {
     Ciphertext {
         key_term: 1,
         value_id: ValueId([5; 16]),
@@ -31,7 +31,7 @@ pub fn ciphertext_of(ciphertext: &[u8]) -> Ciphertext {
     }
 }
 
-pub fn name_key_of(number: u32) -> NameKey {
+pub(crate) fn name_key_of(number: u32) -> NameKey {
     let mut name = [0; 16];
     name[..4].copy_from_slice(&number.to_be_bytes());
     name[15] = 1;
@@ -58,7 +58,7 @@ fn step(operation: Operation, action: Action) -> Command {
 }
 
 /// Always stores a new version, and activates it.
-pub fn put(place: NameKey, value: &[u8]) -> Command {
+pub(crate) fn put(place: NameKey, value: &[u8]) -> Command {
     let mut mac = [0; 32];
     mac.iter_mut().zip(value).for_each(|(to, from)| *to = *from);
     step(
@@ -85,7 +85,7 @@ pub fn put(place: NameKey, value: &[u8]) -> Command {
     )
 }
 
-pub fn read_secret(place: NameKey) -> Command {
+pub(crate) fn read_secret(place: NameKey) -> Command {
     let at = SecretRef::At(place);
     step(
         Operation::Disclose {
@@ -98,12 +98,12 @@ pub fn read_secret(place: NameKey) -> Command {
 }
 
 /// A command that audits an operator action.
-pub fn operator_command() -> Command {
+pub(crate) fn operator_command() -> Command {
     step(Operation::Look(MetadataRead::Other), Action::Operate)
 }
 
 /// The version that a put created.
-pub fn created_version(outcome: &Outcome) -> u32 {
+pub(crate) fn created_version(outcome: &Outcome) -> u32 {
     match outcome {
         Outcome::Done(results) => match results.as_slice() {
             [StepResult::Version { version, .. }] => version.get(),
@@ -114,7 +114,7 @@ pub fn created_version(outcome: &Outcome) -> u32 {
 }
 
 /// The result of a secret read.
-pub fn expect_secret_read(outcome: Outcome) -> SecretRead {
+pub(crate) fn expect_secret_read(outcome: Outcome) -> SecretRead {
     match outcome {
         Outcome::Done(results) => match results.into_iter().next() {
             Some(StepResult::Disclosed(disclosed)) => *disclosed,

@@ -19,7 +19,7 @@ type IncomingConnections = mpsc::Receiver<(String, DuplexStream)>;
 
 /// The listeners by address. Clones share them.
 #[derive(Clone, Default)]
-pub struct MemoryNetwork {
+pub(crate) struct MemoryNetwork {
     listening: Arc<Mutex<BTreeMap<String, ListenerEntry>>>,
 }
 
@@ -42,7 +42,7 @@ struct MemoryListener {
 
 impl MemoryNetwork {
     /// Lets a node listen at an address.
-    pub fn port(&self, node_name: &str, address: &str) -> (Arc<dyn Network>, Box<dyn Listener>) {
+    pub(crate) fn port(&self, node_name: &str, address: &str) -> (Arc<dyn Network>, Box<dyn Listener>) {
         let (connecting, arrivals) = mpsc::channel(64);
         let listening = ListenerEntry {
             node_name: node_name.to_owned(),

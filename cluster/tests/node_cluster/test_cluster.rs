@@ -25,26 +25,26 @@ use tempfile::TempDir;
 use tokio::time::{Instant, timeout};
 
 /// Far longer than anything here takes; reaching it fails the test.
-pub const TEST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub fn test_deadline() -> Instant {
+pub(crate) fn test_deadline() -> Instant {
     Instant::now() + TEST_TIMEOUT
 }
 
 /// A wall clock that a test sets.
 #[derive(Default)]
-pub struct TestWallClock {
+pub(crate) struct TestWallClock {
     offset_ms: AtomicI64,
     suspended_ms: AtomicU64,
 }
 
 impl TestWallClock {
-    pub fn shift(&self, offset_ms: i64) {
+    pub(crate) fn shift(&self, offset_ms: i64) {
         self.offset_ms.store(offset_ms, Ordering::SeqCst);
     }
 
     /// Advances the boot clock, as if the host had been suspended for this long.
-    pub fn suspend(&self, for_ms: u64) {
+    pub(crate) fn suspend(&self, for_ms: u64) {
         self.suspended_ms.fetch_add(for_ms, Ordering::SeqCst);
     }
 }
@@ -61,7 +61,7 @@ impl Clocks for TestWallClock {
     }
 }
 
-pub struct TestCluster {
+pub(crate) struct TestCluster {
     directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
     pub options: Vec<ClusterOptions>,
@@ -71,12 +71,12 @@ pub struct TestCluster {
 
 impl TestCluster {
     /// Starts `count` nodes and waits until they are ready.
-    pub async fn start(count: usize) -> Self {
+    pub(crate) async fn start(count: usize) -> Self {
         Self::start_with(count, |_| {}).await
     }
 
     /// As [`Self::start`], with other options.
-    pub async fn start_with(count: usize, change: impl Fn(&mut ClusterOptions)) -> Self {
+    pub(crate) async fn start_with(count: usize, change: impl Fn(&mut ClusterOptions)) -> Self {
         let mut cluster = Self::prepare(count, change);
         for number in 0..count {
             cluster.run(number).await;
@@ -86,7 +86,7 @@ impl TestCluster {
     }
 
     /// Prepares the configuration without starting any node.
-    pub fn prepare(count: usize, change: impl Fn(&mut ClusterOptions)) -> Self {
+    pub(crate) fn prepare(count: usize, change: impl Fn(&mut ClusterOptions)) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let key = KeyPair::generate().unwrap();
         let mut params = CertificateParams::default();
@@ -119,7 +119,7 @@ impl TestCluster {
     }
 
     /// Configures one more node without starting it.
-    pub fn add(&mut self) -> usize {
+    pub(crate) fn add(&mut self) -> usize {
         let number = self.options.len();
         let address = unique_address().to_string();
         let mut nodes = self.options[0].nodes.clone();
@@ -130,7 +130,7 @@ impl TestCluster {
     }
 
     /// Starts a stopped node.
-    pub async fn run(&mut self, number: usize) {
+    pub(crate) async fn run(&mut self, number: usize) {
         assert!(self.nodes[number].is_none(), "node {number} runs already");
         let (options, parts) = self.parts(number).await;
         let node = Cluster::start_with(options, parts).await.unwrap();
@@ -158,7 +158,7 @@ impl TestCluster {
     }
 
     /// The error with which a stopped node fails to start.
-    pub async fn start_error(&self, number: usize) -> String {
+    pub(crate) async fn start_error(&self, number: usize) -> String {
         let deadline = test_deadline();
         loop {
             let (options, parts) = self.parts(number).await;
@@ -175,7 +175,7 @@ impl TestCluster {
     }
 
     /// Rescans a stopped node's data.
-    pub async fn rescan(&self, number: usize) -> Result<(), String> {
+    pub(crate) async fn rescan(&self, number: usize) -> Result<(), String> {
         let deadline = test_deadline();
         loop {
             let data_dir = self.options[number].data_dir.clone();
@@ -190,29 +190,29 @@ impl TestCluster {
     }
 
     /// Stops a node as a crash would, without a leadership transfer.
-    pub async fn kill(&mut self, number: usize) {
+    pub(crate) async fn kill(&mut self, number: usize) {
         let node = self.nodes[number].take().expect("the node runs");
         node.crash().await;
     }
 
     /// Stops a node as SIGTERM would.
-    pub async fn stop(&mut self, number: usize) {
+    pub(crate) async fn stop(&mut self, number: usize) {
         let node = self.nodes[number].take().expect("the node runs");
         node.shutdown(Duration::from_secs(5)).await;
     }
 
     /// Empties a stopped node's directory.
-    pub fn wipe(&self, number: usize) {
+    pub(crate) fn wipe(&self, number: usize) {
         assert!(self.nodes[number].is_none(), "node {number} runs");
         fs::remove_dir_all(&self.options[number].data_dir).unwrap();
         fs::create_dir(&self.options[number].data_dir).unwrap();
     }
 
-    pub fn node(&self, number: usize) -> &Cluster {
+    pub(crate) fn node(&self, number: usize) -> &Cluster {
         self.nodes[number].as_ref().expect("the node runs")
     }
 
-    pub fn running(&self) -> impl Iterator<Item = (usize, &Cluster)> {
+    pub(crate) fn running(&self) -> impl Iterator<Item = (usize, &Cluster)> {
         self.nodes
             .iter()
             .enumerate()
@@ -220,7 +220,7 @@ impl TestCluster {
     }
 
     /// Waits until all running nodes agree on a running leader, and returns its number.
-    pub async fn leader(&self) -> usize {
+    pub(crate) async fn leader(&self) -> usize {
         let deadline = test_deadline();
         loop {
             let seen: Vec<_> = self
@@ -240,7 +240,7 @@ impl TestCluster {
     }
 
     /// A running follower.
-    pub async fn follower(&self) -> usize {
+    pub(crate) async fn follower(&self) -> usize {
         let leader = self.leader().await;
         self.running()
             .map(|(number, _)| number)
@@ -249,7 +249,11 @@ impl TestCluster {
     }
 
     /// Waits until a node's status satisfies `predicate`.
-    pub async fn status(&self, number: usize, predicate: impl Fn(&ClusterStatus) -> bool) -> ClusterStatus {
+    pub(crate) async fn status(
+        &self,
+        number: usize,
+        predicate: impl Fn(&ClusterStatus) -> bool,
+    ) -> ClusterStatus {
         let mut status = self.node(number).status();
         match timeout(TEST_TIMEOUT, status.wait_for(|status| predicate(status))).await {
             Ok(status) => status.expect("the node runs").clone(),
@@ -261,7 +265,7 @@ impl TestCluster {
     }
 
     /// Writes the audit entry that a membership change or leadership transfer needs, as the API layer does.
-    pub async fn write_audit_entry(&self, number: usize) -> AuditKey {
+    pub(crate) async fn write_audit_entry(&self, number: usize) -> AuditKey {
         let node = self.node(number);
         loop {
             let response = node

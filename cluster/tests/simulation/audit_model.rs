@@ -12,7 +12,7 @@ use conclave_cluster::{
 use std::{collections::BTreeMap, io};
 
 /// An audit entry with its key.
-pub type KeyedEntry = (AuditKey, AuditRecord);
+pub(crate) type KeyedEntry = (AuditKey, AuditRecord);
 
 /// The state machine version that starts the Merkle tree. It rewrites the chains of earlier entries, so the
 /// model ignores earlier states.
@@ -20,7 +20,7 @@ const AUDIT_TREE_VERSION: u32 = 3;
 
 /// Every audit entry that any node has applied.
 #[derive(Default)]
-pub struct AuditModel {
+pub(crate) struct AuditModel {
     entries: Vec<KeyedEntry>,
     chains: BTreeMap<NameKey, Vec<KeyedEntry>>,
     /// The files that the newest state names.
@@ -30,7 +30,7 @@ pub struct AuditModel {
 
 /// How often a cluster reached each step in the life of the audit files.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct FileCoverage {
+pub(crate) struct FileCoverage {
     pub segments_adopted: u64,
     /// The import that creates the first heads file does not count.
     pub heads_merged: u64,
@@ -40,7 +40,7 @@ pub struct FileCoverage {
 
 impl FileCoverage {
     /// Whether every step was reached.
-    pub fn is_complete(self) -> bool {
+    pub(crate) fn is_complete(self) -> bool {
         self.segments_adopted > 0
             && self.heads_merged > 0
             && self.pruned_merged > 0
@@ -53,7 +53,7 @@ impl AuditModel {
     ///
     /// # Errors
     /// One does not continue its name key's chain, or the view cannot be read.
-    pub fn extend_to(&mut self, view: &StateView) -> io::Result<()> {
+    pub(crate) fn extend_to(&mut self, view: &StateView) -> io::Result<()> {
         if view.meta().rules_version < AUDIT_TREE_VERSION {
             return Ok(());
         }
@@ -82,7 +82,7 @@ impl AuditModel {
     }
 
     /// Counts the differences between the files of the newest state and those of the one before.
-    pub fn count_files(&mut self, files: &[FileId]) {
+    pub(crate) fn count_files(&mut self, files: &[FileId]) {
         let has_heads = self.files.iter().any(|file| file.kind == FileKind::Heads);
         for added in files.iter().filter(|file| !self.files.contains(file)) {
             match added.kind {
@@ -101,7 +101,7 @@ impl AuditModel {
     ///
     /// # Errors
     /// They differ, or the view cannot be read.
-    pub fn compare(&self, view: &StateView) -> io::Result<()> {
+    pub(crate) fn compare(&self, view: &StateView) -> io::Result<()> {
         if view.meta().rules_version < AUDIT_TREE_VERSION {
             return Ok(());
         }
@@ -151,7 +151,11 @@ impl AuditModel {
 }
 
 /// Reads all matching entries from a Raft index on.
-pub fn read_entries(view: &StateView, filter: &AuditFilter, index: u64) -> io::Result<Vec<KeyedEntry>> {
+pub(crate) fn read_entries(
+    view: &StateView,
+    filter: &AuditFilter,
+    index: u64,
+) -> io::Result<Vec<KeyedEntry>> {
     let mut entries = Vec::new();
     let mut from = Some(AuditKey {
         index,

@@ -28,7 +28,7 @@ use std::{
 
 /// The log's content, as it was written.
 #[derive(Clone, Debug, Default)]
-pub struct LogContent {
+pub(crate) struct LogContent {
     /// Term and hash of each entry, by its index.
     pub entries: BTreeMap<u64, (u64, u64)>,
     /// The last entry that was purged.
@@ -39,7 +39,7 @@ pub struct LogContent {
 
 impl LogContent {
     /// The term of an entry that is in the log or was the last one purged.
-    pub fn term_of(&self, index: u64) -> Option<u64> {
+    pub(crate) fn term_of(&self, index: u64) -> Option<u64> {
         let entry = self.entries.get(&index).map(|(term, _)| *term);
         entry.or(self
             .purged
@@ -48,7 +48,7 @@ impl LogContent {
     }
 
     /// Term and index of the last entry.
-    pub fn last(&self) -> Option<(u64, u64)> {
+    pub(crate) fn last(&self) -> Option<(u64, u64)> {
         let last = self.entries.last_key_value();
         let purged = self.purged.map(|purged| (purged.term, purged.index));
         last.map(|(index, (term, _))| (*term, *index)).max(purged)
@@ -56,7 +56,7 @@ impl LogContent {
 }
 
 /// An earlier copy of the log.
-pub struct LogCopy {
+pub(crate) struct LogCopy {
     pairs: Vec<(Bytes, Bytes)>,
     directory: Directory,
     pub content: LogContent,
@@ -64,7 +64,7 @@ pub struct LogCopy {
 
 /// One machine's disk. Clones share it.
 #[derive(Clone)]
-pub struct WatchedDisk {
+pub(crate) struct WatchedDisk {
     shared: Arc<Shared>,
 }
 
@@ -95,10 +95,10 @@ struct DiskState {
 }
 
 /// The free space of a disk that is not full.
-pub const AMPLE_SPACE_BYTES: u64 = 1 << 40;
+pub(crate) const AMPLE_SPACE_BYTES: u64 = 1 << 40;
 
 impl WatchedDisk {
-    pub fn new(node: usize, history: &History, plant: PlantedBug) -> Self {
+    pub(crate) fn new(node: usize, history: &History, plant: PlantedBug) -> Self {
         let known = DiskState {
             directory: Directory { node, wiped: 0 },
             raft_id: None,
@@ -123,7 +123,7 @@ impl WatchedDisk {
     }
 
     /// Cuts the power: what was not synced is gone.
-    pub fn cut_power(&self) {
+    pub(crate) fn cut_power(&self) {
         self.shared.disk.crash();
         let mut known = self.shared.lock();
         // Skip the corrupt record, because no node may run with it.
@@ -133,7 +133,7 @@ impl WatchedDisk {
     }
 
     /// Replaces the disk with an empty one.
-    pub fn wipe(&self) {
+    pub(crate) fn wipe(&self) {
         let set_aside = self.shared.disk.set_aside(Path::new(""));
         set_aside.expect("a simulated disk can be set aside");
         let mut known = self.shared.lock();
@@ -147,7 +147,7 @@ impl WatchedDisk {
     }
 
     /// Flips one bit of one record, on the disk.
-    pub fn corrupt(&self, dice: &mut SeededRng) {
+    pub(crate) fn corrupt(&self, dice: &mut SeededRng) {
         let engine = self.shared.disk.engine();
         let pairs = pairs(&engine);
         if pairs.is_empty() {
@@ -169,7 +169,7 @@ impl WatchedDisk {
     }
 
     /// Whether the corrupt record is still there, neither overwritten nor deleted.
-    pub fn is_corrupt(&self) -> bool {
+    pub(crate) fn is_corrupt(&self) -> bool {
         let Some((key, damaged)) = self.shared.lock().damaged.clone() else {
             return false;
         };
@@ -178,7 +178,7 @@ impl WatchedDisk {
     }
 
     /// Copies the log, if it belongs to a member.
-    pub fn copy(&self) -> Option<LogCopy> {
+    pub(crate) fn copy(&self) -> Option<LogCopy> {
         let known = self.shared.lock();
         known.raft_id?;
         Some(LogCopy {
@@ -189,12 +189,12 @@ impl WatchedDisk {
     }
 
     /// Whether a copy is of the current data directory.
-    pub fn is_source_of(&self, copy: &LogCopy) -> bool {
+    pub(crate) fn is_source_of(&self, copy: &LogCopy) -> bool {
         self.directory() == copy.directory
     }
 
     /// Rolls the log back to a copy.
-    pub fn revert_to(&self, copy: &LogCopy) {
+    pub(crate) fn revert_to(&self, copy: &LogCopy) {
         let set_aside = self.shared.disk.set_aside(Path::new(""));
         set_aside.expect("a simulated disk can be set aside");
         let mut batch = Batch::default();
@@ -210,43 +210,43 @@ impl WatchedDisk {
     }
 
     /// Whether the disk was rolled back and not wiped since.
-    pub fn is_reverted(&self) -> bool {
+    pub(crate) fn is_reverted(&self) -> bool {
         self.shared.lock().reverted
     }
 
     /// The first vote or entry written since the rollback.
-    pub fn written_since_reverted(&self) -> Option<String> {
+    pub(crate) fn written_since_reverted(&self) -> Option<String> {
         self.shared.lock().written_since.clone()
     }
 
     /// Sets the free space. At 0 every write fails, but is stored anyway if `keeps_what_failed`.
-    pub fn set_free_bytes(&self, free_bytes: u64, keeps_what_failed: bool) {
+    pub(crate) fn set_free_bytes(&self, free_bytes: u64, keeps_what_failed: bool) {
         let mut known = self.shared.lock();
         known.free_bytes = free_bytes;
         known.keeps_what_failed = keeps_what_failed;
     }
 
     /// Whether a write failed for lack of space since the node started. Its process must then exit.
-    pub fn has_failed(&self) -> bool {
+    pub(crate) fn has_failed(&self) -> bool {
         self.shared.lock().failed
     }
 
     /// Resets the failure flag when a node starts.
-    pub fn reset_failure(&self) {
+    pub(crate) fn reset_failure(&self) {
         self.shared.lock().failed = false;
     }
 
-    pub fn directory(&self) -> Directory {
+    pub(crate) fn directory(&self) -> Directory {
         self.shared.lock().directory
     }
 
     /// Records the node's Raft ID. Returns false if it was already known.
-    pub fn set_raft_id(&self, raft_id: u64) -> bool {
+    pub(crate) fn set_raft_id(&self, raft_id: u64) -> bool {
         self.shared.lock().raft_id.replace(raft_id) != Some(raft_id)
     }
 
     /// Inspects the log.
-    pub fn inspect<T>(&self, look: impl FnOnce(&LogContent) -> T) -> T {
+    pub(crate) fn inspect<T>(&self, look: impl FnOnce(&LogContent) -> T) -> T {
         look(&self.shared.lock().content)
     }
 }

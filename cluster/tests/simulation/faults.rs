@@ -20,7 +20,7 @@ use std::{
 use turmoil::Sim;
 
 /// Faults of one simulation.
-pub struct Faults {
+pub(crate) struct Faults {
     dice: SeededRng,
     machines: Vec<Arc<Machine>>,
     losses: MessageLosses,
@@ -83,10 +83,10 @@ enum DownReason {
 }
 
 /// Maximum latency of a healthy link.
-pub const LATENCY_MS: u64 = 8;
+pub(crate) const LATENCY_MS: u64 = 8;
 
 impl Faults {
-    pub fn new(mut dice: SeededRng, machines: &[Arc<Machine>], world: &World) -> Self {
+    pub(crate) fn new(mut dice: SeededRng, machines: &[Arc<Machine>], world: &World) -> Self {
         Self {
             pause_ms: dice.between(300, 3_000),
             dice,
@@ -109,7 +109,7 @@ impl Faults {
     }
 
     /// Ends the faults that are due and starts new ones.
-    pub fn step(&mut self, sim: &mut Sim<'_>) {
+    pub(crate) fn step(&mut self, sim: &mut Sim<'_>) {
         let now_ms = milliseconds(sim);
         self.end_due_faults(sim, now_ms);
         if now_ms >= self.next_copy_ms {
@@ -127,7 +127,7 @@ impl Faults {
     }
 
     /// Ends every fault and restarts all stopped nodes.
-    pub fn end_all(&mut self, sim: &mut Sim<'_>) {
+    pub(crate) fn end_all(&mut self, sim: &mut Sim<'_>) {
         self.end_due_faults(sim, u64::MAX);
         for machine in &self.machines {
             machine.clock_offset_ms.store(0, Ordering::Relaxed);
@@ -135,7 +135,7 @@ impl Faults {
     }
 
     /// Whether every node was started again.
-    pub fn all_running(&self) -> bool {
+    pub(crate) fn all_running(&self) -> bool {
         self.down.is_empty()
     }
 
@@ -449,7 +449,7 @@ impl Faults {
     }
 
     /// The replication lag, in entries, across links with limited bandwidth.
-    pub fn throttled_lag(&self) -> u64 {
+    pub(crate) fn throttled_lag(&self) -> u64 {
         let narrow = self
             .links
             .iter()
@@ -461,7 +461,7 @@ impl Faults {
 }
 
 /// Resets the latency between two machines to its healthy value.
-pub fn reset_latency(sim: &Sim<'_>, (a, b): (usize, usize), distance: Topology) {
+pub(crate) fn reset_latency(sim: &Sim<'_>, (a, b): (usize, usize), distance: Topology) {
     let latency_ms = distance.latency_ms(a, b);
     if latency_ms > 0 {
         sim.set_link_latency(name(a), name(b), Duration::from_millis(latency_ms));
@@ -471,7 +471,7 @@ pub fn reset_latency(sim: &Sim<'_>, (a, b): (usize, usize), distance: Topology) 
 }
 
 /// The name of the limited-bandwidth fault.
-pub const THROTTLE_FAULT: &str = "narrow links";
+pub(crate) const THROTTLE_FAULT: &str = "narrow links";
 /// Twice what heartbeats need.
 const THROTTLED_BYTES_PER_S: u64 = 6_000;
 

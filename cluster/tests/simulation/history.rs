@@ -6,20 +6,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A data directory: the machine's number, and how often its disk was wiped.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Directory {
+pub(crate) struct Directory {
     pub node: usize,
     pub wiped: u32,
 }
 
 /// The unique number of a client's command. It is in the command's audit entry, and is the value of a put.
-pub type Operation = u64;
+pub(crate) type Operation = u64;
 
 /// A moment of simulated time in microseconds since the simulation began.
-pub type SimTimeUs = u64;
+pub(crate) type SimTimeUs = u64;
 
 /// An event in the simulation.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Event {
+pub(crate) enum Event {
     /// A machine started its node; `boot` counts the starts.
     Started { node: usize, boot: u32 },
     /// Bytes were sent.
@@ -116,7 +116,7 @@ pub enum Event {
 
 /// A lease operation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum LeaseAction {
+pub(crate) enum LeaseAction {
     Granted {
         parent: Option<u64>,
         uses: Option<u32>,
@@ -138,7 +138,7 @@ pub enum LeaseAction {
 
 /// The disk space that an entry needs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum SpaceClass {
+pub(crate) enum SpaceClass {
     /// A blank or membership entry.
     Nothing,
     /// An internal command, or one that may free space.
@@ -149,7 +149,7 @@ pub enum SpaceClass {
 
 /// The response that a client got.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ClientResponse {
+pub(crate) enum ClientResponse {
     /// A version was stored by the entry at this index.
     Stored { index: u64, place: u32, version: u32 },
     /// A value was read. It is the number of the operation that put it.
@@ -170,7 +170,7 @@ pub enum ClientResponse {
 
 impl ClientResponse {
     /// The index of the entry that applied the command, whatever its outcome.
-    pub fn index(&self) -> Option<u64> {
+    pub(crate) fn index(&self) -> Option<u64> {
         match self {
             Self::Stored { index, .. }
             | Self::Disclosed { index, .. }
@@ -181,14 +181,14 @@ impl ClientResponse {
     }
 
     /// Whether the command succeeded.
-    pub fn is_success(&self) -> bool {
+    pub(crate) fn is_success(&self) -> bool {
         !matches!(self, Self::Refused { .. } | Self::Failed)
     }
 }
 
 /// The events not yet checked. Clones share them.
 #[derive(Clone, Default)]
-pub struct History(Arc<Mutex<HistoryState>>);
+pub(crate) struct History(Arc<Mutex<HistoryState>>);
 
 #[derive(Default)]
 struct HistoryState {
@@ -198,24 +198,24 @@ struct HistoryState {
 
 impl History {
     /// Records an event at the current machine's time.
-    pub fn record(&self, event: Event) {
+    pub(crate) fn record(&self, event: Event) {
         self.record_at(now(), event);
     }
 
     /// Records an event at the given time.
-    pub fn record_at(&self, at: SimTimeUs, event: Event) {
+    pub(crate) fn record_at(&self, at: SimTimeUs, event: Event) {
         self.lock().events.push((at, event));
     }
 
     /// Allocates a command's number.
-    pub fn next_operation(&self) -> Operation {
+    pub(crate) fn next_operation(&self) -> Operation {
         let mut recent = self.lock();
         recent.next_operation += 1;
         recent.next_operation
     }
 
     /// Takes the events since the last call.
-    pub fn take(&self) -> Vec<(SimTimeUs, Event)> {
+    pub(crate) fn take(&self) -> Vec<(SimTimeUs, Event)> {
         std::mem::take(&mut self.lock().events)
     }
 
@@ -225,7 +225,7 @@ impl History {
 }
 
 /// The current machine's simulated time.
-pub fn now() -> SimTimeUs {
+pub(crate) fn now() -> SimTimeUs {
     let elapsed = turmoil::sim_elapsed().expect("a node runs on a simulated machine");
     u64::try_from(elapsed.as_micros()).expect("a simulation lasts minutes")
 }

@@ -24,16 +24,16 @@ use tokio::time::{Instant, sleep};
 
 /// A lease's longest TTL without renewal, and its maximum TTL.
 const LONGEST_TTL_MS: u64 = 10_000;
-pub const MAX_TTL_MS: u64 = 20_000;
+pub(crate) const MAX_TTL_MS: u64 = 20_000;
 
 /// Clients use this many of the newest leases.
 const RECENT_LEASES: usize = 24;
 
 /// Every lease whose grant was acknowledged, valid or not.
 #[derive(Default)]
-pub struct Leases(Mutex<Vec<Grant>>);
+pub(crate) struct Leases(Mutex<Vec<Grant>>);
 
-pub struct LeaseClient {
+pub(crate) struct LeaseClient {
     pub number: usize,
     pub node: Cluster,
     pub world: World,
@@ -41,7 +41,7 @@ pub struct LeaseClient {
 }
 
 impl LeaseClient {
-    pub async fn run(&mut self) {
+    pub(crate) async fn run(&mut self) {
         while !self.world.workload.quiet.is_set() {
             let pause_ms = self.dice.between(1, 2 * self.world.workload.pause_ms);
             sleep(Duration::from_millis(pause_ms)).await;

@@ -40,20 +40,20 @@ use std::{
 use tokio::sync::{Notify, watch};
 
 /// The staleness bound of polls.
-pub const STALENESS_BOUND: Duration = Duration::from_secs(2);
+pub(crate) const STALENESS_BOUND: Duration = Duration::from_secs(2);
 
 /// The nodes' disk reserves.
-pub const RESERVES: Reserves = Reserves {
+pub(crate) const RESERVES: Reserves = Reserves {
     ordinary_bytes: 64 * 1024 * 1024,
     relieving_bytes: 16 * 1024 * 1024,
 };
 
 /// When the simulation begins: in 2027.
-pub const EPOCH_MS: u64 = 1_800_000_000_000;
+pub(crate) const EPOCH_MS: u64 = 1_800_000_000_000;
 
 /// The state shared by all machines.
 #[derive(Clone)]
-pub struct World {
+pub(crate) struct World {
     pub root: PathBuf,
     pub history: History,
     pub losses: MessageLosses,
@@ -64,7 +64,7 @@ pub struct World {
 
 /// The latency between machines without faults.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Topology {
+pub(crate) enum Topology {
     Near,
     /// Every link has this latency.
     AllFar {
@@ -79,7 +79,7 @@ pub enum Topology {
 
 impl Topology {
     /// Some seeds have all nodes far apart, and some have one distant node.
-    pub fn of(seed: u64) -> Self {
+    pub(crate) fn of(seed: u64) -> Self {
         let mut dice = SeededRng::new(!seed);
         let latency_ms = dice.between(15, 75);
         match seed % 8 {
@@ -93,7 +93,7 @@ impl Topology {
     }
 
     /// The minimum latency between two machines.
-    pub fn latency_ms(self, a: usize, b: usize) -> u64 {
+    pub(crate) fn latency_ms(self, a: usize, b: usize) -> u64 {
         match self {
             Self::AllFar { latency_ms } => latency_ms,
             Self::OneFar { node, latency_ms } if a == node || b == node => latency_ms,
@@ -104,7 +104,7 @@ impl Topology {
 
 /// What differs between simulations.
 #[derive(Clone)]
-pub struct Settings {
+pub(crate) struct Settings {
     pub nodes: usize,
     /// `None`: derived from the round-trip time.
     pub election_timeout: Option<Duration>,
@@ -115,7 +115,7 @@ pub struct Settings {
     pub plant: PlantedBug,
 }
 
-pub struct Machine {
+pub(crate) struct Machine {
     pub number: usize,
     pub disk: WatchedDisk,
     /// How far the wall clock is off, in milliseconds.
@@ -137,7 +137,7 @@ struct MachineState {
 
 /// A running node.
 #[derive(Clone)]
-pub struct RunningNode {
+pub(crate) struct RunningNode {
     pub node: Cluster,
     pub status: watch::Receiver<ClusterStatus>,
     /// The applied index at the last inspection of its state.
@@ -153,13 +153,13 @@ struct StateCopy {
 }
 
 /// A consistent earlier copy of the log and the state.
-pub struct OldDisk {
+pub(crate) struct OldDisk {
     pub log: LogCopy,
     folder: PathBuf,
 }
 
 impl Machine {
-    pub fn new(number: usize, dice: SeededRng, world: &World) -> Self {
+    pub(crate) fn new(number: usize, dice: SeededRng, world: &World) -> Self {
         Self {
             number,
             disk: WatchedDisk::new(number, &world.history, world.settings.plant),
@@ -177,29 +177,29 @@ impl Machine {
     }
 
     /// The node, if one runs.
-    pub fn running(&self) -> Option<RunningNode> {
+    pub(crate) fn running(&self) -> Option<RunningNode> {
         self.lock().running.clone()
     }
 
     /// Records the applied index up to which the node's state was inspected.
-    pub fn record_inspected_index(&self, applied: Option<u64>) {
+    pub(crate) fn record_inspected_index(&self, applied: Option<u64>) {
         if let Some(running) = &mut self.lock().running {
             running.seen = applied;
         }
     }
 
     /// Drops the handle to the node, before it crashes or after it has stopped.
-    pub fn drop_node(&self) {
+    pub(crate) fn drop_node(&self) {
         self.lock().running = None;
     }
 
     /// Whether the node failed to start because of a disk fault.
-    pub fn failed_to_start(&self) -> bool {
+    pub(crate) fn failed_to_start(&self) -> bool {
         self.lock().refused
     }
 
     /// Whether the injected disk faults justify a halt with this reason.
-    pub fn may_halt(&self, reason: &str) -> bool {
+    pub(crate) fn may_halt(&self, reason: &str) -> bool {
         let disk = &self.disk;
         disk.has_failed()
             || disk.is_corrupt() && reason.contains("damaged")
@@ -207,7 +207,7 @@ impl Machine {
     }
 
     /// What runs on the machine from one start to the next crash.
-    pub async fn run(self: Arc<Self>) -> turmoil::Result {
+    pub(crate) async fn run(self: Arc<Self>) -> turmoil::Result {
         let (boot, seed) = {
             let mut changing = self.lock();
             (changing.boot, changing.dice.number())
@@ -272,7 +272,7 @@ impl Machine {
     }
 
     /// Copies the current state; a power cut may restore the copy.
-    pub fn copy_state(&self) {
+    pub(crate) fn copy_state(&self) {
         let Some(running) = self.running() else { return };
         let applied = running.node.view().applied_index();
         let mut changing = self.lock();
@@ -298,14 +298,14 @@ impl Machine {
     }
 
     /// Deletes an audit file of the state in use, if it has that file.
-    pub fn unlink_audit_file(&self, file: FileId) {
+    pub(crate) fn unlink_audit_file(&self, file: FileId) {
         let state = self.data_dir().join(STATE);
         let generation = fs::read_to_string(state.join(CURRENT)).expect("a running node has a state");
         let _ = fs::remove_file(state.join(generation.trim()).join(file.name()));
     }
 
     /// Copies the whole disk, for a later rollback.
-    pub fn copy_disk(&self) -> Option<OldDisk> {
+    pub(crate) fn copy_disk(&self) -> Option<OldDisk> {
         self.running()?;
         let log = self.disk.copy()?;
         let folder = self.world.root.join(format!("old-{}", self.number));
@@ -315,7 +315,7 @@ impl Machine {
     }
 
     /// Rolls the disk back for the next start.
-    pub fn after_a_revert(&self, old: &OldDisk) {
+    pub(crate) fn after_a_revert(&self, old: &OldDisk) {
         self.disk.revert_to(&old.log);
         let mut changing = self.lock();
         let (before, next) = self.next_boot(&mut changing);
@@ -325,7 +325,7 @@ impl Machine {
     }
 
     /// Prepares the files for the next start, after the process ended.
-    pub fn after_a_kill(&self) {
+    pub(crate) fn after_a_kill(&self) {
         let mut changing = self.lock();
         let (before, next) = self.next_boot(&mut changing);
         if before.exists() {
@@ -336,13 +336,13 @@ impl Machine {
 
     /// Like [`Self::after_a_kill`], but the next start durably sets the data aside, so no power cut may
     /// restore it.
-    pub fn after_revert_detected(&self) {
+    pub(crate) fn after_revert_detected(&self) {
         self.after_a_kill();
         discard_copies(&mut self.lock());
     }
 
     /// Like [`Self::after_a_kill`], after a power cut.
-    pub fn after_a_power_cut(&self) {
+    pub(crate) fn after_a_power_cut(&self) {
         self.disk.cut_power();
         let purged = self.disk.inspect(|log| log.purged.map(|purged| purged.index));
         let mut changing = self.lock();
@@ -368,7 +368,7 @@ impl Machine {
     }
 
     /// Replaces the disk with an empty one.
-    pub fn after_a_wipe(&self) {
+    pub(crate) fn after_a_wipe(&self) {
         self.disk.wipe();
         let mut changing = self.lock();
         let (before, _) = self.next_boot(&mut changing);
@@ -527,14 +527,14 @@ impl Clocks for SimulatedClocks {
 
 /// A flag that is set once to signal the clients.
 #[derive(Default)]
-pub struct SignalFlag(AtomicBool);
+pub(crate) struct SignalFlag(AtomicBool);
 
 impl SignalFlag {
-    pub fn set(&self) {
+    pub(crate) fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 
-    pub fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 }

@@ -26,7 +26,7 @@ use tokio::{
 use turmoil::net::{TcpListener, TcpStream};
 
 /// Where every machine listens.
-pub const PORT: u16 = 1;
+pub(crate) const PORT: u16 = 1;
 
 /// The time after which TCP abandons an unresponsive connection.
 const TCP_TIMEOUT_US: u64 = 5_000_000;
@@ -37,7 +37,7 @@ const TIMEOUT_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const THROTTLED_CHUNK_BYTES: usize = 256;
 
 /// The name of a machine.
-pub fn name(node: usize) -> String {
+pub(crate) fn name(node: usize) -> String {
     format!("node-{node}")
 }
 
@@ -48,11 +48,11 @@ fn number(name: &str) -> io::Result<usize> {
 
 /// When messages between two machines were last lost. Clones share it.
 #[derive(Clone, Default)]
-pub struct MessageLosses(Arc<Mutex<BTreeMap<(usize, usize), SimTimeUs>>>);
+pub(crate) struct MessageLosses(Arc<Mutex<BTreeMap<(usize, usize), SimTimeUs>>>);
 
 impl MessageLosses {
     /// Messages between the two may be lost from now on.
-    pub fn record(&self, a: usize, b: usize, at: SimTimeUs) {
+    pub(crate) fn record(&self, a: usize, b: usize, at: SimTimeUs) {
         let mut losses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         losses.insert((a.min(b), a.max(b)), at);
     }
@@ -67,11 +67,11 @@ impl MessageLosses {
 
 /// The bandwidth limits between machines, per connection and direction. Clones share them.
 #[derive(Clone, Default)]
-pub struct BandwidthLimits(Arc<Mutex<BTreeMap<(usize, usize), u64>>>);
+pub(crate) struct BandwidthLimits(Arc<Mutex<BTreeMap<(usize, usize), u64>>>);
 
 impl BandwidthLimits {
     /// Sets the bandwidth between two machines; `None` removes the limit.
-    pub fn set(&self, a: usize, b: usize, bytes_per_s: Option<u64>) {
+    pub(crate) fn set(&self, a: usize, b: usize, bytes_per_s: Option<u64>) {
         let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match bytes_per_s {
             Some(bytes_per_s) => rates.insert((a.min(b), a.max(b)), bytes_per_s),
@@ -86,7 +86,7 @@ impl BandwidthLimits {
 }
 
 /// One machine's dialer.
-pub struct SimulatedNetwork {
+pub(crate) struct SimulatedNetwork {
     node: usize,
     losses: MessageLosses,
     rates: BandwidthLimits,
@@ -94,7 +94,7 @@ pub struct SimulatedNetwork {
 }
 
 /// One machine's listener.
-pub struct SimulatedListener {
+pub(crate) struct SimulatedListener {
     node: usize,
     listener: TcpListener,
     losses: MessageLosses,
@@ -103,7 +103,7 @@ pub struct SimulatedListener {
 }
 
 /// Creates the current machine's dialer and listener.
-pub async fn listen(
+pub(crate) async fn listen(
     node: usize,
     losses: &MessageLosses,
     rates: &BandwidthLimits,

@@ -23,7 +23,7 @@ use std::{
 
 /// A bug that is planted to show that the simulation finds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum PlantedBug {
+pub(crate) enum PlantedBug {
     Nothing,
     /// The log is written and never synced.
     LogNotSynced,
@@ -64,7 +64,7 @@ const PLANTED_BUGS: [(&str, PlantedBug); 11] = [
 
 impl PlantedBug {
     /// Parses the value of `SIMULATE_PLANT`.
-    pub fn named(name: &str) -> Self {
+    pub(crate) fn named(name: &str) -> Self {
         let known = PLANTED_BUGS.iter().find(|(known, _)| *known == name);
         let (_, plant) = known.unwrap_or_else(|| panic!("nothing is planted under the name {name}"));
         *plant
@@ -85,14 +85,14 @@ impl PlantedBug {
 }
 
 /// A range of seeds to run.
-pub struct Batch {
+pub(crate) struct Batch {
     pub first: u64,
     pub seeds: u64,
     pub plant: PlantedBug,
 }
 
 /// The results of a batch of seeds.
-pub struct Summary {
+pub(crate) struct Summary {
     pub reports: Vec<Report>,
     pub failures: Vec<String>,
     took: Duration,
@@ -143,7 +143,7 @@ impl fmt::Display for Summary {
 }
 
 /// Simulates many seeds, one per CPU in parallel.
-pub fn run_many(batch: &Batch) -> Summary {
+pub(crate) fn run_many(batch: &Batch) -> Summary {
     let began = Instant::now();
     let next = AtomicU64::new(batch.first);
     let results = Mutex::new(Vec::new());
@@ -187,7 +187,7 @@ pub fn run_many(batch: &Batch) -> Summary {
 ///
 /// # Errors
 /// The violated invariant, with the command that reproduces it.
-pub fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
+pub(crate) fn run_one(seed: u64, plant: PlantedBug) -> Result<Report, String> {
     let folder = tempfile::tempdir().expect("a folder");
     let stdout_path = folder.path().join("said");
     let program = env::current_exe().expect("the test binary has a path");
@@ -244,7 +244,7 @@ const REPORT: &str = "simulated: ";
 const FAILURE: &str = "does not hold: ";
 
 /// The child process's entry point.
-pub fn child_main() {
+pub(crate) fn child_main() {
     let variable = |name: &str| env::var(name).unwrap_or_else(|_| panic!("{name} is set"));
     let seed = variable("SIMULATE_SEED").parse().expect("a number");
     let plant = PlantedBug::named(&variable("SIMULATE_PLANT"));

@@ -41,7 +41,7 @@ const LATE_DUPLICATES_TIME: Duration = Duration::from_secs(10);
 
 /// The statistics of one seed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Report {
+pub(crate) struct Report {
     pub seed: u64,
     pub nodes: u64,
     pub steps: u64,
@@ -105,7 +105,7 @@ impl fmt::Display for Report {
 ///
 /// # Errors
 /// The violated invariant.
-pub fn simulate(seed: u64, plant: PlantedBug, root: &Path) -> Result<Report, String> {
+pub(crate) fn simulate(seed: u64, plant: PlantedBug, root: &Path) -> Result<Report, String> {
     let mut dice = SeededRng::new(seed);
     let mut simulation = Simulation::new(seed, &mut dice, plant, root);
     simulation.run_until(
@@ -538,7 +538,7 @@ impl Simulation<'_> {
 static FIRST_PANIC: Mutex<Option<String>> = Mutex::new(None);
 
 /// Installs a hook that records panics in any task, which tokio would swallow.
-pub fn install_panic_hook() {
+pub(crate) fn install_panic_hook() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         print(panic);
@@ -548,6 +548,6 @@ pub fn install_panic_hook() {
 }
 
 /// The message and location of the first panic in this process.
-pub fn first_panic() -> Option<String> {
+pub(crate) fn first_panic() -> Option<String> {
     FIRST_PANIC.lock().unwrap_or_else(PoisonError::into_inner).clone()
 }

@@ -7,7 +7,7 @@ use super::history::{Event, SimTimeUs};
 use std::{fs::File, io::Write};
 
 /// A hash over everything that happened so far.
-pub struct Trace {
+pub(crate) struct Trace {
     hasher: blake3::Hasher,
     events: u64,
     written: Option<File>,
@@ -15,7 +15,7 @@ pub struct Trace {
 
 impl Trace {
     /// Also writes each event to the file that `SIMULATE_TRACE` names, to find where two runs diverge.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let written = std::env::var_os("SIMULATE_TRACE")
             .map(|path| File::create(path).expect("the file of the trace can be made"));
         Self {
@@ -25,7 +25,7 @@ impl Trace {
         }
     }
 
-    pub fn add(&mut self, at: SimTimeUs, event: &Event) {
+    pub(crate) fn add(&mut self, at: SimTimeUs, event: &Event) {
         let line = format!("{at} {event:?}\n");
         self.hasher.update(line.as_bytes());
         self.events += 1;
@@ -34,11 +34,11 @@ impl Trace {
         }
     }
 
-    pub fn events(&self) -> u64 {
+    pub(crate) fn events(&self) -> u64 {
         self.events
     }
 
-    pub fn hash(&self) -> String {
+    pub(crate) fn hash(&self) -> String {
         self.hasher.finalize().to_hex()[..16].to_owned()
     }
 }

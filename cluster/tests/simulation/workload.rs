@@ -27,7 +27,7 @@ use tokio::{
 };
 
 /// How busy clients are, in one simulation.
-pub struct Workload {
+pub(crate) struct Workload {
     pub clients_per_node: usize,
     pub places: u32,
     /// The longest pause between two commands of a client, in milliseconds.
@@ -40,17 +40,17 @@ pub struct Workload {
 }
 
 /// The clients of a node.
-pub struct Clients(JoinSet<()>);
+pub(crate) struct Clients(JoinSet<()>);
 
 impl Clients {
     /// Aborts the clients.
-    pub async fn stop(mut self) {
+    pub(crate) async fn stop(mut self) {
         self.0.shutdown().await;
     }
 }
 
 /// Starts a node's clients. They run until the node stops or `quiet` is set.
-pub fn start_clients(number: usize, node: &Cluster, world: &World) -> Clients {
+pub(crate) fn start_clients(number: usize, node: &Cluster, world: &World) -> Clients {
     let mut clients = JoinSet::new();
     for _ in 0..world.workload.clients_per_node {
         let mut client = Client {
@@ -232,7 +232,7 @@ fn read_metadata(number: u32) -> (Ask, Action) {
 }
 
 /// Records a client's response.
-pub fn record_response(
+pub(crate) fn record_response(
     history: &History,
     operation: Operation,
     place: u32,
@@ -248,7 +248,7 @@ pub fn record_response(
 }
 
 /// Builds a command with a unique number, stored in the audit commitment and as the value.
-pub fn numbered_command(history: &History, (mut ask, action): (Ask, Action)) -> (Operation, Command) {
+pub(crate) fn numbered_command(history: &History, (mut ask, action): (Ask, Action)) -> (Operation, Command) {
     let operation = history.next_operation();
     if let Ask::Put(put) = &mut ask {
         put.value = ciphertext_of(Bytes::copy_from_slice(&operation.to_be_bytes()));
@@ -276,7 +276,7 @@ pub fn numbered_command(history: &History, (mut ask, action): (Ask, Action)) -> 
 }
 
 /// The operation number in an audit entry's commitment.
-pub fn operation_of(commitment: &[u8; 32]) -> Operation {
+pub(crate) fn operation_of(commitment: &[u8; 32]) -> Operation {
     Operation::from_be_bytes(*commitment.first_chunk().expect("it has 32 bytes"))
 }
 
@@ -305,7 +305,7 @@ fn to_client_response(response: node::CommandResponse, place: u32) -> ClientResp
     }
 }
 
-pub fn ciphertext_of(ciphertext: Bytes) -> Ciphertext {
+pub(crate) fn ciphertext_of(ciphertext: Bytes) -> Ciphertext {
     Ciphertext {
         key_term: 1,
         value_id: ValueId([5; 16]),
@@ -314,7 +314,7 @@ pub fn ciphertext_of(ciphertext: Bytes) -> Ciphertext {
     }
 }
 
-pub fn name_key_of(number: u32) -> NameKey {
+pub(crate) fn name_key_of(number: u32) -> NameKey {
     let mut name = [0; 16];
     name[..4].copy_from_slice(&number.to_be_bytes());
     name[15] = 1;
@@ -326,6 +326,6 @@ pub fn name_key_of(number: u32) -> NameKey {
 }
 
 /// The number of a name key.
-pub fn number_of(place: &NameKey) -> u32 {
+pub(crate) fn number_of(place: &NameKey) -> u32 {
     u32::from_be_bytes(*place.name.0.first_chunk().expect("it has 16 bytes"))
 }

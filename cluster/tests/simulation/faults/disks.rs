@@ -42,7 +42,7 @@ impl Faults {
     ///
     /// # Errors
     /// A rolled-back disk was not detected.
-    pub fn handle_disk_faults(&mut self, sim: &mut Sim<'_>) -> Result<(), String> {
+    pub(crate) fn handle_disk_faults(&mut self, sim: &mut Sim<'_>) -> Result<(), String> {
         let now_ms = milliseconds(sim);
         for node in 0..self.machines.len() {
             if !self.down.contains_key(&node) {
@@ -72,7 +72,7 @@ impl Faults {
     }
 
     /// Kills nodes that have not found their disk's corruption yet, so that they find it at startup.
-    pub fn expose_corruption(&mut self, sim: &mut Sim<'_>) {
+    pub(crate) fn expose_corruption(&mut self, sim: &mut Sim<'_>) {
         let now_ms = milliseconds(sim);
         for node in 0..self.machines.len() {
             if self.machines[node].disk.is_corrupt() {

@@ -7,7 +7,7 @@ use conclave_cluster::model::AuditKey;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct EachProposalOnce {
+pub(crate) struct EachProposalOnce {
     recorded: BTreeMap<Operation, AuditKey>,
     /// Acknowledged in this step.
     acknowledged: Vec<Operation>,

@@ -6,7 +6,7 @@ use crate::history::{Directory, Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct ElectionSafety {
+pub(crate) struct ElectionSafety {
     leaders: BTreeMap<u64, u64>,
     votes: BTreeMap<Directory, (u64, u64)>,
 }

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 const MEASURED_WITHIN_US: u64 = 1_000_000;
 
 #[derive(Default)]
-pub struct FullDisks {
+pub(crate) struct FullDisks {
     /// Each machine's free disk space, and since when.
     free: BTreeMap<usize, (u64, SimTimeUs)>,
 }

@@ -5,7 +5,7 @@ use crate::history::{Directory, Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct IncarnationsNeverReused {
+pub(crate) struct IncarnationsNeverReused {
     directories: BTreeMap<u64, Directory>,
     ids: BTreeMap<Directory, u64>,
 }

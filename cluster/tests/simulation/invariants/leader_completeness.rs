@@ -6,7 +6,7 @@ use crate::history::{Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct LeaderCompleteness {
+pub(crate) struct LeaderCompleteness {
     /// By index: the entry's term, and the earliest term by which it is known to have been committed.
     committed: BTreeMap<u64, (u64, u64)>,
 }

@@ -5,7 +5,7 @@ use super::{AcknowledgedIndexes, Invariant, UNORDERED_US};
 use crate::history::{Event, SimTimeUs};
 
 #[derive(Default)]
-pub struct LinearizableReads {
+pub(crate) struct LinearizableReads {
     acknowledged: AcknowledgedIndexes,
 }
 

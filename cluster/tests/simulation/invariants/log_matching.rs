@@ -6,7 +6,7 @@ use crate::history::{Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct LogMatching {
+pub(crate) struct LogMatching {
     /// Content, and the term of the entry before, where a log had one.
     entries: BTreeMap<(u64, u64), (u64, Option<u64>)>,
 }

@@ -42,7 +42,7 @@ use super::history::{Event, SimTimeUs};
 use std::time::Duration;
 
 /// A property of histories.
-pub trait Invariant {
+pub(crate) trait Invariant {
     /// Processes the next event.
     ///
     /// # Errors
@@ -59,10 +59,10 @@ pub trait Invariant {
 }
 
 /// All invariants, by name.
-pub struct Invariants(Vec<(&'static str, Box<dyn Invariant>)>);
+pub(crate) struct Invariants(Vec<(&'static str, Box<dyn Invariant>)>);
 
 impl Invariants {
-    pub fn new(staleness_bound: Duration) -> Self {
+    pub(crate) fn new(staleness_bound: Duration) -> Self {
         Self(vec![
             (
                 "election safety",
@@ -125,7 +125,7 @@ impl Invariants {
     ///
     /// # Errors
     /// The violated invariant, the time and a description.
-    pub fn step(&mut self, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
+    pub(crate) fn step(&mut self, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
         for (name, invariant) in &mut self.0 {
             for (at, event) in events {
                 let result = invariant.see(*at, event);
@@ -139,16 +139,16 @@ impl Invariants {
 }
 
 /// Machines take turns within a 1 ms tick, so events closer together than this have no order.
-pub const UNORDERED_US: u64 = 2_000;
+pub(crate) const UNORDERED_US: u64 = 2_000;
 
 /// The highest index that had been acknowledged at each moment.
 #[derive(Default)]
-pub struct AcknowledgedIndexes {
+pub(crate) struct AcknowledgedIndexes {
     highest: Vec<(SimTimeUs, u64)>,
 }
 
 impl AcknowledgedIndexes {
-    pub fn observe(&mut self, at: SimTimeUs, event: &Event) {
+    pub(crate) fn observe(&mut self, at: SimTimeUs, event: &Event) {
         if let Event::Answered { answer, .. } = event
             && let Some(index) = answer.index()
         {
@@ -169,21 +169,21 @@ impl AcknowledgedIndexes {
     }
 
     /// The highest index acknowledged by a moment.
-    pub fn at(&self, moment: SimTimeUs) -> u64 {
+    pub(crate) fn at(&self, moment: SimTimeUs) -> u64 {
         let place = self.highest.partition_point(|(at, _)| *at <= moment);
         place.checked_sub(1).map_or(0, |before| self.highest[before].1)
     }
 }
 
 #[cfg(test)]
-pub mod made_up {
+pub(crate) mod made_up {
     //! Helpers for tests with constructed histories.
 
     use super::Invariant;
     use crate::history::{Event, SimTimeUs};
 
     /// Whether an invariant holds of a history in which each event is a step.
-    pub fn holds(mut invariant: impl Invariant, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
+    pub(crate) fn holds(mut invariant: impl Invariant, events: &[(SimTimeUs, Event)]) -> Result<(), String> {
         for (at, event) in events {
             invariant.see(*at, event)?;
             invariant.settle()?;
@@ -192,7 +192,7 @@ pub mod made_up {
     }
 
     /// Like [`holds`], with all events in one step.
-    pub fn holds_in_one_step(
+    pub(crate) fn holds_in_one_step(
         mut invariant: impl Invariant,
         events: &[(SimTimeUs, Event)],
     ) -> Result<(), String> {

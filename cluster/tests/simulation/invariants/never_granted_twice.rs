@@ -6,7 +6,7 @@ use crate::history::{Event, LeaseAction, Operation, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct NeverGrantedTwice {
+pub(crate) struct NeverGrantedTwice {
     granted: BTreeMap<u64, Operation>,
 }
 

@@ -4,7 +4,7 @@
 use super::Invariant;
 use crate::history::{Event, SimTimeUs};
 
-pub struct NoLeftoverLeaseRows;
+pub(crate) struct NoLeftoverLeaseRows;
 
 impl Invariant for NoLeftoverLeaseRows {
     fn see(&mut self, _at: SimTimeUs, event: &Event) -> Result<(), String> {

@@ -6,7 +6,7 @@ use super::{Invariant, UNORDERED_US};
 use crate::history::{Event, LeaseAction, Operation, SimTimeUs};
 use std::{collections::BTreeMap, time::Duration};
 
-pub struct RevocationsEnforced {
+pub(crate) struct RevocationsEnforced {
     bound_us: u64,
     leases: BTreeMap<u64, LeaseHistory>,
     /// The entry that applied each operation. A repeated response names a later one.
@@ -32,7 +32,7 @@ struct Revocation {
 }
 
 impl RevocationsEnforced {
-    pub fn new(staleness_bound: Duration) -> Self {
+    pub(crate) fn new(staleness_bound: Duration) -> Self {
         Self {
             bound_us: u64::try_from(staleness_bound.as_micros()).expect("a bound of seconds"),
             leases: BTreeMap::new(),

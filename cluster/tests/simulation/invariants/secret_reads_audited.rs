@@ -7,7 +7,7 @@ use conclave_cluster::model::Action;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct SecretReadsAudited {
+pub(crate) struct SecretReadsAudited {
     /// The audited name key and version.
     recorded: BTreeMap<Operation, (Option<u32>, Option<u32>)>,
     /// Reads acknowledged in this step.

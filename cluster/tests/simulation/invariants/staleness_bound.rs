@@ -5,13 +5,13 @@ use super::{AcknowledgedIndexes, Invariant, UNORDERED_US};
 use crate::history::{Event, SimTimeUs};
 use std::time::Duration;
 
-pub struct StalenessBound {
+pub(crate) struct StalenessBound {
     bound_us: u64,
     acknowledged: AcknowledgedIndexes,
 }
 
 impl StalenessBound {
-    pub fn new(bound: Duration) -> Self {
+    pub(crate) fn new(bound: Duration) -> Self {
         Self {
             bound_us: u64::try_from(bound.as_micros()).expect("a bound of seconds"),
             acknowledged: AcknowledgedIndexes::default(),

@@ -6,7 +6,7 @@ use crate::history::{Event, SimTimeUs};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct StateMachineSafety {
+pub(crate) struct StateMachineSafety {
     terms: BTreeMap<u64, (u64, usize)>,
     digests: BTreeMap<u64, (u64, usize)>,
 }

@@ -6,7 +6,7 @@ use crate::history::{Event, LeaseAction, Operation, SimTimeUs};
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Default)]
-pub struct UsesSpentOnce {
+pub(crate) struct UsesSpentOnce {
     leases: BTreeMap<u64, UseCounts>,
     /// Leases to check at the end of this step.
     changed: BTreeSet<u64>,

@@ -8,7 +8,7 @@ use conclave_cluster::model::Action;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
-pub struct VersionsNeverReused {
+pub(crate) struct VersionsNeverReused {
     values: BTreeMap<(u32, u32), Operation>,
 }
 
