@@ -1,13 +1,14 @@
-//! Tolerant readers for PEM and text files.
+//! Tolerant readers for PEM and text files, and the [durable] file writer.
 //!
-//! Files may have a byte-order mark, be in UTF-16, use any line endings, lack the final newline, or be
-//! concatenated. Each is either read like its plain form or rejected with file, line and cause.
+//! Files that are read may have a byte-order mark, be in UTF-16, use any line endings, lack the final
+//! newline, or be concatenated. Each is either read like its plain form or rejected with file, line and cause.
 //!
 //! May depend on no other Conclave crate. `conclave-raft` uses it, so it must not depend on a cipher.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod certificate_flaws;
+pub mod durable;
 mod exposure;
 pub mod pem;
 pub mod text;
