@@ -1,6 +1,7 @@
 //! `runtime.json` in the data directory: a running node's process ID and addresses, which are needed if it
 //! chose its own ports. A graceful shutdown removes the file.
 
+use conclave_files::durable;
 use serde::{Deserialize, Serialize};
 use std::{fs, io, net::SocketAddr, path::Path};
 
@@ -30,10 +31,8 @@ impl RuntimeFile {
     }
 
     pub(super) fn write(&self, data_dir: &Path) -> io::Result<()> {
-        let new = data_dir.join("runtime.json.new");
         let text = serde_json::to_string_pretty(self).map_err(io::Error::other)?;
-        fs::write(&new, format!("{text}\n"))?;
-        fs::rename(new, data_dir.join(Self::NAME))
+        durable::replace(&data_dir.join(Self::NAME), format!("{text}\n").as_bytes(), 0o666)
     }
 
     pub(super) fn remove(data_dir: &Path) {

@@ -34,6 +34,7 @@ mod import_setec;
 mod import_vault;
 mod interop_setec;
 mod joining;
+mod key_files;
 mod login;
 mod manual;
 mod monitoring;

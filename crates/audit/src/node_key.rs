@@ -13,7 +13,8 @@ use conclave_cluster::{
     audit::HASH_BYTES,
     model::{Ciphertext, SecretId},
 };
-use conclave_raft::{codec, storage::durable_directory::replace_file};
+use conclave_files::durable;
+use conclave_raft::codec;
 use conclave_seal::{Binding, DecryptError, Key, Keyring, Kind};
 use signed_note::Signature;
 use std::{
@@ -146,7 +147,7 @@ impl NodeKey {
         let size = last.size.to_be_bytes();
         let plaintext = Zeroizing::new([&self.seed.as_bytes()[..], &size, &last.root].concat());
         let ciphertext = codec::encode(&keyring.encrypt(&BINDING, &plaintext));
-        replace_file(&self.data_dir, Self::FILE, &ciphertext)
+        durable::replace(&self.data_dir.join(Self::FILE), &ciphertext, 0o600)
     }
 }
 

@@ -8,7 +8,7 @@
 //! releases read the `--state` file as one number.
 
 use crate::{CliError, new_file::NewFile, output::print_stderr};
-use conclave_files::text;
+use conclave_files::{durable, text};
 use std::{
     fs::{self, File},
     io::{self, Read, Write},
@@ -90,7 +90,9 @@ impl CursorFile {
         let text = format!("{after:<width$}\n", width = LENGTH_BYTES - 1);
         let mut write_result = self.file.write_all_at(text.as_bytes(), 0);
         if !self.has_length {
-            write_result = write_result.and_then(|()| self.file.sync_all());
+            write_result = write_result
+                .and_then(|()| self.file.sync_all())
+                .and_then(|()| durable::sync_parent(&self.path));
         }
         write_result.map_err(|error| file_error(&self.path, &error))?;
         (self.after, self.has_length) = (Some(after), true);

@@ -5,12 +5,13 @@
 //! link, the target is replaced.
 
 use super::output::Stream;
+use conclave_files::durable::{self, PendingFile};
 use std::{
     fs::{self, File, Metadata},
     io::{self, IsTerminal, Write},
     os::{
         fd::AsFd,
-        unix::fs::{FileTypeExt, MetadataExt, OpenOptionsExt},
+        unix::fs::{FileTypeExt, MetadataExt},
     },
     path::{Path, PathBuf},
 };
@@ -18,17 +19,16 @@ use std::{
 /// A file that is being written. Its errors include the path.
 pub struct NewFile {
     path: PathBuf,
-    file: File,
     sink: Sink,
 }
 
 /// Where the bytes go.
 enum Sink {
     /// A temporary file, which is renamed when it is complete.
-    Unfinished(PathBuf),
+    Unfinished(PendingFile),
     /// An existing pipe or device.
-    Special,
-    StandardOutput,
+    Special(File),
+    StandardOutput(File),
 }
 
 /// The path that means standard output.
@@ -49,25 +49,24 @@ impl NewFile {
     /// Opens the path if it exists and is not a regular file. A terminal is rejected, because none of these
     /// files is meant for display.
     pub fn special(path: &Path) -> io::Result<Option<Self>> {
-        let special = Self::open_special(path).map_err(with_path_context(path))?;
-        if special.as_ref().is_some_and(|special| special.file.is_terminal()) {
+        let sink = Self::open_special(path).map_err(with_path_context(path))?;
+        if let Some(Sink::Special(file) | Sink::StandardOutput(file)) = &sink
+            && file.is_terminal()
+        {
             let reason = format!(
                 "{}: cannot write to a terminal; specify a file or a pipe",
                 path.display()
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
         }
-        Ok(special)
+        let path = path.to_owned();
+        Ok(sink.map(|sink| Self { path, sink }))
     }
 
-    fn open_special(path: &Path) -> io::Result<Option<Self>> {
+    fn open_special(path: &Path) -> io::Result<Option<Sink>> {
         let standard_output = File::from(io::stdout().as_fd().try_clone_to_owned()?);
-        let special = |file, sink| {
-            let path = path.to_owned();
-            Ok(Some(Self { path, file, sink }))
-        };
         if path == Path::new(STANDARD_OUTPUT) {
-            return special(standard_output, Sink::StandardOutput);
+            return Ok(Some(Sink::StandardOutput(standard_output)));
         }
         let metadata = match fs::metadata(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -76,35 +75,20 @@ impl NewFile {
         // Standard output has other names, such as /dev/stdout and /dev/fd/1. A character device has no
         // offset that two writers could disagree on.
         if !metadata.file_type().is_char_device() && is_same(&metadata, &standard_output.metadata()?) {
-            special(standard_output, Sink::StandardOutput)
+            Ok(Some(Sink::StandardOutput(standard_output)))
         } else if metadata.is_file() {
             Ok(None)
         } else {
-            special(File::options().write(true).open(path)?, Sink::Special)
+            Ok(Some(Sink::Special(File::options().write(true).open(path)?)))
         }
     }
 
     fn create_temporary(path: &Path, mode: u32) -> io::Result<Self> {
-        let mut temporary_path = path.to_owned().into_os_string();
-        temporary_path.push(".unfinished");
-        let temporary_path = PathBuf::from(temporary_path);
-        // A leftover temporary file may have other permissions, or be a link.
-        match fs::remove_file(&temporary_path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(with_path_context(&temporary_path)(error));
-            }
-            _ => {}
-        }
-        let mut options = File::options();
-        let file = options
-            .write(true)
-            .create_new(true)
-            .mode(mode)
-            .open(&temporary_path);
+        let file =
+            PendingFile::replace(path, mode).map_err(with_path_context(&durable::temporary_path(path)))?;
         Ok(Self {
-            file: file.map_err(with_path_context(&temporary_path))?,
             path: path.to_owned(),
-            sink: Sink::Unfinished(temporary_path),
+            sink: Sink::Unfinished(file),
         })
     }
 
@@ -116,56 +100,45 @@ impl NewFile {
     /// The stream for the command's summary: standard error if the file goes to standard output.
     pub fn summary_stream(&self) -> Stream {
         match self.sink {
-            Sink::StandardOutput => Stream::Error,
-            Sink::Unfinished(_) | Sink::Special => Stream::Output,
+            Sink::StandardOutput(_) => Stream::Error,
+            Sink::Unfinished(_) | Sink::Special(_) => Stream::Output,
         }
     }
 
     /// Syncs the file and renames it into place, durably.
     pub fn finish(self) -> io::Result<()> {
-        let with_path = with_path_context(&self.path);
-        if self.file.metadata().map_err(&with_path)?.is_file() {
-            self.file.sync_all().map_err(&with_path)?;
-        }
-        let Sink::Unfinished(temporary_path) = &self.sink else {
-            return Ok(());
-        };
-        if !self.is_at(temporary_path) {
-            let reason = "another command is writing the same file";
-            return Err(with_path(io::Error::other(reason)));
-        }
-        fs::rename(temporary_path, &self.path).map_err(&with_path)?;
-        let directory = self.path.parent().filter(|directory| *directory != Path::new(""));
-        let directory = File::open(directory.unwrap_or(Path::new(".")));
-        directory
-            .and_then(|directory| directory.sync_all())
-            .map_err(&with_path)
-    }
-
-    fn is_at(&self, path: &Path) -> bool {
-        let metadata = fs::symlink_metadata(path);
-        matches!((metadata, self.file.metadata()), (Ok(metadata), Ok(own)) if is_same(&metadata, &own))
+        self.sink.finish().map_err(with_path_context(&self.path))
     }
 }
 
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        // After `finish`, the temporary file no longer exists.
-        if let Sink::Unfinished(temporary_path) = &self.sink
-            && self.is_at(temporary_path)
-        {
-            let _ = fs::remove_file(temporary_path);
+impl Sink {
+    fn writer(&mut self) -> &mut dyn Write {
+        match self {
+            Self::Unfinished(file) => file,
+            Self::Special(file) | Self::StandardOutput(file) => file,
+        }
+    }
+
+    fn finish(self) -> io::Result<()> {
+        match self {
+            Self::Unfinished(file) => file.commit(),
+            // Standard output may be redirected to a regular file.
+            Self::Special(file) | Self::StandardOutput(file) if file.metadata()?.is_file() => file.sync_all(),
+            Self::Special(_) | Self::StandardOutput(_) => Ok(()),
         }
     }
 }
 
 impl Write for NewFile {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.file.write(bytes).map_err(with_path_context(&self.path))
+        self.sink
+            .writer()
+            .write(bytes)
+            .map_err(with_path_context(&self.path))
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.file.flush()
+        self.sink.writer().flush()
     }
 }
 

@@ -11,6 +11,7 @@ use super::{
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
 use conclave_files as files;
+use conclave_files::durable;
 use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, Validity};
 use conclave_proto::messages::{KnownCertificate, RevokeCertificate, RotateAuthority};
 use conclave_raft::transport::certificates::Fingerprint;
@@ -20,9 +21,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
-    fs::{self, DirBuilder, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::DirBuilderExt,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -166,9 +165,7 @@ impl PkiDirectory {
             certificate.display()
         );
         let path = self.path.join(ISSUED_LIST_FILE);
-        let list_file = OpenOptions::new().append(true).create(true).open(&path);
-        list_file
-            .and_then(|mut list_file| list_file.write_all(line.as_bytes()))
+        durable::append(&path, line.as_bytes())
             .map_err(|error| CliError::Other(format!("{}: {error}", path.display())))?;
         format.print(
             &json!({"certificate": certificate, "key": key, "fingerprint": fingerprint.to_string()}),
@@ -436,7 +433,7 @@ const NODE_CA: &str = "node-ca";
 const CLIENT_CA: &str = "client-ca";
 
 fn create_private(directory: &Path) -> Result<(), CliError> {
-    match DirBuilder::new().recursive(true).mode(0o700).create(directory) {
+    match durable::create_directories(directory, 0o700) {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
             Err(CliError::Other(format!("{}: {error}", directory.display())))
         }

@@ -1,10 +1,8 @@
 //! Creation of the data directory.
 
 use super::Config;
-use std::{
-    fs, io,
-    os::unix::fs::{DirBuilderExt, PermissionsExt},
-};
+use conclave_files::durable;
+use std::{fs, io, os::unix::fs::PermissionsExt};
 
 const LOG_TARGET: &str = "conclave::server::node";
 
@@ -12,10 +10,7 @@ const LOG_TARGET: &str = "conclave::server::node";
 pub fn create_data_dir(config: &Config) -> io::Result<()> {
     let data_dir = &config.data_dir;
     if !data_dir.exists() {
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(data_dir)?;
+        durable::create_directories(data_dir, 0o700)?;
     }
     let mode = fs::metadata(data_dir)?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {

@@ -1,14 +1,9 @@
 //! The fixed root token of a development cluster, which has all permissions in the APIs that accept tokens.
 //! Only its digest is held in memory, so that it cannot be logged.
 
-use conclave_files::{Exposure, FileContentError, FileError, text};
+use conclave_files::{Exposure, FileContentError, FileError, durable, text};
 use sha2::{Digest, Sha256};
-use std::{
-    fs::{self, OpenOptions},
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use std::{fs, path::Path};
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
@@ -34,21 +29,8 @@ impl RootToken {
 
     /// Writes a token to a file with mode 0600.
     pub fn write(token: &str, path: &Path) -> std::io::Result<()> {
-        let new = path.with_extension("new");
-        // A leftover temporary file may be readable by others.
-        if let Err(error) = fs::remove_file(&new)
-            && error.kind() != std::io::ErrorKind::NotFound
-        {
-            return Err(error);
-        }
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&new)?;
-        file.write_all(token.as_bytes())?;
-        file.write_all(b"\n")?;
-        fs::rename(&new, path)
+        let line = Zeroizing::new([token, "\n"].concat());
+        durable::replace(path, line.as_bytes(), 0o600)
     }
 
     /// Reads the token itself from a file, which other users must not be able to read.

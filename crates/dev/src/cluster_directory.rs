@@ -2,10 +2,11 @@
 //! file so that no other directory is ever emptied.
 
 use super::DevError;
+use conclave_files::durable::{self, PendingFile};
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, File},
     io::{self, ErrorKind, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -30,11 +31,7 @@ pub fn default_directory() -> Option<PathBuf> {
 impl ClusterDirectory {
     /// Opens a marked directory. One that is missing or empty is created (mode 0700) and marked.
     pub fn open(path: &Path) -> Result<Self, DevError> {
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(path)
-            .map_err(|error| DevError::at(path, error))?;
+        durable::create_directories(path, 0o700).map_err(|error| DevError::at(path, error))?;
         let path = path.canonicalize().map_err(|error| DevError::at(path, error))?;
         let mark = path.join(MARKER_FILE);
         if !is_marked(&mark)? {
@@ -89,12 +86,10 @@ fn is_marked(mark: &Path) -> Result<bool, DevError> {
 }
 
 fn write_marker(mark: &Path) -> io::Result<()> {
-    OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(mark)?
-        .write_all(MARKER_TEXT.as_bytes())
+    // In place, because a leftover temporary file would make the directory look like somebody else's.
+    let mut file = PendingFile::create_new(mark, 0o600)?;
+    file.write_all(MARKER_TEXT.as_bytes())?;
+    file.commit()
 }
 
 fn is_empty(path: &Path) -> io::Result<bool> {

@@ -19,14 +19,14 @@
 
 use super::{ClusterDirectory, DevError, DevNodeInfo, Ports, ports::NodePorts};
 use conclave_config::RootToken;
+use conclave_files::durable;
 use conclave_pki::{
     CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, PkiError, Validity,
     write_private_file,
 };
 use conclave_types::random::random_bytes;
 use std::{
-    fs::{self, DirBuilder},
-    os::unix::fs::DirBuilderExt,
+    fs,
     path::{Path, PathBuf},
 };
 use toml::{Table, Value};
@@ -339,7 +339,7 @@ fn create_shared_files(layout: &Layout) -> Result<CertificateAuthority, DevError
         generate_seal_key(&seal_key).map_err(|error| DevError::at(&seal_key, error))?;
     }
     let grants = directory.join("grants.toml");
-    fs::write(&grants, GRANTS).map_err(|error| DevError::at(&grants, error))?;
+    durable::replace(&grants, GRANTS.as_bytes(), 0o666).map_err(|error| DevError::at(&grants, error))?;
     Ok(nodes)
 }
 
@@ -353,9 +353,7 @@ fn create_node_files(
         .config
         .parent()
         .expect("a configuration file has a parent directory");
-    DirBuilder::new()
-        .mode(0o700)
-        .create(node_directory)
+    durable::create_directories(node_directory, 0o700)
         .map_err(|error| DevError::at(node_directory, error))?;
     let (hosts, validity) = (
         ["127.0.0.1".to_owned(), "localhost".to_owned()],
@@ -381,10 +379,7 @@ fn write_config(path: &Path, config: &Table) -> Result<(), DevError> {
     let text = format!(
         "# Made by `conclave dev`. Start this node with: conclave server --config {CONFIG}\n\n{config}"
     );
-    let new = path.with_extension("toml.new");
-    fs::write(&new, text)
-        .and_then(|()| fs::rename(&new, path))
-        .map_err(|error| DevError::at(path, error))
+    durable::replace(path, text.as_bytes(), 0o666).map_err(|error| DevError::at(path, error))
 }
 
 fn listen_address(port: u16) -> String {

@@ -36,31 +36,15 @@ pub use scaleway::ScalewayCredentials;
 pub use shares::unseal_with_shares;
 pub use tailnet::api_key_file;
 
-use std::{
-    fs::{self, OpenOptions},
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-    time::Duration,
-};
+use conclave_files::durable;
+use std::{path::Path, time::Duration};
 
 /// The timeout for creating keys, which may have to wait for a leader election.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Atomically replaces a file with mode 0600.
 fn write_private(path: &Path, line: &str) -> Result<(), DevError> {
-    let temporary_path = path.with_extension("json.new");
-    let with_path = |error: std::io::Error| DevError::at(path, error);
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary_path)
-        .map_err(with_path)?;
-    file.write_all(format!("{line}\n").as_bytes())
-        .map_err(with_path)?;
-    fs::rename(&temporary_path, path).map_err(with_path)
+    durable::replace(path, format!("{line}\n").as_bytes(), 0o600).map_err(|error| DevError::at(path, error))
 }
 
 /// A development cluster could not be created or started. The message names the file, port or node.

@@ -1,44 +1,33 @@
 //! Lists a directory, and writes files that appear in it only when they are complete and synced.
 
 use super::{FileEntry, Listing};
+use conclave_files::durable::{PendingFile, TEMPORARY_EXTENSION, sync_directory};
 use conclave_types::random::random_bytes;
 use std::{
     fs::{self, DirBuilder, File},
     io::{self, ErrorKind, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
-    path::{Path, PathBuf},
+    os::unix::fs::DirBuilderExt,
+    path::Path,
     time::Duration,
 };
 
-const UNFINISHED: &str = "unfinished";
 /// An unfinished file that was not modified for this long belongs to a writer that died.
 const ABANDONED_AFTER: Duration = Duration::from_secs(60 * 60);
 /// A large file is synced in portions. One long sync would delay the Raft log's, if they share a disk.
 const SYNC_EVERY_BYTES: usize = 4 << 20;
 
-/// A file under a temporary name, which is removed on drop.
+/// A file under a temporary name, which is removed on drop, or later by `remove_abandoned`.
 pub(super) struct NewFile {
-    file: File,
-    temporary: PathBuf,
-    directory: PathBuf,
-    name: String,
+    file: PendingFile,
     unsynced_bytes: usize,
 }
 
 impl NewFile {
     pub(super) fn begin(directory: &Path, name: &str) -> io::Result<Self> {
         let unique = u64::from_be_bytes(random_bytes());
-        let temporary = directory.join(format!("{name}-{unique:016x}.{UNFINISHED}"));
-        let mut options = File::options();
+        let temporary = directory.join(format!("{name}-{unique:016x}.{TEMPORARY_EXTENSION}"));
         Ok(Self {
-            file: options
-                .write(true)
-                .create_new(true)
-                .mode(0o600)
-                .open(&temporary)?,
-            temporary,
-            directory: directory.to_owned(),
-            name: name.to_owned(),
+            file: PendingFile::with_unique_name(&directory.join(name), temporary, 0o600)?,
             unsynced_bytes: 0,
         })
     }
@@ -54,30 +43,17 @@ impl NewFile {
     }
 
     pub(super) fn read_back(&self) -> io::Result<File> {
-        File::open(&self.temporary)
+        self.file.read_back()
     }
 
     /// Gives the file its name. It is renamed, because not every file system has hard links.
     pub(super) fn finish(self) -> io::Result<()> {
-        self.file.sync_all()?;
-        fs::rename(&self.temporary, self.directory.join(&self.name))?;
-        sync(&self.directory)
+        self.file.commit()
     }
 
     /// Gives the file its name, and returns true, only if that name is free.
     pub(super) fn finish_if_absent(self) -> io::Result<bool> {
-        self.file.sync_all()?;
-        match fs::hard_link(&self.temporary, self.directory.join(&self.name)) {
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(false),
-            link_result => link_result.and_then(|()| sync(&self.directory)).map(|()| true),
-        }
-    }
-}
-
-impl Drop for NewFile {
-    fn drop(&mut self) {
-        // If this fails, `remove_abandoned` removes the file later.
-        let _ = fs::remove_file(&self.temporary);
+        self.file.commit_if_absent()
     }
 }
 
@@ -117,18 +93,17 @@ pub(super) fn list(directory: &Path) -> io::Result<Listing> {
 pub(super) fn create(directory: &Path) -> io::Result<()> {
     match DirBuilder::new().mode(0o700).create(directory) {
         Err(_) if directory.is_dir() => Ok(()),
-        create_result => create_result.and_then(|()| sync(&directory.join(".."))),
+        create_result => create_result.and_then(|()| sync_directory(&directory.join(".."))),
     }
-}
-
-pub(super) fn sync(directory: &Path) -> io::Result<()> {
-    File::open(directory)?.sync_all()
 }
 
 pub(super) fn remove_abandoned(directory: &Path) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
-        if path.extension().is_none_or(|extension| extension != UNFINISHED) {
+        if path
+            .extension()
+            .is_none_or(|extension| extension != TEMPORARY_EXTENSION)
+        {
             continue;
         }
         let remove_result = match fs::metadata(&path).and_then(|file| file.modified()) {

@@ -202,7 +202,7 @@ impl Storage {
 
     /// Makes the names of the files durable, whichever process wrote them.
     pub fn sync(&self) -> io::Result<()> {
-        self.in_directory(directory::sync)
+        self.in_directory(conclave_files::durable::sync_directory)
     }
 
     /// Removes the temporary files of writers that died. In a bucket, that is the job of a lifecycle rule.

@@ -1,12 +1,8 @@
 //! Writes PEM files. Private keys are created readable only by their owner.
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use std::{
-    fs::OpenOptions,
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use conclave_files::durable;
+use std::{io, path::Path};
 
 /// Writes a private key with mode 0600. An existing file is never overwritten.
 pub fn write_private_key(path: &Path, pem: &str) -> io::Result<()> {
@@ -37,12 +33,6 @@ pub fn certificate_pem(der: &[u8]) -> String {
 }
 
 fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(mode)
-        .open(path)
-        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))?;
-    file.write_all(content)?;
-    file.sync_all()
+    durable::create_new(path, content, mode)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }

@@ -8,7 +8,7 @@ use super::{
     provider::{ProviderError, SealProvider},
     wrapping::{unwrap, wrap},
 };
-use conclave_files::Exposure;
+use conclave_files::{Exposure, durable};
 use futures::future::{BoxFuture, FutureExt};
 use rustix::fs::OFlags;
 use sha2::{Digest, Sha256};
@@ -97,16 +97,9 @@ impl KeyFile {
 
     /// Creates a key file with mode 0600 and returns the key's ID. Never overwrites a file.
     pub fn generate(path: &Path) -> Result<String, KeyFileError> {
-        let file_error = |error: std::io::Error| io_error(path, &error);
-        let mut file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)
-            .map_err(file_error)?;
-        let id = Self::generate_into(&mut file).map_err(file_error)?;
-        file.sync_all().map_err(file_error)?;
-        Ok(id)
+        let key = Key::random();
+        durable::create_new(path, key.as_bytes(), 0o600).map_err(|error| io_error(path, &error))?;
+        Ok(Self::new(key).id)
     }
 
     /// Writes a new key to `output` and returns the key's ID.

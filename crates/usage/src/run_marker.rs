@@ -2,9 +2,9 @@
 //! it at startup knows that its previous process lost some.
 
 use crate::LOG_TARGET;
+use conclave_files::durable;
 use std::{
-    fs::{self, File},
-    io,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -20,17 +20,14 @@ impl RunMarker {
     /// Creates the file durably. Call it before the first request. A failure does not stop the node.
     pub(crate) fn create(data_dir: &Path) -> Self {
         let path = data_dir.join(FILE_NAME);
-        let create_result = File::create_new(&path)
-            .and_then(|file| file.sync_all())
-            .and_then(|()| File::open(data_dir)?.sync_all());
-        if let Err(error) = &create_result
-            && error.kind() != io::ErrorKind::AlreadyExists
-        {
+        let mut was_interrupted = fs::symlink_metadata(&path).is_ok();
+        if !was_interrupted && let Err(error) = durable::create_marker(&path) {
+            was_interrupted = true;
             tracing::warn!(target: LOG_TARGET, %error, path = %path.display(), "failed to create the usage marker");
         }
         Self {
             path,
-            was_interrupted: create_result.is_err(),
+            was_interrupted,
         }
     }
 

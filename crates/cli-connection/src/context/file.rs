@@ -15,14 +15,14 @@
 
 use crate::{CliError, login::LoginOptions, new_file::NewFile};
 use conclave_client::Settings;
-use conclave_files::text;
+use conclave_files::{durable, text};
 use serde::{Deserialize, Serialize};
 use std::{
     collections::BTreeMap,
     env,
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io::{self, ErrorKind, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -156,7 +156,7 @@ impl ContextsFile {
     fn lock(&self) -> Result<File, CliError> {
         let lock = || -> io::Result<File> {
             let directory = self.0.parent().unwrap_or(Path::new(""));
-            DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+            durable::create_directories(directory, 0o700)?;
             let mut path = self.0.clone().into_os_string();
             path.push(".lock");
             let file = File::options().create(true).append(true).mode(0o600).open(path)?;

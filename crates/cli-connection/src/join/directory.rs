@@ -11,14 +11,14 @@
 use super::certificate::{Certificate, format_time};
 use crate::{CliError, new_file::NewFile};
 use conclave_client::Settings;
-use conclave_files::text;
+use conclave_files::{durable, text};
 use conclave_pki::NewKeyPair;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, DirBuilder, File, TryLockError},
+    fs::{self, File, TryLockError},
     io::{ErrorKind, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
@@ -125,7 +125,7 @@ impl DeviceDirectory {
 
     /// Creates the directory if necessary.
     pub(crate) fn create(&self) -> Result<(), CliError> {
-        let create_result = DirBuilder::new().recursive(true).mode(0o700).create(&self.0);
+        let create_result = durable::create_directories(&self.0, 0o700);
         create_result.map_err(|error| self.file_error("", &error))
     }
 

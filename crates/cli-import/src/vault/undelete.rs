@@ -12,16 +12,15 @@ use crate::{
     output::{Format, Stream},
 };
 use conclave_client::ClientError;
-use conclave_files::text;
+use conclave_files::{durable, text};
 use conclave_migration::secrets::undelete::UndeleteLog;
 use futures::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::{
-    fs::{self, DirBuilder},
+    fs,
     io::{self, Write},
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 use tokio::task::spawn_blocking;
@@ -78,7 +77,7 @@ impl UndeleteLog for UndeleteJournal {
 impl UndeleteJournal {
     /// Opens the journal for a mount, and creates its directory if necessary.
     pub(super) fn open(directory: &Path, store: String) -> Result<Self, CliError> {
-        let create_result = DirBuilder::new().recursive(true).mode(0o700).create(directory);
+        let create_result = durable::create_directories(directory, 0o700);
         create_result.map_err(|error| journal_error(directory, &error))?;
         Ok(Self {
             directory: directory.to_owned(),

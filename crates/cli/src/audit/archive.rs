@@ -14,11 +14,12 @@ use conclave_audit::{
     self as audit, ArchiveError, ArchiveProgress, ArchiveSource, SignedCheckpoint, VerifierKeys,
 };
 use conclave_client::{Client, ClientError};
+use conclave_files::durable;
 use conclave_proto::{
     bundle::ProvenRecord,
     messages::{AuditArchived, AuditCheckpointRequest, AuditExportRequest},
 };
-use std::{fs, io::ErrorKind, path::PathBuf, sync::OnceLock, time::Duration};
+use std::{io::ErrorKind, path::PathBuf, sync::OnceLock, time::Duration};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
 /// Archive the audit log to a directory or bucket
@@ -57,7 +58,7 @@ impl Archive {
     pub(super) async fn run(self, format: Format) -> Result<(), CliError> {
         let storage = self.storage.open(&self.folder)?;
         if !storage.is_bucket() {
-            fs::create_dir_all(&self.folder)?;
+            durable::create_directories(&self.folder, 0o777)?;
         }
         let mut may_begin = self.begin;
         loop {

@@ -8,13 +8,13 @@ use crate::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, value_parser};
 use conclave_client::{ClientError, KeyedClient};
+use conclave_files::durable::PendingFile;
 use conclave_types::plaintext;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, Read, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
 };
 use zeroize::{Zeroize, Zeroizing};
@@ -141,19 +141,11 @@ impl Init {
         if path == Path::new("-") {
             return Err(CliError::Usage("omit --output to print the unseal keys".into()));
         }
-        let file = File::options()
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path);
-        let mut file = file
+        let mut file = PendingFile::create_new(path, 0o600)
             .map_err(|error| CliError::Invalid(format!("{}: {error}; nothing was done", path.display())))?;
-        let keys = self.initialize().await.inspect_err(|_| {
-            // An empty file would make the next attempt fail.
-            let _ = fs::remove_file(path);
-        })?;
+        let keys = self.initialize().await?;
         let lines = Zeroizing::new(keys.unseal_keys.join("\n"));
-        let write_result = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
+        let write_result = writeln!(file, "{}", lines.as_str()).and_then(|()| file.commit());
         let explain = |error: io::Error| {
             CliError::Other(format!(
                 "{}: {error}; the cluster is initialized, and its unseal keys were printed instead",

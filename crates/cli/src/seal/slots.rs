@@ -10,6 +10,7 @@ use crate::{
 };
 use clap::{Args, value_parser};
 use conclave_client::{Client, ClientError};
+use conclave_files::durable;
 use conclave_proto::{
     messages::Status,
     seal_slots::{
@@ -20,9 +21,7 @@ use conclave_proto::{
 use conclave_types::{credential, plaintext};
 use serde_json::json;
 use std::{
-    fs::{self, File},
     io::{self, IsTerminal, Write},
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -234,19 +233,10 @@ fn deliver(keys: &[String], output: Option<&Path>, format: Format) -> Result<(),
             .and_then(|()| out.flush())
             .map_err(|error| to_error("standard output", error));
     };
-    let name = path.display().to_string();
-    let file = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path);
-    let mut file = file.map_err(|error| to_error(&name, error))?;
-    let lines = Zeroizing::new(keys.join("\n"));
-    let write_result = writeln!(file, "{}", lines.as_str()).and_then(|()| file.sync_all());
-    write_result.map_err(|error| {
-        let _ = fs::remove_file(path);
-        to_error(&name, error)
-    })
+    let lines: Vec<&str> = keys.iter().map(String::as_str).chain([""]).collect();
+    let text = Zeroizing::new(lines.join("\n"));
+    durable::create_new(path, text.as_bytes(), 0o600)
+        .map_err(|error| to_error(&path.display().to_string(), error))
 }
 
 impl Remove {

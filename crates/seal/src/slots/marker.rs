@@ -1,9 +1,9 @@
 //! The file that keeps a manually sealed node sealed across restarts, so that a crash or a rescheduled pod does not undo an
 //! operator's decision.
 
+use conclave_files::durable;
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -23,21 +23,17 @@ impl SealedMarker {
 
     /// Creates the file. A failure is only logged, because it must not prevent sealing.
     pub(crate) fn create(&self) {
-        if let Err(error) = File::create(&self.0).and_then(|_| self.sync_directory()) {
+        if let Err(error) = durable::create_marker(&self.0) {
             tracing::error!(target: LOG_TARGET, %error, path = %self.0.display(), "failed to record that the node is sealed; a restart will unseal it");
         }
     }
 
     pub(crate) fn remove(&self) {
-        match fs::remove_file(&self.0).and_then(|()| self.sync_directory()) {
+        match fs::remove_file(&self.0).and_then(|()| durable::sync_parent(&self.0)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::error!(target: LOG_TARGET, %error, path = %self.0.display(), "failed to remove the file; the node will start sealed");
             }
             _ => {}
         }
-    }
-
-    fn sync_directory(&self) -> io::Result<()> {
-        File::open(self.0.with_file_name("."))?.sync_all()
     }
 }
