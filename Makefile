@@ -5,7 +5,7 @@
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test test-all stress clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install needs
+.PHONY: help dev test test-all stress clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install deps
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -71,117 +71,117 @@ help:
 	@echo '  make package                build a Debian package in target/debian'
 	@echo '  make install                install the optimized build and systemd units under PREFIX=/usr/local (needs root)'
 
-needs:
-	@scripts/install-needs
+deps:
+	@scripts/install-build-deps
 	@scripts/install-rocksdb
 	@scripts/install-node
 
-dev: needs
+dev: deps
 	cargo build --release --workspace --bin conclave
 	@$(BUILT)/conclave dev $(DEV)
 
 # Tests that need a missing program are skipped and listed at the end. With CONCLAVE_NO_SKIPS=1 they fail instead.
-test: needs
+test: deps
 	@scripts/test $(TEST)
 
 # Stress tests run for at least two windows of the audit log's aggregation.
-test-all: needs
-	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-20} scripts/test --all-tiers $(TEST)
+test-all: deps
+	@CONCLAVE_STRESS_SECONDS=$${CONCLAVE_STRESS_SECONDS:-20} scripts/test --all-tiers $(TEST)
 
-stress: needs
-	@CONCLAVE_HAMMER_SECONDS=$${CONCLAVE_HAMMER_SECONDS:-60} scripts/test --test product --test faults stress:: guessing::
+stress: deps
+	@CONCLAVE_STRESS_SECONDS=$${CONCLAVE_STRESS_SECONDS:-60} scripts/test --test product --test faults stress:: guessing::
 
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
-clients: needs
+clients: deps
 	@scripts/test --test product -- --ignored vault::clients:: scaleway::clients:: crud::decision_point:: import_vault:: bridges::collectors::
 
 # Tests against a real Vault 2.0, Vault Agent and kube-apiserver, from conda-forge.
-references: needs
+references: deps
 	@scripts/test --test product -- --ignored manual::examples:: vault_reference:: authorization::agent:: providers::kube_apiserver::
 
 # The Vault import tests, with OpenBao as the source.
-openbao: needs
+openbao: deps
 	@test -x "$(OPENBAO)" || { echo 'OPENBAO must be the path of the bao binary: make openbao OPENBAO=PATH' >&2; exit 2; }
 	@CONCLAVE_VAULT_SERVER="$(OPENBAO)" \
 	  scripts/test --test product -- --ignored import_vault::
 
 # Run this on an otherwise idle host. Data is stored in target/benchmark unless you pass BENCH="--folder ...".
-bench: needs
-	@scripts/install-bench-needs
+bench: deps
+	@scripts/install-bench-deps
 	scripts/build-distribution
 	@baseline="$(BASELINE)" && etcd="$(NEWER_ETCD)" && vault="$(VAULT)" && \
-	  scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark run \
+	  scripts/with-max-open-files $(DISTRIBUTION)/conclave-benchmark run \
 	  $${baseline:+--baseline "$$baseline"} $${etcd:+--newer-etcd "$$etcd"} $${vault:+--vault "$$vault"} $(BENCH)
 
 # The load generator shares the CPUs with the nodes, so it is optimized too.
-bench-compare: needs
+bench-compare: deps
 	@test -x "$(BEFORE)" && test -x "$(AFTER)" || { echo 'Name two conclave binaries: make bench-compare BEFORE=PATH AFTER=PATH' >&2; exit 2; }
 	cargo build --profile profiling --workspace --bin conclave-benchmark
-	@scripts/with-many-files $(PROFILING)/conclave-benchmark compare "$(BEFORE)" "$(AFTER)" $(BENCH)
+	@scripts/with-max-open-files $(PROFILING)/conclave-benchmark compare "$(BEFORE)" "$(AFTER)" $(BENCH)
 
-bench-hour: needs
-	@scripts/install-bench-needs
+bench-hour: deps
+	@scripts/install-bench-deps
 	scripts/build-distribution
-	@scripts/with-many-files $(DISTRIBUTION)/conclave-benchmark hour --minutes $(MINUTES) $(BENCH)
+	@scripts/with-max-open-files $(DISTRIBUTION)/conclave-benchmark hour --minutes $(MINUTES) $(BENCH)
 
-bench-siem: needs
+bench-siem: deps
 	@scripts/test --test product --no-capture -- --ignored bridges::siem::throughput
 
 # The harness's exit code 2 (too few operations for a verdict) is also a failure. See docs/dev/testing.md.
-jepsen: needs
-	@scripts/install-jepsen-needs
+jepsen: deps
+	@scripts/install-jepsen-deps
 	cargo build --release --workspace --bin conclave --bin conclave-jepsen
-	@scripts/with-many-files $(BUILT)/conclave-jepsen run $(JEPSEN)
+	@scripts/with-max-open-files $(BUILT)/conclave-jepsen run $(JEPSEN)
 
 # Builds a separate binary with planted bugs, and checks that the harness finds each. The normal binary is rebuilt
 # before anything runs.
-planted: needs
-	@scripts/install-jepsen-needs
+planted: deps
+	@scripts/install-jepsen-deps
 	cargo build --release --workspace --bin conclave --features conclave/planted-faults
 	cp $(BUILT)/conclave $(BUILT)/conclave-with-planted-faults
 	cargo build --release --workspace --bin conclave --bin conclave-jepsen
-	@scripts/with-many-files $(BUILT)/conclave-jepsen planted --conclave $(BUILT)/conclave-with-planted-faults
+	@scripts/with-max-open-files $(BUILT)/conclave-jepsen planted --conclave $(BUILT)/conclave-with-planted-faults
 
-soak: needs
-	@scripts/install-jepsen-needs
+soak: deps
+	@scripts/install-jepsen-deps
 	cargo build --release --workspace --bin conclave --bin conclave-jepsen
-	@scripts/with-many-files $(BUILT)/conclave-jepsen soak --hours $(HOURS) $(JEPSEN)
+	@scripts/with-max-open-files $(BUILT)/conclave-jepsen soak --hours $(HOURS) $(JEPSEN)
 
 # A failing seed prints the command that replays it. SIMULATE_TRACE=file writes every event of one seed.
-simulate: needs
+simulate: deps
 	SIMULATE_FIRST=$(or $(SEED),$(FIRST)) SIMULATE_SEEDS=$(if $(SEED),1,$(SEEDS)) SIMULATE_PLANT=$(PLANT) \
-	  scripts/with-many-files cargo test --release --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
+	  scripts/with-max-open-files cargo test --release --workspace --test simulation -- --ignored --exact many_seeds_hold --nocapture
 
 # `scripts/fuzz seeds` and `scripts/fuzz keep` maintain the corpora. See docs/dev/testing.md.
-fuzz: needs
+fuzz: deps
 	cargo build --release --workspace --bin conclave
 	@scripts/fuzz $(SECONDS) $(TARGET)
 
 # Property tests have a fixed seed in `make test`. This runs them with a random one, or with SEED.
-properties: needs
+properties: deps
 	@seed=$(or $(SEED),$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')); echo "replay with: make properties SEED=$$seed"; \
 	  PROPTEST_RNG_SEED=$$seed $(MAKE) test
 
-helm-rollout: needs
+helm-rollout: deps
 	cargo build --release --workspace --bin conclave
 	tests/helm-rollout.sh
 
-regions: needs
+regions: deps
 	cargo build --release --workspace --bin conclave
 	tests/regions.py
 
-lint: needs
+lint: deps
 	cargo fmt --all --check
 	cargo clippy --release --workspace --all-targets -- -D warnings
 
-distribution: needs
+distribution: deps
 	scripts/build-distribution
 	scripts/write-manual $(DISTRIBUTION)
 	scripts/write-licences $(DISTRIBUTION)/licences
 
 # Cargo.toml lists the package's contents. tests/package.sh tests it.
 package: distribution
-	@scripts/install-package-needs
+	@scripts/install-package-deps
 	rm -rf $(DISTRIBUTION)/docs
 	scripts/write-docs $(DISTRIBUTION)/docs
 	cargo deb --no-build

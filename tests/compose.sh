@@ -18,7 +18,7 @@ source tests/support/image.sh
 export PATH="/usr/sbin:/usr/bin:$PATH" COMPOSE_PROJECT_NAME=conclave-test
 
 main() {
-  scripts/install-compose-needs
+  scripts/install-compose-deps
   trap stop EXIT
   start_engine
   make_debian_image "$program"

@@ -13,7 +13,7 @@ released=96c3294
 folder=$(mktemp -d)
 patience_s=90
 source tests/support/steps.sh
-command -v kube-apiserver >/dev/null || PATH="$(scripts/install-kubernetes-needs):$PATH"
+command -v kube-apiserver >/dev/null || PATH="$(scripts/install-kubernetes-deps):$PATH"
 export KUBECONFIG=$folder/kubeconfig
 processes=()
 trap 'kill -9 "${processes[@]}" 2>/dev/null; rm -rf "$folder"' EXIT

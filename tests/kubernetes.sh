@@ -15,8 +15,8 @@ source tests/support/image.sh
 source tests/support/kubernetes.sh
 
 main() {
-  scripts/install-compose-needs
-  PATH="$(scripts/install-kubernetes-needs):/usr/sbin:/usr/bin:$PATH"
+  scripts/install-compose-deps
+  PATH="$(scripts/install-kubernetes-deps):/usr/sbin:/usr/bin:$PATH"
   VAULT=$(scripts/install-vault-server)
   export PATH VAULT
   trap clean_up EXIT

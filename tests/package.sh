@@ -12,7 +12,7 @@ patience_s=60
 source tests/support/steps.sh
 
 main() {
-  install_needs
+  install_dependencies
 
   step "lintian"
   lintian --allow-root --fail-on error "$package"
@@ -78,7 +78,7 @@ main() {
   step "passed"
 }
 
-install_needs() {
+install_dependencies() {
   if dpkg --status lintian debootstrap systemd-container >/dev/null 2>&1; then return; fi
   apt-get update -q
   DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends lintian debootstrap systemd-container

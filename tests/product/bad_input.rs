@@ -675,7 +675,7 @@ async fn assert_healthy(cluster: &mut TestCluster, setec: &Setec) {
     assert!(verification.agreed, "{verification:?}");
 }
 
-/// The default is short. `CONCLAVE_HAMMER_SECONDS` lets the test span several windows in which denials are aggregated.
+/// The default is short. `CONCLAVE_STRESS_SECONDS` lets the test span several windows in which denials are aggregated.
 const STRESS_DURATION_S: u64 = 2;
 
 /// The pause between the authorized client's requests, which keeps it far below the rate limit.
@@ -705,7 +705,7 @@ mod stress {
         let stop = Arc::new(AtomicBool::new(false));
         let counter = || Arc::new(AtomicU64::new(0));
         let (denied, limited, unknown) = (counter(), counter(), counter());
-        let hammer = |caller: &Setec, count: &Arc<AtomicU64>| {
+        let spawn_flood = |caller: &Setec, count: &Arc<AtomicU64>| {
             let (caller, count, limited, stop) =
                 (caller.clone(), count.clone(), limited.clone(), stop.clone());
             tokio::spawn(async move {
@@ -724,9 +724,9 @@ mod stress {
             })
         };
         let began = Instant::now();
-        let hammering: Vec<_> = (0..8)
-            .map(|_| hammer(&intruder, &denied))
-            .chain((0..4).map(|_| hammer(&nobody, &unknown)))
+        let floods: Vec<_> = (0..8)
+            .map(|_| spawn_flood(&intruder, &denied))
+            .chain((0..4).map(|_| spawn_flood(&nobody, &unknown)))
             .collect();
 
         let mut calls = 0_u64;
@@ -747,10 +747,10 @@ mod stress {
             tokio::time::sleep(REQUEST_INTERVAL).await;
         }
         stop.store(true, Ordering::Relaxed);
-        for task in hammering {
+        for task in floods {
             task.await.expect("the flood continued");
         }
-        let hammered_s = began.elapsed().as_secs();
+        let flood_s = began.elapsed().as_secs();
         let [denied, limited, unknown] =
             [denied, limited, unknown].map(|count| count.load(Ordering::Relaxed));
 
@@ -786,7 +786,7 @@ mod stress {
         .await;
         // Per window, each node writes ten entries, one aggregate for further denials and one for rate-limited
         // requests.
-        let windows = hammered_s / 10 + 2;
+        let windows = flood_s / 10 + 2;
         let at_most = cluster.len() as u64 * windows * 12;
         assert!(records.len() as u64 <= at_most, "{} records", records.len());
         for record in &records {

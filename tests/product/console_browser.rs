@@ -8,11 +8,9 @@ mod clients {
     async fn the_console_works_in_chromium() {
         let chromium = env::var_os("CONCLAVE_CHROMIUM").unwrap_or_else(|| "/usr/bin/chromium".into());
         if !PathBuf::from(chromium).is_file() || Command::new("npm").arg("--version").output().is_err() {
-            return skip(
-                "the web console: it needs Node.js, npm and Chromium (scripts/install-bridge-needs)",
-            );
+            return skip("the web console: it needs Node.js, npm and Chromium (scripts/install-bridge-deps)");
         }
-        let install = Command::new(repository().join("scripts/install-console-needs"));
+        let install = Command::new(repository().join("scripts/install-console-deps"));
         programs::run("install", install).await;
         let mut tests = Command::new("npm");
         tests

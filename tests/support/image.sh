@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Functions that build the Dockerfile's image around an existing binary. They use a private Docker engine in a network
 # namespace and in $folder, isolated from the host's. No image is pulled: the base images are built from Debian packages
-# and tagged with the names that the Dockerfile uses. Requires scripts/install-compose-needs.
+# and tagged with the names that the Dockerfile uses. Requires scripts/install-compose-deps.
 
 : "${folder:?}"
 

@@ -3,7 +3,7 @@
 # the controller manager and CoreDNS. Each host runs a kubelet, containerd and kube-proxy in its own network namespace.
 #
 # Start it in new network, mount and PID namespaces with no outside connection; it exits with them. It requires
-# $folder/images.tar and the binaries from scripts/install-kubernetes-needs.
+# $folder/images.tar and the binaries from scripts/install-kubernetes-deps.
 
 : "${folder:?}"
 rack=10.5.0.1

@@ -361,7 +361,7 @@ fn require_tools() -> Result<(), HarnessError> {
         let output = Command::new(tool).arg("-V").output();
         if !output.is_ok_and(|output| output.status.success()) {
             return Err(HarnessError(format!(
-                "{tool} is missing: install the package {package} (scripts/install-jepsen-needs does)"
+                "{tool} is missing: install the package {package} (scripts/install-jepsen-deps does)"
             )));
         }
     }

@@ -61,7 +61,7 @@ async fn a_page_of_a_listed_origin_follows_changes_with_its_users_certificate() 
     let reader = cluster.identity("uri:reader");
     only_streams_are_readable(&cluster, &reader, &listed).await;
     if !Browser::is_installed() {
-        return skip("chromium, certutil, pk12util or openssl is missing (scripts/install-bridge-needs)");
+        return skip("chromium, certutil, pk12util or openssl is missing (scripts/install-bridge-deps)");
     }
 
     let reports = Arc::new(Mutex::new(Vec::new()));

@@ -18,7 +18,7 @@ const INPUT: &str = include_str!("../../../deployment/rsyslog/conclave.conf");
 #[tokio::test]
 async fn rsyslog_receives_every_entry_in_order() {
     if !Path::new(RSYSLOGD).exists() {
-        return skip("rsyslog is missing (scripts/install-bridge-needs)");
+        return skip("rsyslog is missing (scripts/install-bridge-deps)");
     }
     let cluster = TestCluster::builder().nodes(1).start().await;
     let path = |name: &str| cluster.path().join(name).to_str().expect("UTF-8").to_owned();

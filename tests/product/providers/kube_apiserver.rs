@@ -1,6 +1,6 @@
 //! JWT and Kubernetes logins with a real kube-apiserver and etcd on loopback.
 //!
-//! The programs are taken from `PATH`, or from where `scripts/install-kubernetes-needs` installs them.
+//! The programs are taken from `PATH`, or from where `scripts/install-kubernetes-deps` installs them.
 
 use conclave_client::Settings;
 use conclave_testkit::{
@@ -28,7 +28,7 @@ const ACCOUNTS: &str = "/api/v1/namespaces/live/serviceaccounts";
 #[ignore = "needs kube-apiserver and etcd"]
 async fn service_accounts_of_a_real_api_server_log_in() {
     let (Some(etcd), Some(apiserver)) = (find_program("etcd"), find_program("kube-apiserver")) else {
-        return skip("kube-apiserver and etcd are missing: run scripts/install-kubernetes-needs");
+        return skip("kube-apiserver and etcd are missing: run scripts/install-kubernetes-deps");
     };
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);

@@ -755,10 +755,10 @@ pub async fn eventually<T>(
     }
 }
 
-/// The duration of a stress test: `CONCLAVE_HAMMER_SECONDS` (60 in `.ci/run`), or by default `otherwise_s`
+/// The duration of a stress test: `CONCLAVE_STRESS_SECONDS` (60 in `.ci/run`), or by default `otherwise_s`
 /// seconds.
 pub fn stress_duration(otherwise_s: u64) -> Duration {
-    let seconds = std::env::var("CONCLAVE_HAMMER_SECONDS").ok();
+    let seconds = std::env::var("CONCLAVE_STRESS_SECONDS").ok();
     let seconds = seconds.and_then(|seconds| seconds.parse().ok());
     Duration::from_secs(seconds.unwrap_or(otherwise_s))
 }

@@ -1,4 +1,4 @@
-//! The load from which BOLT learns which code is hot (`scripts/lay-out-program`).
+//! The load from which BOLT learns which code is hot (`scripts/optimize-with-bolt`).
 //!
 //! BOLT leaves code that the load never reaches scattered over the binary. So the load uses both
 //! certificates and tokens, runs in the steady state, and outlasts the retry window, after which outcomes
