@@ -5,7 +5,9 @@
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
-.PHONY: help dev test test-all stress clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install deps
+# The second variable is the released name of the first.
+STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
+.PHONY: help dev test test-all stress clients references openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install deps needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -76,6 +78,9 @@ deps:
 	@scripts/install-rocksdb
 	@scripts/install-node
 
+# The released name of `deps`.
+needs: deps
+
 dev: deps
 	cargo build --release --workspace --bin conclave
 	@$(BUILT)/conclave dev $(DEV)
@@ -86,10 +91,10 @@ test: deps
 
 # Stress tests run for at least two windows of the audit log's aggregation.
 test-all: deps
-	@CONCLAVE_STRESS_SECONDS=$${CONCLAVE_STRESS_SECONDS:-20} scripts/test --all-tiers $(TEST)
+	@CONCLAVE_STRESS_SECONDS=$(or $(STRESS_SECONDS),20) scripts/test --all-tiers $(TEST)
 
 stress: deps
-	@CONCLAVE_STRESS_SECONDS=$${CONCLAVE_STRESS_SECONDS:-60} scripts/test --test product --test faults stress:: guessing::
+	@CONCLAVE_STRESS_SECONDS=$(or $(STRESS_SECONDS),60) scripts/test --test product --test faults stress:: guessing::
 
 # Tests with large third-party programs that call the APIs or that nodes call. Building them takes minutes.
 clients: deps

@@ -12,6 +12,7 @@ mod documents;
 #[path = "../support/lone_node.rs"]
 mod lone_node;
 mod released;
+mod released_build_names;
 mod released_format_2;
 mod released_format_3;
 mod released_raise;

@@ -755,10 +755,11 @@ pub async fn eventually<T>(
     }
 }
 
-/// The duration of a stress test: `CONCLAVE_STRESS_SECONDS` (60 in `.ci/run`), or by default `otherwise_s`
-/// seconds.
+/// The duration of a stress test: `CONCLAVE_STRESS_SECONDS`, or by default `otherwise_s` seconds.
 pub fn stress_duration(otherwise_s: u64) -> Duration {
-    let seconds = std::env::var("CONCLAVE_STRESS_SECONDS").ok();
+    // The second variable is the released name of the first.
+    let variables = ["CONCLAVE_STRESS_SECONDS", "CONCLAVE_HAMMER_SECONDS"];
+    let seconds = variables.iter().find_map(|variable| std::env::var(variable).ok());
     let seconds = seconds.and_then(|seconds| seconds.parse().ok());
     Duration::from_secs(seconds.unwrap_or(otherwise_s))
 }
