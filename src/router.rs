@@ -6,7 +6,7 @@
 //! | `/api/secrets`                  | `conclave-api-crud`      |
 //! | `/api/v2`                       | `conclave-api-tailscale` |
 //! | `/conclave/v1/`                 | `conclave-api-native`    |
-//! | `/v1/`                          | `conclave-vault-sys`     |
+//! | `/v1/`                          | `conclave-vault`         |
 //! | `/secret-manager/`, `/metadata` | `conclave-api-scaleway`  |
 //! | `/ui/`                          | `conclave-console`       |
 //!
@@ -43,7 +43,7 @@ pub(crate) fn router_with(app: Arc<AppState>, backends: Backends) -> Router {
     let vault = NestedRouter {
         entering: middleware_settings(ApiKind::Vault.as_str(), None, conclave_vault::error_response),
         is_by_any_name: conclave_vault_sys::is_health_check,
-        respond: conclave_vault_sys::responder(app.clone(), backends),
+        respond: conclave_vault::responder(app.clone(), backends, conclave_vault_sys::STATUS_ROUTES),
     };
     let root_handler = GuardedHandler {
         entering: MiddlewareSettings {

@@ -1,30 +1,15 @@
-//! CORS for Vault's API, and the `sys/config/cors` and `sys/config/ui/headers` routes.
-//!
-//! The node's configuration lists the allowed origins, and the listener rejects all others. A page can read
-//! the responses to requests with its own token. Credentials are not allowed, so it cannot use the browser's
-//! client certificate.
+//! The `sys/config/cors` and `sys/config/ui/headers` routes.
 
-use axum::{
-    extract::Request,
-    response::{IntoResponse, Response},
-};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action::{Info, List, Put};
-use conclave_server::RequestContext;
 use conclave_vault::{
     call::Call,
+    cors::ALLOWED_HEADERS,
     envelope,
     errors::{VaultError, invalid},
     routes::{Kind, RouteOptions, RouteSpec, field},
 };
-use futures::future::BoxFuture;
-use hyper::{
-    Method, StatusCode,
-    header::{
-        ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
-        ACCESS_CONTROL_MAX_AGE, ACCESS_CONTROL_REQUEST_METHOD, HeaderValue, ORIGIN, VARY,
-    },
-};
+use hyper::StatusCode;
 use serde_json::json;
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
@@ -74,20 +59,13 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     ]
 }
 
-/// The request headers that a page may send, in addition to the safelisted ones.
-const HEADERS: &str = "Content-Type, Authorization, X-Requested-With, X-Vault-Namespace, X-Vault-Request, X-Vault-Token, \
-                       X-Vault-Wrap-TTL";
-const METHODS: &str = "DELETE, GET, LIST, PATCH, POST, PUT, SCAN";
-/// How long a browser may cache a preflight response.
-const MAX_AGE_S: &str = "300";
-
 async fn show(call: Call) -> Result<ApiResponse, VaultError> {
     call.audit_lookup("which pages may call").await?;
     let origins = &call.app.allowed_origins;
     let view = if origins.is_empty() {
         json!({ "enabled": false })
     } else {
-        let headers: Vec<&str> = HEADERS.split(", ").collect();
+        let headers: Vec<&str> = ALLOWED_HEADERS.split(", ").collect();
         json!({
             "enabled": true,
             "allowed_origins": origins,
@@ -116,35 +94,4 @@ async fn delete_ui_header() -> ApiResponse {
 
 async fn reject_ui_header_write() -> VaultError {
     invalid("UI headers are not supported, because the headers of the web console are fixed")
-}
-
-/// The CORS middleware. It responds to preflight requests and allows the origin to read responses.
-pub(crate) async fn with_cors<'r>(
-    request: Request,
-    respond: impl FnOnce(Request) -> BoxFuture<'r, Response>,
-) -> Response {
-    let is_from_console = RequestContext::of(request.extensions()).is_from_console();
-    let Some(origin) = request
-        .headers()
-        .get(ORIGIN)
-        .filter(|_| !is_from_console)
-        .cloned()
-    else {
-        return respond(request).await;
-    };
-    let asks_first =
-        *request.method() == Method::OPTIONS && request.headers().contains_key(ACCESS_CONTROL_REQUEST_METHOD);
-    let mut response = if asks_first {
-        ApiResponse::empty(StatusCode::NO_CONTENT)
-            .with_header(ACCESS_CONTROL_ALLOW_METHODS, HeaderValue::from_static(METHODS))
-            .with_header(ACCESS_CONTROL_ALLOW_HEADERS, HeaderValue::from_static(HEADERS))
-            .with_header(ACCESS_CONTROL_MAX_AGE, HeaderValue::from_static(MAX_AGE_S))
-            .into_response()
-    } else {
-        respond(request).await
-    };
-    let headers = response.headers_mut();
-    headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
-    headers.insert(VARY, HeaderValue::from_static("Origin"));
-    response
 }

@@ -1,6 +1,5 @@
-//! Vault's `system` backend at `sys/`, and the router that puts status endpoints, CORS and quotas in front of
-//! all backends. The handlers for policies, wrapping and locked users are in `conclave-vault`, next to their
-//! records.
+//! Vault's `system` backend at `sys/`. The handlers for policies, quotas, wrapping and locked users are in
+//! `conclave-vault`, next to their records.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -14,12 +13,11 @@
 //! | `high_availability` | HA status and step-down |
 //! | `raft` | members, autopilot state and snapshots |
 //! | `host` | host information, metrics and counters |
-//! | `cors` | CORS |
+//! | `cors` | shows the CORS configuration |
 //! | `audit` | the audit device and its hashes |
 //! | `tools` | random bytes and hashes |
 //! | `password_policies` | password generation |
 //! | `capabilities` | a token's capabilities on paths |
-//! | `quotas` | rate limit quotas |
 //! | `import` | the routes that `conclave import vault --all` needs |
 //!
 //! May depend on `conclave-vault` and the crates below it, never on another secrets engine or auth method.
@@ -40,7 +38,6 @@ mod mounts;
 mod namespaces;
 mod node_state;
 mod password_policies;
-mod quotas;
 mod raft;
 mod remount;
 mod revoke_prefix;
@@ -51,62 +48,32 @@ mod ui;
 
 pub use status::is_health_check;
 
-use axum::{
-    Router,
-    extract::Request,
-    http::StatusCode,
-    response::{IntoResponse, Response},
-};
 use conclave_api::{AppState, nested::Responder};
 use conclave_cluster::model::Action;
-use conclave_proto::session::NODE_HEADER;
 use conclave_service::mounts::Engine;
 use conclave_vault::{
-    address::Dispatcher,
+    StatusRoutes,
     backend::{Backend, Backends},
-    error_response,
     logins::lockout,
-    openapi, policies,
-    routes::{RouteOptions, RouteSpec, build_router},
+    openapi, policies, quotas,
+    routes::{RouteOptions, RouteSpec},
     wrapping,
 };
 use std::sync::Arc;
-use tower::ServiceExt;
 
 /// The `system` backend, at `sys/`.
 pub static BACKEND: Backend = Backend::new(Engine::System, "sys", routes);
 
-/// Responds to everything below `/v1/`. Status endpoints are served even by a sealed or partitioned node.
-/// All other requests go to one of `backends`, within their quota.
-pub fn responder(app: Arc<AppState>, backends: Backends) -> Responder {
-    let status = status::router().with_state(app.clone());
-    let table = quotas::with_rate_limits(build_router(backends, app.clone()), app.clone());
-    let parts = Arc::new((status, Dispatcher { app, backends, table }));
-    Arc::new(move |request| {
-        let parts = parts.clone();
-        Box::pin(async move {
-            let (status, dispatcher) = &*parts;
-            cors::with_cors(request, |request| {
-                if status::is_status_request(request.uri()) {
-                    Box::pin(respond_with_status(&dispatcher.app, status, request))
-                } else {
-                    dispatcher.respond(request)
-                }
-            })
-            .await
-        })
-    })
-}
+/// The routes that even a sealed or partitioned node serves.
+pub const STATUS_ROUTES: StatusRoutes = StatusRoutes {
+    router: status::router,
+    matches: status::is_status_request,
+};
 
-async fn respond_with_status(app: &AppState, status: &Router, request: Request) -> Response {
-    // A load balancer must not scatter unseal keys over the nodes.
-    let requested_node = request.headers().get(NODE_HEADER);
-    if requested_node.is_some_and(|node_name| node_name != app.node_name.as_str()) {
-        let message = "the request reached another node than the one that X-Conclave-Node names";
-        return error_response(StatusCode::MISDIRECTED_REQUEST, message).into_response();
-    }
-    let response = status.clone().oneshot(request).await;
-    response.unwrap_or_else(|never| match never {})
+#[doc(hidden)]
+#[deprecated(note = "use `conclave_vault::responder`")]
+pub fn responder(app: Arc<AppState>, backends: Backends) -> Responder {
+    conclave_vault::responder(app, backends, STATUS_ROUTES)
 }
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {

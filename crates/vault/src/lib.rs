@@ -4,6 +4,8 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `entry` | the entry point, [`responder`] |
+//! | `cors`, `quotas` | the middleware in front of all backends |
 //! | `backend` | descriptors of secrets engines and auth methods |
 //! | `paths`, `address` | cleans a request's path, and resolves its namespace and mount |
 //! | `routes` | the route table and the request pipeline |
@@ -43,6 +45,8 @@ pub mod authorize;
 pub mod backend;
 pub mod body;
 pub mod call;
+pub mod cors;
+mod entry;
 pub mod envelope;
 pub mod errors;
 pub mod fields;
@@ -60,6 +64,7 @@ mod other_spellings;
 pub mod paths;
 pub mod policies;
 pub mod query;
+pub mod quotas;
 pub mod routes;
 pub mod times;
 mod token_cache;
@@ -68,4 +73,5 @@ pub mod tokens;
 pub mod version;
 pub mod wrapping;
 
+pub use entry::{StatusRoutes, responder};
 pub use errors::error_response;

@@ -19,12 +19,7 @@ mod table;
 
 pub(crate) use rate_limiter::with_rate_limits;
 
-use conclave_api::ApiResponse;
-use conclave_catalog::registry::Record;
-use conclave_cluster::model::Action;
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
-use conclave_vault::{
+use crate::{
     body::Body,
     call::Call,
     envelope,
@@ -35,6 +30,11 @@ use conclave_vault::{
     paths::PathParameter,
     routes::{Field, Kind, RouteSpec, field},
 };
+use conclave_api::ApiResponse;
+use conclave_catalog::registry::Record;
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::name::NamespacePath;
 use quota::{Quota, SETTINGS, Scope};
 use serde_json::json;
 use std::sync::Arc;
@@ -60,7 +60,8 @@ fn request_fields() -> Vec<Field> {
     fields
 }
 
-pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
+/// The routes that configure quotas, which the `sys` backend serves.
+pub fn routes() -> Vec<(&'static str, RouteSpec)> {
     use Action::{Delete, Info, List, Put};
     let list_route = || {
         RouteSpec::new("Lists the rate limit quotas.")

@@ -1,8 +1,6 @@
 //! The stored form of a rate limit quota and its scope.
 
-use conclave_catalog::registry::Record;
-use conclave_types::{plaintext, random::random_bytes};
-use conclave_vault::{
+use crate::{
     errors::{VaultError, invalid},
     fields::{
         Fields, Kind, Setting, Table,
@@ -10,6 +8,8 @@ use conclave_vault::{
         field, setting,
     },
 };
+use conclave_catalog::registry::Record;
+use conclave_types::{plaintext, random::random_bytes};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use zeroize::Zeroizing;

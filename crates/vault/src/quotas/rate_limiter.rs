@@ -7,6 +7,13 @@ use super::{
     counters::{QuotaDecision, RequestCounters},
     table::QuotaTable,
 };
+use crate::{
+    address::{MountAddress, RequestTarget},
+    body::Body,
+    errors::VaultError,
+    fields::Fields,
+    routes::{self, LoginCheck},
+};
 use axum::{
     Router,
     extract::Request,
@@ -18,13 +25,6 @@ use conclave_cluster::model::Action;
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, OperationError};
 use conclave_types::name::NamespacePath;
-use conclave_vault::{
-    address::{MountAddress, RequestTarget},
-    body::Body,
-    errors::VaultError,
-    fields::Fields,
-    routes::{self, LoginCheck},
-};
 use futures::future::BoxFuture;
 use hyper::{
     Method,

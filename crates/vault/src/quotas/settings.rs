@@ -1,11 +1,6 @@
 //! `sys/quotas/config`: the settings for all quotas.
 
-use conclave_api::ApiResponse;
-use conclave_catalog::registry::{CorruptRecordError, Record, Records};
-use conclave_cluster::model::Action;
-use conclave_service::operations::OperationError;
-use conclave_types::{name::NamespacePath, plaintext};
-use conclave_vault::{
+use crate::{
     body::Body,
     call::Call,
     envelope,
@@ -17,6 +12,11 @@ use conclave_vault::{
     },
     routes::RouteSpec,
 };
+use conclave_api::ApiResponse;
+use conclave_catalog::registry::{CorruptRecordError, Record, Records};
+use conclave_cluster::model::Action;
+use conclave_service::operations::OperationError;
+use conclave_types::{name::NamespacePath, plaintext};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use zeroize::Zeroizing;

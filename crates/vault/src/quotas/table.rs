@@ -1,8 +1,8 @@
 //! Selects the quota for a request. Only the most specific one applies.
 
 use super::{quota::Quota, settings::Settings};
+use crate::address::RequestTarget;
 use conclave_catalog::registry::{CorruptRecordError, Record, Records};
-use conclave_vault::address::RequestTarget;
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
