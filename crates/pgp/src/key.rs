@@ -19,14 +19,6 @@ use pgp::{
 use rand_core::OsRng;
 use zeroize::Zeroizing;
 
-/// A secret in the form in which it is returned for its recipient.
-pub enum Delivery<T> {
-    /// In plaintext, visible to the requester.
-    InClear(T),
-    /// Encrypted to the recipient's PGP key.
-    Encrypted(PgpMessage),
-}
-
 /// An OpenPGP message.
 pub struct PgpMessage {
     /// The fingerprint of the recipient's key.
@@ -249,7 +241,7 @@ fn has_expired(key: &impl KeyDetails, signature: &Signature, now: Timestamp) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::golden::line_of;
+    use crate::example_key;
     use pgp::{
         composed::{
             EncryptionCaps, KeyType, Message, SecretKeyParamsBuilder, SignedSecretKey, SubkeyParamsBuilder,
@@ -332,7 +324,7 @@ mod tests {
     /// The keys were generated with GnuPG.
     #[test]
     fn a_key_is_used_as_its_owner_allows() {
-        let read = |name| PgpKey::read(&line_of(include_str!("pgp_keys.txt"), name));
+        let read = |name| PgpKey::read(&example_key(name));
         let good = read("good").unwrap();
         assert_eq!(good.fingerprint(), "a0cce1cc35f9e282b37cfcf9024d24cbdb811f99");
         for (name, refused) in [
@@ -347,7 +339,7 @@ mod tests {
 
     #[test]
     fn backup_exports_are_read_and_unsupported_algorithms_are_named() {
-        let read = |name| PgpKey::read(&line_of(include_str!("pgp_keys.txt"), name));
+        let read = |name| PgpKey::read(&example_key(name));
         read("backup").unwrap().encrypt("a share").unwrap();
         for (name, algorithm) in [
             ("brainpool", "Brainpool"),

@@ -4,10 +4,10 @@
 //! Either way, it is stored only if no keyring ever existed.
 
 use super::{
+    Delivery,
     error::SealError,
     keyring::Keyring,
     keyring_lock::KeyringLock,
-    pgp_key::Delivery,
     reason::SealedReason,
     sealer::Sealer,
     shares::{Share, ShareError, ShareLock, SplitRequest},

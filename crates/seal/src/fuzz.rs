@@ -1,12 +1,6 @@
-//! Fuzz tests for the keyring's envelope (which is parsed before decryption), its contents, and user-supplied
-//! PGP keys.
+//! Fuzz tests for the keyring's envelope (which is parsed before decryption) and its contents.
 
-use super::{
-    PgpKey,
-    golden::{golden, line_of},
-    keyring::Keyring,
-    stored_keyring::Envelope,
-};
+use super::{golden::golden, keyring::Keyring, stored_keyring::Envelope};
 use conclave_fuzz::{check_round_trip, explore, in_bounded_memory};
 use conclave_raft::codec;
 
@@ -26,13 +20,5 @@ fn keyrings() {
             let again = Keyring::decode(&written).ok().map(|again| again.encode());
             assert!(again.is_some_and(|again| *again == *written));
         }
-    });
-}
-
-#[test]
-fn pgp_keys() {
-    let seeds = ["expired_part", "revoked"].map(|name| line_of(include_str!("pgp_keys.txt"), name));
-    explore!("pgp_keys", seeds, |input: &[u8]| {
-        in_bounded_memory(input.len(), || PgpKey::read(input)).ok();
     });
 }

@@ -16,12 +16,7 @@ pub(super) const SECRET: SecretId = SecretId([0xaa; 16]);
 
 /// Decodes the named line of `golden.txt`.
 pub(super) fn golden(name: &str) -> Vec<u8> {
-    line_of(include_str!("golden.txt"), name)
-}
-
-/// Decodes the named line of `file`.
-pub(super) fn line_of(file: &str, name: &str) -> Vec<u8> {
-    let mut lines = file.lines();
+    let mut lines = include_str!("golden.txt").lines();
     let digits = lines
         .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))
         .expect("the line is there");

@@ -13,6 +13,7 @@
 mod attempt;
 mod cache_eviction;
 mod cipher;
+mod delivery;
 mod error;
 mod first_keyring;
 #[cfg(test)]
@@ -24,7 +25,6 @@ mod keyring;
 mod keyring_lock;
 mod loaded_keyring;
 mod offline;
-mod pgp_key;
 mod provider;
 mod reason;
 mod reencrypt;
@@ -46,13 +46,14 @@ mod golden;
 
 pub use cache_eviction::PlaintextCache;
 pub use cipher::{Binding, Kind};
+pub use conclave_pgp::{PgpKey, PgpKeyError, PgpMessage};
+pub use delivery::Delivery;
 pub use error::SealError;
 pub use key::{Key, mac_once};
 pub use key_file::{KeyFile, KeyFileError};
 pub use key_files::KeyFiles;
 pub use keyring::{DecryptError, Keyring};
 pub use offline::{EncryptedKeyring, NoSlotOpens, describe_seal, describe_seal_key};
-pub use pgp_key::{Delivery, PgpKey, PgpKeyError, PgpMessage};
 pub use provider::{ConfiguredSlot, ProviderError, SealProvider, SealSource, SlotKind};
 pub use reason::SealedReason;
 pub use sealer::{ReencryptionProgress, SealOptions, SealStatus, Sealer};
