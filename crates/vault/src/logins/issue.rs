@@ -20,6 +20,7 @@ use conclave_types::grants::{Principal, PrincipalKind};
 use futures::future::BoxFuture;
 use ipnet::IpNet;
 use std::{sync::Arc, time::Duration};
+use tokio::time::Instant;
 
 /// The maximum total size of a login's token and alias metadata.
 const METADATA_BYTES_MAX: usize = 16 * 1024;
@@ -36,15 +37,7 @@ pub fn issue<'a>(
     Box::pin(async move {
         let mount = &address.mounted.mount;
         let policies = policies(&auth_result.parameters)?;
-        let metadata_entries = auth_result.metadata.iter().chain(&auth_result.alias_metadata);
-        if metadata_entries
-            .map(|(key, value)| key.len() + value.len())
-            .sum::<usize>()
-            > METADATA_BYTES_MAX
-        {
-            let reason = format!("the login's metadata has more than {METADATA_BYTES_MAX} bytes");
-            return Err(invalid(reason));
-        }
+        check_metadata_size(&auth_result)?;
         let deadline = app.deadline();
         let (current, _) = current_mount(app, &address.namespace, Some(&mount.accessor)).await?;
         let settings = ttl_settings(
@@ -63,15 +56,11 @@ pub fn issue<'a>(
         let role = IssuingRole {
             method: mount.engine.name().to_owned(),
             accessor: mount.accessor.clone(),
-            name: auth_result.role,
+            name: auth_result.role.clone(),
         };
         let mut audit_identity = role.audit_identity(Some(&alias), Some(&auth_result.metadata));
         audit_identity.auth_mount = Some(address.mount_path().to_owned());
         audit_identity.auth_namespace = namespace_for_audit(&address.namespace);
-        let to_principal = |name: &str| {
-            let principal = Principal::new(PrincipalKind::Token, name);
-            principal.expect("sanitized names are valid principal names")
-        };
         let secret_id_accessor = caller
             .identity
             .as_ref()
@@ -82,31 +71,7 @@ pub fn issue<'a>(
             account: Some(to_principal(&account)),
             ..caller.clone()
         };
-        let login_alias = LoginAlias {
-            mount_accessor: &mount.accessor,
-            name: &auth_result.alias,
-            metadata: &auth_result.alias_metadata,
-            role_metadata: &auth_result.parameters.alias_metadata,
-            groups: &auth_result.groups,
-        };
-        // A first login creates the entity even if the token is then not issued.
-        let newcomer = without_preconditions(&caller);
-        let (entity, entity_name) = match identity::find_or_create_entity(
-            app,
-            &newcomer,
-            address.namespace_path(),
-            login_alias,
-            deadline,
-        )
-        .await
-        {
-            Err(OperationError::Denied) => {
-                let error = OperationError::Denied.into();
-                let alias = identity::audit_alias(&mount.accessor, &auth_result.alias);
-                return Err(reject_login(app, &caller, address, alias, error).await);
-            }
-            entity => entity?,
-        };
+        let (entity, entity_name) = login_entity(app, &caller, address, &auth_result, deadline).await?;
         audit_identity.entity_id = Some(entity.clone());
         audit_identity.entity_name = Some(entity_name);
         caller.identity = Some(Arc::new(audit_identity));
@@ -137,21 +102,70 @@ pub fn issue<'a>(
         };
         // Only the login's entry names the secret ID, not those of the token.
         Arc::make_mut(caller.identity.get_or_insert_default()).secret_id_accessor = secret_id_accessor;
-        let (names, home) = (token_names(&address.namespace), address.namespace_path());
-        let subgroup = Subgroup::by_segment(&new.content);
-        let grant_future =
-            app.leases
-                .grant_indexed(&caller, Action::Login, (home, &subgroup), names, new, deadline);
-        let grant = match grant_future.await {
-            // All of the mount's tokens were just revoked. A retry is ordered after that.
-            Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
-            grant => grant?,
-        };
-        let entity_policies = identity_policies(app, home, &grant.lease.content).await;
-        let entity_policies = entity_policies.unwrap_or_default();
-        let auth = Auth::new(&grant.lease, &grant.bearer, &entity_policies);
-        Ok(envelope::ok_with_auth(&caller, &auth, &lifetime.warnings))
+        grant_token(app, &caller, address, new, &lifetime.warnings, deadline).await
     })
+}
+
+fn check_metadata_size(auth_result: &AuthResult) -> Result<(), VaultError> {
+    let entries = auth_result.metadata.iter().chain(&auth_result.alias_metadata);
+    let metadata_bytes: usize = entries.map(|(key, value)| key.len() + value.len()).sum();
+    if metadata_bytes > METADATA_BYTES_MAX {
+        let reason = format!("the login's metadata has more than {METADATA_BYTES_MAX} bytes");
+        return Err(invalid(reason));
+    }
+    Ok(())
+}
+
+/// Returns the ID and name of the login's entity. A first login creates it, even if the token is then not issued.
+async fn login_entity(
+    app: &AppState,
+    caller: &Caller,
+    address: &MountAddress,
+    auth_result: &AuthResult,
+    deadline: Instant,
+) -> Result<(String, String), VaultError> {
+    let mount_accessor = &address.mounted.mount.accessor;
+    let login_alias = LoginAlias {
+        mount_accessor,
+        name: &auth_result.alias,
+        metadata: &auth_result.alias_metadata,
+        role_metadata: &auth_result.parameters.alias_metadata,
+        groups: &auth_result.groups,
+    };
+    let (newcomer, home) = (without_preconditions(caller), address.namespace_path());
+    match identity::find_or_create_entity(app, &newcomer, home, login_alias, deadline).await {
+        Err(OperationError::Denied) => {
+            let error = OperationError::Denied.into();
+            let alias = identity::audit_alias(mount_accessor, &auth_result.alias);
+            Err(reject_login(app, caller, address, alias, error).await)
+        }
+        entity => Ok(entity?),
+    }
+}
+
+/// Stores the token, which audits the login, and builds the response.
+async fn grant_token(
+    app: &AppState,
+    caller: &Caller,
+    address: &MountAddress,
+    new: NewLease<Token>,
+    warnings: &[String],
+    deadline: Instant,
+) -> Result<ApiResponse, VaultError> {
+    let (names, home) = (token_names(&address.namespace), address.namespace_path());
+    let subgroup = Subgroup::by_segment(&new.content);
+    let grant_future =
+        app.leases
+            .grant_indexed(caller, Action::Login, (home, &subgroup), names, new, deadline);
+    let grant = match grant_future.await {
+        // All of the mount's tokens were just revoked. A retry is ordered after that.
+        Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
+        grant => grant?,
+    };
+    let entity_policies = identity_policies(app, home, &grant.lease.content).await;
+    let entity_policies = entity_policies.unwrap_or_default();
+    let auth = Auth::new(&grant.lease, &grant.bearer, &entity_policies);
+    Ok(envelope::ok_with_auth(caller, &auth, warnings))
 }
 
 /// Audits a failed login, possibly aggregated with others from the same address. `login_name` is the name that the
@@ -240,6 +254,11 @@ fn sanitize_name(name: &str) -> String {
     let end = offsets.find(|end| name.is_char_boundary(*end));
     name.truncate(end.unwrap_or_default());
     name
+}
+
+fn to_principal(sanitized_name: &str) -> Principal {
+    let principal = Principal::new(PrincipalKind::Token, sanitized_name);
+    principal.expect("sanitized names are valid principal names")
 }
 
 fn to_ms(duration: Duration) -> u64 {

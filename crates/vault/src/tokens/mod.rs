@@ -57,27 +57,31 @@ pub static BACKEND: Backend = Backend {
     ..Backend::new(Engine::Token, "token", routes)
 };
 
+const TOKEN: Field = field("token", Kind::Text, "The token.");
+const OWN_TOKEN: Field = field(
+    "token",
+    Kind::Text,
+    "Unused: the request is about the caller's own token.",
+)
+.informational();
+const ACCESSOR: Field = field("accessor", Kind::Text, "The token's accessor.");
+const INCREMENT: Field = field(
+    "increment",
+    Kind::Duration,
+    "The requested TTL, counted from now. Default: the last one, or for a login the role's.",
+);
+
 fn routes() -> Vec<(&'static str, RouteSpec)> {
-    use Action::{Delete, Grant, Info, List, Put, Renew, Revoke};
-    let all_roles = || RouteSpec::new("Lists the token roles.").list(List, records::list::<TokenRole>);
-    const TOKEN: Field = field("token", Kind::Text, "The token.");
-    const OWN_TOKEN: Field = field(
-        "token",
-        Kind::Text,
-        "Unused: the request is about the caller's own token.",
-    )
-    .informational();
-    const ACCESSOR: Field = field("accessor", Kind::Text, "The token's accessor.");
-    const INCREMENT: Field = field(
-        "increment",
-        Kind::Duration,
-        "The requested TTL, counted from now. Default: the last one, or for a login the role's.",
-    );
-    let accessors = || {
-        RouteSpec::new("Lists the accessors of all tokens.")
-            .list(List, lookup::accessors)
-            .with_options(routes::RouteOptions::REQUIRES_SUDO)
-    };
+    let mut routes = create_routes();
+    routes.extend(role_routes());
+    routes.extend(lookup_routes());
+    routes.extend(renew_routes());
+    routes.extend(revoke_routes());
+    routes
+}
+
+fn create_routes() -> Vec<(&'static str, RouteSpec)> {
+    use Action::Grant;
     vec![
         (
             "/token/create",
@@ -97,6 +101,13 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .write(Grant, create::create_with_role)
                 .fields(&new_token::FIELDS),
         ),
+    ]
+}
+
+fn role_routes() -> Vec<(&'static str, RouteSpec)> {
+    use Action::{Delete, Info, List, Put};
+    let all_roles = || RouteSpec::new("Lists the token roles.").list(List, records::list::<TokenRole>);
+    vec![
         ("/token/roles", all_roles()),
         ("/token/roles/", all_roles()),
         (
@@ -110,6 +121,17 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
                     records::exists::<TokenRole>,
                 )),
         ),
+    ]
+}
+
+fn lookup_routes() -> Vec<(&'static str, RouteSpec)> {
+    use Action::{Info, List};
+    let accessors = || {
+        RouteSpec::new("Lists the accessors of all tokens.")
+            .list(List, lookup::accessors)
+            .with_options(routes::RouteOptions::REQUIRES_SUDO)
+    };
+    vec![
         (
             "/token/tidy",
             RouteSpec::new("Does nothing: expired tokens are removed automatically.")
@@ -139,6 +161,12 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
         ),
         ("/token/accessors", accessors()),
         ("/token/accessors/", accessors()),
+    ]
+}
+
+fn renew_routes() -> Vec<(&'static str, RouteSpec)> {
+    use Action::Renew;
+    vec![
         (
             "/token/renew-self",
             RouteSpec::new("Renews the caller's token.")
@@ -157,6 +185,12 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
                 .write(Renew, renew::by_accessor)
                 .fields(&[ACCESSOR, INCREMENT]),
         ),
+    ]
+}
+
+fn revoke_routes() -> Vec<(&'static str, RouteSpec)> {
+    use Action::Revoke;
+    vec![
         (
             "/token/revoke-self",
             RouteSpec::new("Revokes the caller's token and its children.").write(Revoke, revoke::revoke_self),

@@ -15,7 +15,8 @@ use super::{
     role::{TokenRole, matches_any},
 };
 use conclave_cluster::model::{LeaseId, LeaseRecord};
-use conclave_service::leases::{IssuingRole, NewLease, Token};
+use conclave_service::leases::{IssuingRole, Lease, NewLease, Token};
+use ipnet::IpNet;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The maximum total size of a token's metadata.
@@ -104,43 +105,33 @@ pub(super) fn new_token(
     origin: TokenOrigin,
 ) -> Result<(NewLease<Token>, Vec<String>), VaultError> {
     let creator = bearer.token.as_ref();
-    if creator.is_some_and(|creator| creator.uses_left.is_some()) {
-        // Children would let it make more requests than it has uses.
-        return Err(invalid("restricted use token cannot generate child tokens"));
-    }
-    if creator.is_some_and(|creator| creator.content.is_batch) {
-        return Err(invalid("batch tokens cannot create more tokens"));
-    }
+    check_creator(bearer)?;
     let role = origin.role.as_ref().map(|(_, role)| &**role);
     let requested_type = fields.string("type")?.unwrap_or_default();
     let is_batch = role.is_some_and(|role| role.issues_batch_tokens(&requested_type));
     reject_unsupported(fields, is_batch)?;
-    let batch_warning = is_batch.then(|| TokenParameters::BATCH_WARNING.to_owned());
-    let needs_sudo = |action: &str| match bearer.has_sudo {
-        true => Ok(()),
-        false => Err(invalid(format!("root or sudo privileges required to {action}"))),
-    };
     if origin.is_from_ancestor {
-        needs_sudo("directly generate a token in a child namespace")?;
+        require_sudo(bearer, "directly generate a token in a child namespace")?;
     }
     // As in Vault, `no_parent` has no effect with a role: only the role's `orphan` decides.
     let no_parent = fields.flag("no_parent")?.unwrap_or(false);
     if no_parent && role.is_none() {
-        needs_sudo("create orphan token")?;
+        require_sudo(bearer, "create orphan token")?;
     }
-    let (mut terms, mut warnings) = (parse_ttl_settings(fields)?, Vec::from_iter(batch_warning));
-    terms.mount = origin.mount_ttls;
-    if !terms.period.is_zero() {
-        needs_sudo("create periodic token")?;
+    let mut warnings = Vec::from_iter(is_batch.then(|| TokenParameters::BATCH_WARNING.to_owned()));
+    let mut ttl_settings = parse_ttl_settings(fields)?;
+    ttl_settings.mount = origin.mount_ttls;
+    if !ttl_settings.period.is_zero() {
+        require_sudo(bearer, "create periodic token")?;
     }
     let policies = policies(fields, bearer, role, origin.is_from_ancestor)?;
     if is_batch && policies::is_root(&policies) {
         return Err(invalid("batch tokens cannot be root tokens"));
     }
     if let Some(role) = role {
-        apply_role_limits(&mut terms, role, &mut warnings);
+        apply_role_limits(&mut ttl_settings, role, &mut warnings);
     }
-    let lifetime = terms.for_new_token(policies::is_root(&policies));
+    let lifetime = ttl_settings.for_new_token(policies::is_root(&policies));
     warnings.extend(lifetime.warnings);
     if lifetime.ttl.is_none() && creator.is_some_and(|creator| creator.content.ttl_ms > 0) {
         return Err(invalid(
@@ -154,13 +145,11 @@ pub(super) fn new_token(
             "a token can have at most 32 ancestors; create an orphan token instead",
         ));
     }
-    let bound_cidrs = match (role, parent) {
-        // A token that does not expire is not bound to CIDRs.
-        _ if lifetime.ttl.is_none() => Vec::new(),
-        (Some(role), _) => role.parameters.bound_cidrs.clone(),
-        (None, Some(parent)) => parent.content.bound_to.clone(),
-        (None, None) => Vec::new(),
-    };
+    // A token that does not expire is not bound to CIDRs.
+    let bound_cidrs = lifetime
+        .ttl
+        .map(|_| bound_cidrs(role, parent))
+        .unwrap_or_default();
     let (display_name, meta) = name_and_metadata(fields)?;
     let ttl_ms = lifetime.ttl.map(to_ms);
     let is_renewable =
@@ -179,12 +168,12 @@ pub(super) fn new_token(
         is_renewable: is_renewable && !is_batch && ttl_ms.is_some(),
         is_batch,
         ttl_ms: ttl_ms.unwrap_or(0),
-        period_ms: to_ms(terms.period),
-        explicit_max_ms: to_ms(terms.explicit_max),
+        period_ms: to_ms(ttl_settings.period),
+        explicit_max_ms: to_ms(ttl_settings.explicit_max),
         entity: parent
             .filter(|_| !origin.is_from_ancestor)
             .and_then(|parent| parent.content.entity.clone()),
-        max_ms: to_ms(terms.max()),
+        max_ms: to_ms(ttl_settings.max()),
         renewal_ttl_ms: None,
         bound_to: bound_cidrs,
         role: origin.role.map(|(issuing_role, _)| issuing_role),
@@ -203,6 +192,35 @@ pub(super) fn new_token(
         content: token,
     };
     Ok((lease, warnings))
+}
+
+/// Rejects a token that may not create others.
+fn check_creator(bearer: &Bearer) -> Result<(), VaultError> {
+    let creator = bearer.token.as_ref();
+    if creator.is_some_and(|creator| creator.uses_left.is_some()) {
+        // Children would let it make more requests than it has uses.
+        return Err(invalid("restricted use token cannot generate child tokens"));
+    }
+    if creator.is_some_and(|creator| creator.content.is_batch) {
+        return Err(invalid("batch tokens cannot create more tokens"));
+    }
+    Ok(())
+}
+
+fn require_sudo(bearer: &Bearer, action: &str) -> Result<(), VaultError> {
+    match bearer.has_sudo {
+        true => Ok(()),
+        false => Err(invalid(format!("root or sudo privileges required to {action}"))),
+    }
+}
+
+/// The role's CIDRs, or without a role the parent's.
+fn bound_cidrs(role: Option<&TokenRole>, parent: Option<&Lease<Token>>) -> Vec<IpNet> {
+    match (role, parent) {
+        (Some(role), _) => role.parameters.bound_cidrs.clone(),
+        (None, Some(parent)) => parent.content.bound_to.clone(),
+        (None, None) => Vec::new(),
+    }
 }
 
 fn policies(
@@ -230,15 +248,15 @@ fn policies(
 }
 
 /// Applies the role's period and explicit maximum where they are shorter than the requested ones.
-fn apply_role_limits(terms: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) {
+fn apply_role_limits(ttl_settings: &mut TtlSettings, role: &TokenRole, warnings: &mut Vec<String>) {
     let parameters = &role.parameters;
     for (label, requested_ttl, role_limit_ms) in [
         (
             "Explicit max TTL",
-            &mut terms.explicit_max,
+            &mut ttl_settings.explicit_max,
             parameters.explicit_max_ttl_ms,
         ),
-        ("Period", &mut terms.period, parameters.period_ms),
+        ("Period", &mut ttl_settings.period, parameters.period_ms),
     ] {
         let role_limit = Duration::from_millis(role_limit_ms);
         if role_limit.is_zero() {
