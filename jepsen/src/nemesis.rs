@@ -241,12 +241,25 @@ impl Nemesis {
         eprintln!("{at_s:7.1} s  {name}, nodes {node_numbers:?}");
         self.done.push(InjectedFault {
             fault: name,
-            nodes: nodes.clone(),
+            nodes,
             leader: known_leader,
             began_ns: self.recorder.now_ns(),
             ended_ns: None,
             notes: Vec::new(),
         });
+        self.inject(cluster, strike, position, leader).await?;
+        Ok(Some(position))
+    }
+
+    /// Applies the fault that is recorded at `position` in `done`.
+    async fn inject(
+        &mut self,
+        cluster: &mut Cluster,
+        strike: &ScheduledFault,
+        position: usize,
+        leader: usize,
+    ) -> Result<(), HarnessError> {
+        let nodes = self.done[position].nodes.clone();
         match &strike.fault {
             Fault::Kill { .. } => cluster.kill(&nodes).await,
             Fault::PowerCut { .. } => {
@@ -321,27 +334,36 @@ impl Nemesis {
                 }
                 self.disk_lost = true;
             }
-            Fault::Removal { .. } => {
-                for node in &nodes {
-                    // The removal may have succeeded despite the error.
-                    if let Err(reason) = cluster.remove_member(*node).await {
-                        self.add_note(position, format!("the removal may have failed: {reason}"));
-                    }
-                    self.disk_lost = true;
-                    self.removed.push(*node);
-                }
+            Fault::Removal { .. } => self.remove_members(cluster, &nodes, position).await,
+            Fault::Learner { .. } => self.rejoin_as_learners(cluster, &nodes, position).await?,
+        }
+        Ok(())
+    }
+
+    async fn remove_members(&mut self, cluster: &mut Cluster, nodes: &[usize], position: usize) {
+        for node in nodes {
+            // The removal may have succeeded despite the error.
+            if let Err(reason) = cluster.remove_member(*node).await {
+                self.add_note(position, format!("the removal may have failed: {reason}"));
             }
-            Fault::Learner { .. } => {
-                self.disk_lost = true;
-                for node in &nodes {
-                    let joined = self.join_as_learner(cluster, *node).await?;
-                    if let Err(reason) = joined {
-                        self.add_note(position, format!("adding the learner may have failed: {reason}"));
-                    }
-                }
+            self.disk_lost = true;
+            self.removed.push(*node);
+        }
+    }
+
+    async fn rejoin_as_learners(
+        &mut self,
+        cluster: &mut Cluster,
+        nodes: &[usize],
+        position: usize,
+    ) -> Result<(), HarnessError> {
+        self.disk_lost = true;
+        for node in nodes {
+            if let Err(reason) = self.join_as_learner(cluster, *node).await? {
+                self.add_note(position, format!("adding the learner may have failed: {reason}"));
             }
         }
-        Ok(Some(position))
+        Ok(())
     }
 
     async fn end(

@@ -67,25 +67,7 @@ pub async fn run(options: &RunOptions) -> Result<Summary, HarnessError> {
 
 async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessError> {
     let schedule = Schedule::generate(options.seed, options.time, &options.faults, options.mixed);
-    let accounts = accounts(&options.workloads);
-    let mut cluster = Cluster::start(&ClusterOptions {
-        program: &options.program,
-        folder,
-        nodes: options.nodes,
-        accounts: &accounts,
-        environment: options.planted.map(|fault| (planted::VARIABLE, fault)),
-        operator: &operator(),
-    })?;
-    cluster
-        .wait_until_healthy(HEALTHY_TIMEOUT)
-        .await
-        .map_err(|lacking| HarnessError::with_context("the cluster did not form", lacking))?;
-    if options.planted.is_some() && !has_planted_faults(folder) {
-        return Err(HarnessError(
-            "the program was built without the feature planted-faults".to_owned(),
-        ));
-    }
-    wait_for_audit_tree(cluster.operator()).await?;
+    let mut cluster = start_cluster(folder, options).await?;
     let credentials = Arc::new(Credentials::create(&settings(&cluster, &administrator())).await?);
     eprintln!(
         "{} nodes are ready; seed {}, {} faults",
@@ -127,12 +109,7 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
     if unread > 0 {
         stopped.push(format!("the final reads timed out with {unread} secrets unread"));
     }
-    for node in 0..cluster.len() {
-        if !cluster.stop(node).await {
-            stopped.push(format!("node {} did not stop with exit code 0", node + 1));
-        }
-    }
-    drop(cluster);
+    stopped.extend(stop_cluster(cluster).await);
 
     let history = recorder.history();
     let operations = &history.operations;
@@ -155,7 +132,59 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
         end_ns,
     ));
 
-    let summary = Summary {
+    let report = Report {
+        history: &history,
+        schedule: &schedule,
+        done: nemesis.injected_faults(),
+        audit: audit.as_deref().unwrap_or_default(),
+        summary: summarize(options, &names, checks),
+    };
+    report.write(&options.output)?;
+    if report.summary.verdict == Verdict::Valid {
+        // The disks of a valid run are not needed.
+        let disks = folder.join("disks");
+        fs::remove_dir_all(&disks).map_err(|error| HarnessError::with_context(disks.display(), error))?;
+    }
+    Ok(report.summary)
+}
+
+/// Starts the nodes and waits until they are ready for the clients.
+async fn start_cluster(folder: &Path, options: &RunOptions) -> Result<Cluster, HarnessError> {
+    let accounts = accounts(&options.workloads);
+    let cluster = Cluster::start(&ClusterOptions {
+        program: &options.program,
+        folder,
+        nodes: options.nodes,
+        accounts: &accounts,
+        environment: options.planted.map(|fault| (planted::VARIABLE, fault)),
+        operator: &operator(),
+    })?;
+    cluster
+        .wait_until_healthy(HEALTHY_TIMEOUT)
+        .await
+        .map_err(|lacking| HarnessError::with_context("the cluster did not form", lacking))?;
+    if options.planted.is_some() && !has_planted_faults(folder) {
+        return Err(HarnessError(
+            "the program was built without the feature planted-faults".to_owned(),
+        ));
+    }
+    wait_for_audit_tree(cluster.operator()).await?;
+    Ok(cluster)
+}
+
+/// Stops every node, and describes those that did not stop cleanly.
+async fn stop_cluster(mut cluster: Cluster) -> Vec<String> {
+    let mut failures = Vec::new();
+    for node in 0..cluster.len() {
+        if !cluster.stop(node).await {
+            failures.push(format!("node {} did not stop with exit code 0", node + 1));
+        }
+    }
+    failures
+}
+
+fn summarize(options: &RunOptions, workloads: &[&str], checks: Vec<Check>) -> Summary {
+    Summary {
         verdict: checks
             .iter()
             .map(|check| check.verdict)
@@ -165,25 +194,11 @@ async fn run_in(folder: &Path, options: &RunOptions) -> Result<Summary, HarnessE
         nodes: options.nodes,
         seconds: options.time.as_secs(),
         mixed: options.mixed,
-        workloads: names.iter().map(|name| (*name).to_owned()).collect(),
+        workloads: workloads.iter().map(|name| (*name).to_owned()).collect(),
         version: version(&options.program),
         command: options.command.clone(),
         checks,
-    };
-    let report = Report {
-        history: &history,
-        schedule: &schedule,
-        done: nemesis.injected_faults(),
-        audit: audit.as_deref().unwrap_or_default(),
-        summary,
-    };
-    report.write(&options.output)?;
-    if report.summary.verdict == Verdict::Valid {
-        // The disks of a valid run are not needed.
-        let disks = folder.join("disks");
-        fs::remove_dir_all(&disks).map_err(|error| HarnessError::with_context(disks.display(), error))?;
     }
-    Ok(report.summary)
 }
 
 /// Waits until the audit log has a Merkle tree. If the tree starts before there are many entries, it covers

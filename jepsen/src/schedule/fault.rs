@@ -117,7 +117,19 @@ pub enum DiskRegion {
 impl Fault {
     /// Returns every fault, with fixed parameters.
     pub fn all() -> Vec<Self> {
-        let minute_ms = 60_000;
+        // The schedule of a seed depends on this order.
+        [
+            Self::process_faults(),
+            Self::network_faults(),
+            Self::clock_faults(),
+            Self::maintenance_faults(),
+            Self::disk_faults(),
+            Self::membership_faults(),
+        ]
+        .concat()
+    }
+
+    fn process_faults() -> Vec<Self> {
         vec![
             Self::Kill {
                 who: FaultTarget::One,
@@ -155,6 +167,11 @@ impl Fault {
                 who: FaultTarget::Majority,
                 length: PauseLength::Longer,
             },
+        ]
+    }
+
+    fn network_faults() -> Vec<Self> {
+        vec![
             Self::Partition {
                 between: Partition::LeaderAlone,
             },
@@ -223,6 +240,12 @@ impl Fault {
                 delay_ms: 0,
                 kib_per_s: Some(8),
             },
+        ]
+    }
+
+    fn clock_faults() -> Vec<Self> {
+        let minute_ms = 60_000;
+        vec![
             Self::ClockJump {
                 who: FaultTarget::Leader,
                 offset_ms: 3 * 60 * minute_ms,
@@ -243,6 +266,11 @@ impl Fault {
                 who: FaultTarget::Leader,
                 ms_per_s: 400,
             },
+        ]
+    }
+
+    fn maintenance_faults() -> Vec<Self> {
+        vec![
             Self::Transfers,
             Self::RollingRestart,
             Self::SealKeyLoss {
@@ -251,6 +279,11 @@ impl Fault {
             Self::SealKeyLoss {
                 who: FaultTarget::Follower,
             },
+        ]
+    }
+
+    fn disk_faults() -> Vec<Self> {
+        vec![
             Self::Wipe {
                 who: FaultTarget::Follower,
             },
@@ -289,6 +322,11 @@ impl Fault {
                 who: FaultTarget::All,
                 below_the_last_reserve: true,
             },
+        ]
+    }
+
+    fn membership_faults() -> Vec<Self> {
+        vec![
             Self::Removal {
                 who: FaultTarget::Follower,
             },

@@ -266,141 +266,62 @@ impl Workload {
     }
 
     fn params(self) -> WorkloadParams {
-        let everything = Weights([
-            (CallKind::Put, 24),
-            (CallKind::CreateVersion, 6),
-            (CallKind::Activate, 14),
-            (CallKind::Get, 16),
-            (CallKind::GetVersion, 8),
-            (CallKind::Poll, 12),
-            (CallKind::Info, 8),
-            (CallKind::DeleteVersion, 8),
-            (CallKind::Delete, 3),
-            (CallKind::List, 0),
-        ]);
-        let some = |weights: &[(CallKind, u32)]| Weights::of(weights);
+        use CallKind::{Activate, Delete, DeleteVersion, Get, GetVersion, Info, List, Poll, Put};
+        let limits = |secrets, calls, unknown| PoolLimits {
+            secrets,
+            calls,
+            unknown,
+        };
         match self {
             Self::Registers => WorkloadParams {
-                clients: 6,
-                limits: PoolLimits {
-                    secrets: 3,
-                    calls: 160,
-                    unknown: 4,
-                },
-                weights: everything,
                 repeated_of_ten: 3,
-                nodes: NodeChoice::Any,
-                think_ms: 20,
+                ..WorkloadParams::mixed(6, limits(3, 160, 4), &ALL_CALLS)
             },
             Self::Wide => WorkloadParams {
-                clients: 3,
-                limits: PoolLimits {
-                    secrets: 150,
-                    calls: 160,
-                    unknown: 6,
-                },
-                weights: everything,
                 repeated_of_ten: 2,
-                nodes: NodeChoice::Any,
-                think_ms: 20,
+                ..WorkloadParams::mixed(3, limits(150, 160, 6), &ALL_CALLS)
             },
-            Self::Ledger => WorkloadParams {
-                clients: 3,
-                limits: PoolLimits {
-                    secrets: 3,
-                    calls: 160,
-                    unknown: 4,
-                },
-                weights: some(&[
-                    (CallKind::Put, 25),
-                    (CallKind::Activate, 20),
-                    (CallKind::Get, 35),
-                    (CallKind::GetVersion, 15),
-                    (CallKind::Poll, 5),
-                ]),
-                repeated_of_ten: 0,
-                nodes: NodeChoice::Any,
-                think_ms: 20,
-            },
-            Self::List => WorkloadParams {
-                clients: 2,
-                limits: PoolLimits {
-                    secrets: 8,
-                    calls: 120,
-                    unknown: 4,
-                },
-                weights: some(&[
-                    (CallKind::Put, 30),
-                    (CallKind::Activate, 15),
-                    (CallKind::DeleteVersion, 10),
-                    (CallKind::Delete, 5),
-                    (CallKind::List, 15),
-                ]),
-                repeated_of_ten: 1,
-                nodes: NodeChoice::Any,
-                think_ms: 40,
-            },
+            Self::Ledger => {
+                let weights = [(Put, 25), (Activate, 20), (Get, 35), (GetVersion, 15), (Poll, 5)];
+                WorkloadParams::mixed(3, limits(3, 160, 4), &weights)
+            }
+            Self::List => {
+                let weights = [
+                    (Put, 30),
+                    (Activate, 15),
+                    (DeleteVersion, 10),
+                    (Delete, 5),
+                    (List, 15),
+                ];
+                WorkloadParams {
+                    repeated_of_ten: 1,
+                    think_ms: 40,
+                    ..WorkloadParams::mixed(2, limits(8, 120, 4), &weights)
+                }
+            }
             Self::Polling => WorkloadParams {
-                clients: 3,
-                limits: PoolLimits {
-                    secrets: 3,
-                    calls: 300,
-                    unknown: 4,
-                },
-                weights: some(&[(CallKind::Put, 4), (CallKind::Activate, 6), (CallKind::Poll, 90)]),
-                repeated_of_ten: 0,
                 nodes: NodeChoice::OneFollower,
                 think_ms: 15,
+                ..WorkloadParams::mixed(3, limits(3, 300, 4), &[(Put, 4), (Activate, 6), (Poll, 90)])
             },
             Self::Metadata => WorkloadParams {
-                clients: 2,
-                limits: PoolLimits {
-                    secrets: 2,
-                    calls: 160,
-                    unknown: 4,
-                },
-                weights: some(&[
-                    (CallKind::Put, 15),
-                    (CallKind::Activate, 15),
-                    (CallKind::Info, 70),
-                ]),
-                repeated_of_ten: 0,
                 nodes: NodeChoice::AnyForMetadata,
-                think_ms: 20,
+                ..WorkloadParams::mixed(2, limits(2, 160, 4), &[(Put, 15), (Activate, 15), (Info, 70)])
             },
             Self::Probe => WorkloadParams {
-                clients: 3,
-                limits: PoolLimits {
-                    secrets: 3,
-                    calls: 160,
-                    unknown: 4,
-                },
-                weights: some(&[(CallKind::Put, 1), (CallKind::Poll, 1)]),
-                repeated_of_ten: 0,
                 nodes: NodeChoice::Same,
                 think_ms: 12,
+                ..WorkloadParams::mixed(3, limits(3, 160, 4), &[(Put, 1), (Poll, 1)])
             },
             Self::Denied => WorkloadParams {
-                clients: 1,
-                limits: PoolLimits {
-                    secrets: 1,
-                    calls: u32::MAX,
-                    unknown: u32::MAX,
-                },
-                weights: some(&[(CallKind::Get, 1)]),
-                repeated_of_ten: 0,
-                nodes: NodeChoice::Any,
                 // Slow, because a node logs only a burst of ten denials individually.
                 think_ms: 1_500,
+                ..WorkloadParams::mixed(1, limits(1, u32::MAX, u32::MAX), &[(Get, 1)])
             },
             Self::Stream => WorkloadParams::without_secrets(3),
             Self::Witness => WorkloadParams::without_secrets(1),
             Self::CheckAndSet => WorkloadParams {
-                limits: PoolLimits {
-                    secrets: 2,
-                    calls: 160,
-                    unknown: 4,
-                },
+                limits: limits(2, 160, 4),
                 ..WorkloadParams::without_secrets(4)
             },
             Self::CountedTokens | Self::RevokedTokens | Self::Renames => WorkloadParams::without_secrets(3),
@@ -409,7 +330,33 @@ impl Workload {
     }
 }
 
+/// The weights of the workloads that make every call except `list`.
+const ALL_CALLS: [(CallKind, u32); 10] = [
+    (CallKind::Put, 24),
+    (CallKind::CreateVersion, 6),
+    (CallKind::Activate, 14),
+    (CallKind::Get, 16),
+    (CallKind::GetVersion, 8),
+    (CallKind::Poll, 12),
+    (CallKind::Info, 8),
+    (CallKind::DeleteVersion, 8),
+    (CallKind::Delete, 3),
+    (CallKind::List, 0),
+];
+
 impl WorkloadParams {
+    /// Returns the default parameters of a workload that draws its calls by these weights.
+    fn mixed(clients: usize, limits: PoolLimits, weights: &[(CallKind, u32)]) -> Self {
+        Self {
+            clients,
+            limits,
+            weights: Weights::of(weights),
+            repeated_of_ten: 0,
+            nodes: NodeChoice::Any,
+            think_ms: 20,
+        }
+    }
+
     /// Returns the parameters of a workload that does not use the weighted mix of calls.
     fn without_secrets(clients: usize) -> Self {
         Self {
