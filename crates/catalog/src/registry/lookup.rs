@@ -7,12 +7,13 @@ use super::{
 use conclave_cluster::{
     command::Precondition,
     model::{NameHmac, NameKey, SecretId},
+    node::Cluster,
     state::{NameKeySecrets, StateView},
 };
 use conclave_seal::{Keyring, SYSTEM_NAMESPACE};
 use conclave_types::{cache::BoundedCache, name::NamespacePath};
-use std::{io, sync::Arc};
-use tokio::time::Instant;
+use std::{any::Any, io, sync::Arc};
+use tokio::{task::JoinHandle, time::Instant};
 
 /// The result of looking up a record at one Raft index.
 pub struct RecordLookup<R> {
@@ -79,14 +80,12 @@ impl Registry {
         let keyring = self.sealer.keyring_as_of(index, deadline).await?;
         let (cluster, namespace, folder) = (self.cluster.clone(), namespace.clone(), folder.to_owned());
         let after = after.map(str::to_owned);
-        let read_task = tokio::task::spawn_blocking(move || {
+        let read_page = move || -> Result<Page<T>, RegistryError> {
             let layout = Layout::of::<R>(&keyring, &namespace);
             let mut after = after.map(|name| layout.name_hmac(R::KIND, &name));
             let mut values = Vec::new();
             loop {
-                let read = cluster.read("records", |view| {
-                    read_batch(view, layout, R::KIND, (&folder, after), READ_BATCH)
-                })?;
+                let read = read_next_batch(&cluster, layout, R::KIND, (&folder, after))?;
                 let Some((last, _)) = read.last() else {
                     return Ok(Page {
                         picked: values,
@@ -116,8 +115,12 @@ impl Registry {
                     return Err(RegistryError::Late);
                 }
             }
-        });
-        read_task.await.map_err(io::Error::other)?
+        };
+        let read_task = spawn_erased(Box::new(move || Box::new(read_page())));
+        let page_result = read_task.await.map_err(io::Error::other)?;
+        *page_result
+            .downcast()
+            .expect("the task returns what `read_page` does")
     }
 
     /// Returns the first few on-demand records in a folder, from this node's applied state. The cost is
@@ -187,6 +190,25 @@ impl Registry {
     ) -> Result<RecordLookup<R>, RegistryError> {
         self.lookup(namespace, name, deadline).await
     }
+}
+
+/// Runs blocking work. It is not generic, because tokio compiles a task harness for every type of closure.
+fn spawn_erased(work: Box<dyn FnOnce() -> AnyOutput + Send>) -> JoinHandle<AnyOutput> {
+    tokio::task::spawn_blocking(work)
+}
+
+type AnyOutput = Box<dyn Any + Send>;
+
+/// [`read_batch`] on the current state. It is not generic, so that [`Cluster::read`] is compiled only once for it.
+fn read_next_batch(
+    cluster: &Cluster,
+    layout: Layout<'_>,
+    kind: &str,
+    position: (&str, Option<NameHmac>),
+) -> io::Result<Vec<(NameHmac, Option<StoredRecord>)>> {
+    cluster.read("records", |view| {
+        read_batch(view, layout, kind, position, READ_BATCH)
+    })
 }
 
 fn to_lookup<R: Record>(

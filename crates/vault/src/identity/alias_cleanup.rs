@@ -65,8 +65,6 @@ async fn remove_aliases(
             Ok(())
         };
         let description = "what a removed way to log in called people";
-        operations
-            .change_records(&caller, description, forget, deadline)
-            .await?;
+        crate::call::change_records(&operations, &caller, description, forget, deadline).await?;
     }
 }

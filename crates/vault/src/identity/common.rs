@@ -16,6 +16,11 @@ pub(super) type ListItem = (String, String, Value);
 /// The maximum number of items in one list response.
 const LISTED_MAX: usize = 100_000;
 
+/// Sorts by key.
+pub(super) fn sort_items(items: &mut [ListItem]) {
+    items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
+}
+
 impl Call {
     /// The namespace's groups, from this node's applied state.
     pub(super) async fn groups(&self) -> Result<Arc<Groups>, OperationError> {
@@ -80,7 +85,7 @@ impl Call {
         }
         let mut items: Vec<ListItem> = page.picked.into_iter().flatten().collect();
         if requested_limit.is_none() {
-            items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
+            sort_items(&mut items);
         }
         self.list_response(items)
     }

@@ -12,7 +12,7 @@ use super::{
         policies::expiry_clock_ms,
         routes::{Field, Kind, RouteSpec, field},
     },
-    common::ListItem,
+    common::{ListItem, sort_items},
     group::{Group, GroupAlias, Groups, replace},
     validation,
     views::{MountPaths, namespace_id},
@@ -77,7 +77,7 @@ async fn list(call: Call) -> Result<ApiResponse, VaultError> {
         Some((alias.id.clone(), alias.id.clone(), key_info))
     });
     let mut items: Vec<ListItem> = items.collect();
-    items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
+    sort_items(&mut items);
     call.list_response(items)
 }
 

@@ -12,7 +12,7 @@ use super::{
         policies::expiry_clock_ms,
         routes::{Field, Kind, RouteSpec, field},
     },
-    common::ListItem,
+    common::{ListItem, sort_items},
     entity::{EntityKey, ids_in_reported_group},
     group::{Group, Groups, replace},
     validation,
@@ -183,7 +183,7 @@ async fn list(call: &Call, key: fn(&Group) -> String) -> Result<ApiResponse, Vau
         (key(group), group.id.clone(), key_info)
     });
     let mut items: Vec<ListItem> = items.collect();
-    items.sort_unstable_by(|lhs, rhs| lhs.0.cmp(&rhs.0));
+    sort_items(&mut items);
     call.list_response(items)
 }
 

@@ -81,9 +81,7 @@ pub(crate) async fn find_or_create_entity(
     };
     let name = audit_alias(login_alias.mount_accessor, login_alias.name);
     let description = format!("who is {name} at {}", login_alias.mount_accessor);
-    app.operations
-        .change_records(caller, &description, change, deadline)
-        .await
+    crate::call::change_records(&app.operations, caller, &description, change, deadline).await
 }
 
 impl LoginAlias<'_> {
