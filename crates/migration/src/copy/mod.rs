@@ -45,6 +45,7 @@ mod unsupported;
 
 pub use credentials_file::Credentials;
 pub use options::{Choices, OpenUndeleteLog, Options};
+pub use policies::STOCK_DEFAULT_PATHS;
 
 use crate::{
     progress::Progress,

@@ -9,7 +9,7 @@ use conclave_client::ClientError;
 use conclave_vault_policy::{Policy, RuleOutline};
 
 /// Paths of an unmodified `default` policy of Vault or OpenBao that another server's may lack.
-pub(super) const STOCK_DEFAULT_PATHS: [&str; 6] = [
+pub const STOCK_DEFAULT_PATHS: [&str; 6] = [
     "identity/oidc/provider/+/authorize",
     "sys/control-group/request",
     "sys/internal/ui/resultant-acl",
