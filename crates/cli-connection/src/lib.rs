@@ -9,6 +9,8 @@
 //! | [`location`] | the `--mount` and `--namespace` options |
 //!
 //! May depend on `conclave-cli-io`, the client and the crates that read certificates; never on an API crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod connection;
 pub mod context;

@@ -9,6 +9,8 @@
 //! | `vault` | prints entries in the format of Vault's audit devices |
 //!
 //! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-outbound` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod cursor_file;
 mod vault;

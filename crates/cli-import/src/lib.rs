@@ -13,6 +13,8 @@
 //! | `source_key` | reads the credential for the source server |
 //!
 //! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env`, `conclave-migration` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod env;
 mod report;

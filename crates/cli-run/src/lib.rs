@@ -1,6 +1,8 @@
 //! `conclave run`: runs a program with secrets in its environment or in in-memory files.
 //!
 //! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env` and the crates below them.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod fetcher;
 mod inherited;

@@ -4,6 +4,8 @@
 //! `make dev` does not optimize. Keep the functions non-generic, or their callers compile that code again.
 //!
 //! May depend on no other Conclave crate.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 #[cfg(test)]
 mod fuzz;
