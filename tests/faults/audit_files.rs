@@ -19,7 +19,7 @@ use std::{
 };
 
 /// The endings of the audit files' names.
-pub const FILE_KINDS: [&str; 3] = ["segment", "heads", "pruned"];
+pub(crate) const FILE_KINDS: [&str; 3] = ["segment", "heads", "pruned"];
 
 /// Two segments.
 const AUDIT_LIMIT_BYTES: u64 = 32 << 10;
@@ -270,7 +270,7 @@ impl LoneNode {
 }
 
 /// The audit files below a directory whose names have this ending, oldest first. The node may be running.
-pub fn audit_files_below(directory: &Path, ending: &str) -> Vec<PathBuf> {
+pub(crate) fn audit_files_below(directory: &Path, ending: &str) -> Vec<PathBuf> {
     let mut files = files_below(directory).unwrap_or_default();
     files.retain(|file| name_of(file).starts_with("audit-") && name_of(file).ends_with(ending));
     files

@@ -253,14 +253,14 @@ async fn a_node_with_a_corrupt_keyring_halts() {
 
 /// A way to corrupt a file.
 #[derive(Clone, Copy, Debug)]
-pub enum Corruption {
+pub(crate) enum Corruption {
     FlipEarly,
     CutHalf,
     Remove,
 }
 
 impl Corruption {
-    pub fn apply(self, path: &Path) {
+    pub(crate) fn apply(self, path: &Path) {
         if matches!(self, Self::Remove) {
             return fs::remove_file(path).expect("the file exists");
         }
@@ -327,7 +327,7 @@ fn largest_file(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
         .unwrap_or_else(|| panic!("{}: no {begins}…{contains}", data_dir.display()))
 }
 
-pub fn log_of(cluster: &TestCluster, node: usize) -> String {
+pub(crate) fn log_of(cluster: &TestCluster, node: usize) -> String {
     fs::read_to_string(&cluster.node(node).log).unwrap_or_default()
 }
 

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 const NAME: &str = "app/key";
 const JOINERS: usize = 64;
 /// `cluster.staleness_bound_ms`'s default.
-pub const STALENESS_BOUND: Duration = Duration::from_secs(2);
+pub(crate) const STALENESS_BOUND: Duration = Duration::from_secs(2);
 /// Allowance for the delivery of a response that was decided within the bound.
 const DELIVERY_MARGIN: Duration = Duration::from_millis(500);
 const HOUR_MS: i64 = 3_600_000;
@@ -376,7 +376,7 @@ async fn join_at_any_node(tailnet: &Tailnet, key: &str, machine: &TestDevice) ->
     }
 }
 
-pub fn device_at(cluster: &TestCluster, identity: &Identity, node: usize) -> Client {
+pub(crate) fn device_at(cluster: &TestCluster, identity: &Identity, node: usize) -> Client {
     cluster
         .client_as(Some(identity))
         .at(node)
@@ -384,11 +384,11 @@ pub fn device_at(cluster: &TestCluster, identity: &Identity, node: usize) -> Cli
 }
 
 /// Whether a poll returns "not modified".
-pub async fn poll_is_not_modified(client: &Client) -> bool {
+pub(crate) async fn poll_is_not_modified(client: &Client) -> bool {
     matches!(client.get_if_changed(NAME, 1).await, Ok(None))
 }
 
-pub fn certificate(joined: &TestResponse) -> Value {
+pub(crate) fn certificate(joined: &TestResponse) -> Value {
     joined.json()["certificate"].clone()
 }
 

@@ -55,7 +55,7 @@ const GUESS_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Checks that guessers are rate-limited on every route and are not audited, while other clients join without
 /// delay.
-pub async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailnet: &Tailnet) {
+pub(crate) async fn guessing_does_not_affect_other_clients(cluster: &TestCluster, tailnet: &Tailnet) {
     let key = tailnet.auth_key(json!({ "tags": ["tag:ci"] })).await;
     let machine = TestDevice::new("honest");
     let joined = tailnet.join(secret(&key), &machine).await.expect(200);

@@ -221,18 +221,18 @@ const fn stored(
     }
 }
 
-pub fn fixture_directory(format: &str) -> PathBuf {
+pub(crate) fn fixture_directory(format: &str) -> PathBuf {
     conclave_testkit::repository().join("tests/released").join(format)
 }
 
 /// Unpacks a fixture's data directory for a node.
-pub fn unpack(cluster: &TestCluster, format: &str, node: usize) {
+pub(crate) fn unpack(cluster: &TestCluster, format: &str, node: usize) {
     let archive = &fixture_directory(format).join(format!("node-{}.tar.xz", node + 1));
     let folder = cluster.node(node).config.parent().expect("the node's directory");
     extract(archive, folder);
 }
 
-pub fn extract(archive: &Path, directory: &Path) {
+pub(crate) fn extract(archive: &Path, directory: &Path) {
     let unpacked = Command::new("tar")
         .arg("--extract")
         .arg("--file")
@@ -248,7 +248,7 @@ pub fn extract(archive: &Path, directory: &Path) {
 }
 
 /// Runs the CLI without blocking the test's other tasks, and asserts that it succeeds.
-pub async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
+pub(crate) async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     let mut command = tokio::process::Command::from(cluster.command());
     let output = command
         .args(arguments)
@@ -260,10 +260,10 @@ pub async fn run(cluster: &TestCluster, arguments: &[&str]) -> Output {
     output
 }
 
-pub fn text(output: &Output) -> String {
+pub(crate) fn text(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).expect("text")
 }
 
-pub fn path(path: &Path) -> String {
+pub(crate) fn path(path: &Path) -> String {
     path.to_str().expect("a path in UTF-8").to_owned()
 }

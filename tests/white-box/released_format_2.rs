@@ -7,9 +7,9 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 use std::fs;
 
-pub const FORMAT_2: &str = "format-2";
+pub(crate) const FORMAT_2: &str = "format-2";
 
-pub fn file(name: &str) -> String {
+pub(crate) fn file(name: &str) -> String {
     path(&fixture_directory(FORMAT_2).join(name))
 }
 
@@ -22,7 +22,7 @@ fn string(value: &Value) -> &str {
 }
 
 /// Nodes that are not running, with new certificates and ports and the fixture's shares.
-pub async fn unstarted_nodes(builder: Builder) -> TestCluster {
+pub(crate) async fn unstarted_nodes(builder: Builder) -> TestCluster {
     let cluster = builder.with_shamir_seal().start_only(&[]).start().await;
     fs::write(
         cluster.layout().unseal_keys(),

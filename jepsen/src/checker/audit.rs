@@ -252,7 +252,12 @@ pub(super) mod test_records {
     use super::*;
 
     /// Builds an operation's audit entry, as written by the first node.
-    pub fn entry_for(operation: &Operation, action: &str, outcome: &str, version: Option<u32>) -> AuditEntry {
+    pub(crate) fn entry_for(
+        operation: &Operation,
+        action: &str,
+        outcome: &str,
+        version: Option<u32>,
+    ) -> AuditEntry {
         AuditEntry {
             id: format!("{}-0-0", operation.id),
             time_ms: 0,

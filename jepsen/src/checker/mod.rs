@@ -98,7 +98,7 @@ mod test_history {
     use crate::history::{Call, NodeResponse, Operation, Outcome};
 
     /// Builds a completed operation on the secret `a`.
-    pub fn completed_operation(
+    pub(super) fn completed_operation(
         id: usize,
         call: Call,
         from_ms: u64,
@@ -121,7 +121,7 @@ mod test_history {
     }
 
     /// Builds an operation with an unknown outcome.
-    pub fn unknown_operation(id: usize, call: Call, from_ms: u64) -> Operation {
+    pub(super) fn unknown_operation(id: usize, call: Call, from_ms: u64) -> Operation {
         let reason = "time-out".to_owned();
         Operation {
             outcome: Outcome::Info { reason },
@@ -130,15 +130,15 @@ mod test_history {
         }
     }
 
-    pub fn put(value: u64) -> Call {
+    pub(super) fn put(value: u64) -> Call {
         Call::Put { value }
     }
 
-    pub fn version(version: u32) -> NodeResponse {
+    pub(super) fn version(version: u32) -> NodeResponse {
         NodeResponse::Version { version }
     }
 
-    pub fn value(version: u32, value: u64) -> NodeResponse {
+    pub(super) fn value(version: u32, value: u64) -> NodeResponse {
         NodeResponse::Value { version, value }
     }
 }

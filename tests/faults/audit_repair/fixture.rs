@@ -12,22 +12,22 @@ use std::{
 };
 
 /// Eight segments of 16 KiB.
-pub const PRUNING_LIMIT_BYTES: u64 = 128 << 10;
+pub(super) const PRUNING_LIMIT_BYTES: u64 = 128 << 10;
 /// Segments are still small, but nothing more is pruned.
 const GROWING_LIMIT_BYTES: u64 = 320 << 10;
 /// No test fills another segment.
 const FINAL_LIMIT_BYTES: u64 = 100_000_000;
 /// Enough gets to replace a log of [`PRUNING_LIMIT_BYTES`].
-pub const GETS_PER_ROUND: usize = 600;
+pub(super) const GETS_PER_ROUND: usize = 600;
 /// A secret whose entries are all pruned, so that only the heads file and the pruned file know them.
-pub const IDLE_SECRET: &str = "idle";
+pub(super) const IDLE_SECRET: &str = "idle";
 /// The secret that most entries are about.
-pub const BUSY_SECRET: &str = "busy";
+pub(super) const BUSY_SECRET: &str = "busy";
 /// A secret whose last entry is in the segment that [`Fixture::file`] returns, or close to it.
-pub const RECENT_SECRET: &str = "recent";
-pub const SECRETS: [&str; 3] = [IDLE_SECRET, BUSY_SECRET, RECENT_SECRET];
+pub(super) const RECENT_SECRET: &str = "recent";
+pub(super) const SECRETS: [&str; 3] = [IDLE_SECRET, BUSY_SECRET, RECENT_SECRET];
 
-pub struct Fixture {
+pub(super) struct Fixture {
     pub cluster: TestCluster,
     /// A backup that has every file.
     pub backup: PathBuf,
@@ -37,7 +37,7 @@ pub struct Fixture {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Damage {
+pub(super) enum Damage {
     Missing,
     Truncated,
     Flipped,
@@ -46,20 +46,20 @@ pub enum Damage {
 }
 
 impl Damage {
-    pub const ALL: [Self; 4] = [Self::Missing, Self::Truncated, Self::Flipped, Self::Stale];
+    pub(super) const ALL: [Self; 4] = [Self::Missing, Self::Truncated, Self::Flipped, Self::Stale];
 }
 
 impl Fixture {
     /// A stopped cluster without pending jobs, which has segments before and after its heads file. Its Raft log no longer
     /// has their entries.
-    pub async fn stopped(nodes: usize) -> Self {
+    pub(super) async fn stopped(nodes: usize) -> Self {
         let mut fixture = Self::with_whole_log(nodes).await;
         fixture.purge_logs().await;
         fixture
     }
 
     /// Like [`Self::stopped`], but the Raft log has every entry.
-    pub async fn with_whole_log(nodes: usize) -> Self {
+    pub(super) async fn with_whole_log(nodes: usize) -> Self {
         let builder = TestCluster::builder().nodes(nodes).with_faults();
         let builder = builder.setting("audit.limit_bytes", &PRUNING_LIMIT_BYTES.to_string());
         let cluster = builder.start().await;
@@ -100,7 +100,7 @@ impl Fixture {
     }
 
     /// Has each stopped node take a snapshot and purge its log, so that it cannot write any of its files again.
-    pub async fn purge_logs(&mut self) {
+    pub(super) async fn purge_logs(&mut self) {
         const SETTINGS: [(&str, i64); 2] = [("snapshot_log_bytes", 1), ("snapshot_keep_log_bytes", 65_536)];
         let nodes = 0..self.cluster.len();
         let original_configs: Vec<_> = nodes
@@ -131,7 +131,7 @@ impl Fixture {
     }
 
     /// Fills a segment on the only node, and returns its file. It has the only entry about a new secret.
-    pub async fn add_segment_about(&mut self, secret: &str) -> PathBuf {
+    pub(super) async fn add_segment_about(&mut self, secret: &str) -> PathBuf {
         let file_count = self.files(0, "segment").len();
         self.cluster.client().put(secret, b"value").await.expect("a put");
         // Segments of 64 KiB, and no pruning.
@@ -142,32 +142,32 @@ impl Fixture {
         self.files(0, "segment").remove(file_count)
     }
 
-    pub async fn start_all(&mut self) {
+    pub(super) async fn start_all(&mut self) {
         (0..self.cluster.len()).for_each(|node| self.cluster.spawn(node));
         self.cluster.wait_until_serving().await;
     }
 
-    pub async fn stop_all(&mut self) {
+    pub(super) async fn stop_all(&mut self) {
         self.cluster.wait_until_converged().await;
         for node in 0..self.cluster.len() {
             self.cluster.stop(node).await;
         }
     }
 
-    pub async fn read(&self, secret: &str, times: usize) {
+    pub(super) async fn read(&self, secret: &str, times: usize) {
         let client = self.cluster.client();
         for _ in 0..times {
             client.get(secret, None).await.expect("a get");
         }
     }
 
-    pub fn set_limit(&self, limit_bytes: u64) {
+    pub(super) fn set_limit(&self, limit_bytes: u64) {
         self.cluster
             .succeed(&["audit", "limit", "--bytes", &limit_bytes.to_string(), "--yes"]);
     }
 
     /// Restarts at later times until the state names every file in its directory. A start deletes the others.
-    pub async fn finish_jobs(&mut self) {
+    pub(super) async fn finish_jobs(&mut self) {
         let all_files = |fixture: &Self| fixture.files(0, "");
         loop {
             let before = all_files(self);
@@ -186,12 +186,12 @@ impl Fixture {
     }
 
     /// A node's files of one kind, oldest first.
-    pub fn files(&self, node: usize, kind: &str) -> Vec<PathBuf> {
+    pub(super) fn files(&self, node: usize, kind: &str) -> Vec<PathBuf> {
         audit_files_below(&self.cluster.node(node).data_dir.join("state"), kind)
     }
 
     /// A file that the node reads when it starts. A segment is newer than the heads file.
-    pub fn file(&self, node: usize, kind: &str) -> PathBuf {
+    pub(super) fn file(&self, node: usize, kind: &str) -> PathBuf {
         let mut files = self.files(node, kind);
         if kind != "segment" {
             return files.remove(0);
@@ -206,7 +206,7 @@ impl Fixture {
     }
 
     /// Corrupts a file and deletes its links in snapshots. Returns its former bytes.
-    pub fn damage(&self, node: usize, file: &Path, damage: Damage) -> Vec<u8> {
+    pub(super) fn damage(&self, node: usize, file: &Path, damage: Damage) -> Vec<u8> {
         let intact = fs::read(file).unwrap();
         let snapshots = self.cluster.node(node).data_dir.join("snapshots");
         for link in audit_files_below(&snapshots, name_of(file)) {
@@ -226,7 +226,7 @@ impl Fixture {
     }
 
     /// Asserts that the node does not start, and returns what it logged.
-    pub async fn failed_start(&mut self, node: usize) -> String {
+    pub(super) async fn failed_start(&mut self, node: usize) -> String {
         let before = log_of(&self.cluster, node).len();
         self.cluster.spawn(node);
         assert!(!self.cluster.wait_for_exit(node).await.success());
@@ -234,7 +234,7 @@ impl Fixture {
     }
 
     /// Runs the CLI. The result has its standard output and standard error.
-    pub fn run(&self, arguments: &[&str]) -> Result<String, String> {
+    pub(super) fn run(&self, arguments: &[&str]) -> Result<String, String> {
         let output = self.cluster.run(arguments);
         let printed = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() {
@@ -245,7 +245,7 @@ impl Fixture {
     }
 
     /// Runs `conclave cluster repair` for a node.
-    pub fn repair(&self, node: usize, options: &[&str]) -> Result<String, String> {
+    pub(super) fn repair(&self, node: usize, options: &[&str]) -> Result<String, String> {
         let command = [
             "cluster",
             "repair",
@@ -256,7 +256,7 @@ impl Fixture {
     }
 
     /// Asserts that the secrets are served, and that the replicas match their digests and each other.
-    pub async fn assert_serving(&self) {
+    pub(super) async fn assert_serving(&self) {
         let client = self.cluster.client();
         for secret in SECRETS {
             let value = client.get(secret, None).await.expect("a get");
@@ -266,7 +266,7 @@ impl Fixture {
     }
 
     /// Like [`Self::assert_serving`], and asserts that each secret's audit chain is unbroken.
-    pub async fn assert_intact(&self) {
+    pub(super) async fn assert_intact(&self) {
         self.assert_serving().await;
         let (keys, bundle) = (
             self.cluster.succeed(&["audit", "key"]),
@@ -279,10 +279,10 @@ impl Fixture {
     }
 }
 
-pub fn name_of(file: &Path) -> &str {
+pub(super) fn name_of(file: &Path) -> &str {
     file.file_name().and_then(|name| name.to_str()).expect("a name")
 }
 
-pub fn text(path: &Path) -> &str {
+pub(super) fn text(path: &Path) -> &str {
     path.to_str().expect("a path in UTF-8")
 }

@@ -11,11 +11,11 @@ const TAG: &str = "tag:qzx-marked-label";
 const LATER_TAG: &str = "tag:qzx-marked-badge";
 const PURPOSE: &str = "qzx-marked-purpose";
 
-pub const MARKERS: [&str; 4] = [DEVICE, "qzx-marked-label", "qzx-marked-badge", PURPOSE];
+pub(super) const MARKERS: [&str; 4] = [DEVICE, "qzx-marked-label", "qzx-marked-badge", PURPOSE];
 
 /// Creates each kind of key, and enrols, uses, updates and deletes a device. Returns the issued credentials
 /// and their IDs.
-pub async fn workload(cluster: &TestCluster) -> Vec<String> {
+pub(super) async fn workload(cluster: &TestCluster) -> Vec<String> {
     let tailnet = Tailnet::full(cluster).await.at(0);
     let create = json!({ "tags": [TAG], "ephemeral": true });
     let body = json!({ "capabilities": { "devices": { "create": create } }, "description": PURPOSE });

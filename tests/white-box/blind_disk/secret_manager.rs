@@ -7,7 +7,7 @@ use conclave_testkit::TestCluster;
 use serde_json::{Value, json};
 
 /// The project ID of the root namespace.
-pub const PROJECT: &str = "7a1c3f52-9d4e-4b68-a0c7-5e2d8b91f364";
+pub(super) const PROJECT: &str = "7a1c3f52-9d4e-4b68-a0c7-5e2d8b91f364";
 const FOLDER: &str = "qzx-marked-folder";
 const TITLE: &str = "qzx-marked-title";
 const RENAMED: &str = "qzx-marked-successor";
@@ -19,7 +19,7 @@ const KIND: &str = "database_credentials";
 /// An expiry time, in the format of the Python SDK.
 const EXPIRY: &str = "2097-02-03T04:05:06.789012";
 
-pub const MARKERS: [&str; 9] = [
+pub(super) const MARKERS: [&str; 9] = [
     PROJECT,
     FOLDER,
     TITLE,
@@ -32,7 +32,7 @@ pub const MARKERS: [&str; 9] = [
 ];
 
 /// Creates, reads, updates and deletes secrets. Returns the API keys that were issued.
-pub async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<String> {
+pub(super) async fn workload(cluster: &TestCluster, http: &reqwest::Client) -> Vec<String> {
     let request = CreateScalewayKey {
         project_id: Some(PROJECT.to_owned()),
         permission: Permission::Full,

@@ -112,7 +112,7 @@ impl RowCache {
     }
 
     #[cfg(test)]
-    pub fn last_write_moment(&self) -> Moment {
+    pub(crate) fn last_write_moment(&self) -> Moment {
         Moment(self.write_moment.load(Ordering::Acquire))
     }
 
