@@ -129,6 +129,8 @@ impl Object {
                     .await?
                     .unwrap_or_default(),
             );
+            // Staging sets it, and activation clears only the fields that the source names.
+            fields.entry("secret_id_bound_cidrs").or_insert(Value::Null);
         }
         normalize::object(self, fields).map(Some)
     }
