@@ -142,7 +142,7 @@ impl Cluster {
 
     /// Linearizable read: returns once everything committed before the call is applied here.
     pub async fn read_barrier(&self, deadline: Instant) -> Result<Freshness, ProposeError> {
-        self.inner.barriers.read(deadline).await
+        boxed::read_barrier(&self.inner, deadline).await
     }
 
     /// Bounded-staleness read: like [`Self::read_barrier`], but one confirmation serves every poll until it

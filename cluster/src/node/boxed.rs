@@ -1,8 +1,9 @@
-//! The rarely used futures of [`super::Cluster`], boxed. An `async fn` is compiled again wherever it is awaited, and these
-//! are large.
+//! The large futures of [`super::Cluster`], boxed. An `async fn` is compiled again wherever it is awaited. Each of these
+//! is rare or waits for the network, so the allocation does not count.
 
 use super::{
-    Inner, MemberStatus, OperateError, StartError, Verification, peer_message::MemberOperation, start,
+    Freshness, Inner, MemberStatus, OperateError, ProposeError, StartError, Verification,
+    peer_message::MemberOperation, start,
 };
 use crate::model::AuditKey;
 use conclave_raft::identity::RaftId;
@@ -13,6 +14,14 @@ use tokio::time::Instant;
 #[inline(never)]
 pub(super) fn rescan(data_dir: PathBuf) -> BoxFuture<'static, Result<(), StartError>> {
     Box::pin(start::rescan(data_dir))
+}
+
+#[inline(never)]
+pub(super) fn read_barrier(
+    node: &Inner,
+    deadline: Instant,
+) -> BoxFuture<'_, Result<Freshness, ProposeError>> {
+    Box::pin(node.barriers.read(deadline))
 }
 
 #[inline(never)]

@@ -18,6 +18,7 @@ use conclave_cluster::model::Action;
 use conclave_proto::messages::ErrorCode;
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, Caller, OperationError};
+use futures::FutureExt;
 use hyper::StatusCode;
 use serde::{Deserialize, Serialize};
 use std::{sync::Arc, time::Duration};
@@ -47,10 +48,12 @@ impl FromRequest<Arc<AppState>> for Call {
     async fn from_request(request: Request, app: &Arc<AppState>) -> Result<Self, NativeError> {
         let (parts, _) = request.into_parts();
         if token_auth::is_presented(app, &parts) {
-            return Self::from_token(app, &parts).await;
+            return Self::from_token(app, &parts).boxed().await;
         }
         let request_context = RequestContext::of(&parts.extensions);
-        let caller = admission::admit(app, &parts, ApiKind::Conclave, audit_action(request_context)).await?;
+        let caller = admission::admit(app, &parts, ApiKind::Conclave, audit_action(request_context))
+            .boxed()
+            .await?;
         note_attempt(
             &parts.extensions,
             &caller.principal,
@@ -67,11 +70,13 @@ impl FromRequest<Arc<AppState>> for PartitionTolerantCall {
         let (parts, _) = request.into_parts();
         // A token's request is always audited by a command, whose preconditions need a quorum.
         if token_auth::is_presented(app, &parts) {
-            return Call::from_token(app, &parts).await.map(Self);
+            return Call::from_token(app, &parts).boxed().await.map(Self);
         }
         let request_context = RequestContext::of(&parts.extensions);
         let api = ApiKind::Conclave;
-        let caller = admission::admit_without_quorum(app, &parts, api, audit_action(request_context)).await?;
+        let caller = admission::admit_without_quorum(app, &parts, api, audit_action(request_context))
+            .boxed()
+            .await?;
         note_attempt(
             &parts.extensions,
             &caller.principal,

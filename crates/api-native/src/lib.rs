@@ -79,7 +79,7 @@ use axum::{
     handler::Handler,
     routing::{self, MethodRouter},
 };
-use conclave_api::{ApiResponse, AppState, middleware::Routes};
+use conclave_api::{ApiResponse, AppState, BoxedHandler, middleware::Routes};
 use conclave_cluster::model::Action::{
     Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Grant, Info, List, Login,
     Operate, Put, Renew, Restore, Revoke,
@@ -256,16 +256,19 @@ pub fn console_router() -> Router<Arc<AppState>> {
 }
 
 fn get<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Methods {
-    same_origin_route("GET", routing::get(handler))
+    same_origin_route("GET", routing::get(BoxedHandler::new(handler)))
 }
 
 fn post<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Methods {
-    same_origin_route("POST", routing::post(handler))
+    same_origin_route("POST", routing::post(BoxedHandler::new(handler)))
 }
 
 /// Like [`get`], but allowed origins may read the response.
 fn get_cross_origin<H: Handler<T, Arc<AppState>>, T: 'static>(handler: H) -> Methods {
-    cors::allow_cross_origin(allow_only_methods("GET", routing::get(handler)))
+    cors::allow_cross_origin(allow_only_methods(
+        "GET",
+        routing::get(BoxedHandler::new(handler)),
+    ))
 }
 
 fn same_origin_route(allowed_methods: &'static str, methods: Methods) -> Methods {

@@ -31,7 +31,7 @@ use conclave_types::{
     grants::{Principal, PrincipalKind},
     name::{Folder, NamespacePath, StoreName, Uuid},
 };
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use hyper::{HeaderMap, Method, header::HeaderValue, http::request::Parts};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -61,7 +61,7 @@ impl FromRequestParts<Arc<AppState>> for Call {
     type Rejection = ScalewayError;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<AppState>) -> Result<Self, ScalewayError> {
-        Ok(Self::admit_request(parts, app).await?)
+        Ok(Self::admit_request(parts, app).boxed().await?)
     }
 }
 

@@ -12,6 +12,7 @@ use conclave_identity::{AuthenticatedCaller, CallerAuthError, PreconditionGranul
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, Caller, OperationError};
 use conclave_types::grants::PrincipalKind;
+use futures::FutureExt;
 
 /// Admits the caller that the connection identifies, or the bearer of a Tailscale API key. `action` is the
 /// requested action.
@@ -76,7 +77,9 @@ async fn admit_caller(
         api_key_auth::bearer(&parts.headers).filter(|key| api_key_auth::has_key_prefix(key.as_bytes()))
     {
         // Boxed, because most callers use a certificate.
-        return Box::pin(api_key_auth::admit(app, parts, key.as_bytes(), api, action)).await;
+        return api_key_auth::admit(app, parts, key.as_bytes(), api, action)
+            .boxed()
+            .await;
     }
     let connection = &RequestContext::of(&parts.extensions).connection;
     match app.identifier.authenticate(connection, app.deadline()).await {

@@ -3,7 +3,7 @@
 //! so that it can name the resource.
 
 use super::{
-    ApiResponse, AppState,
+    ApiResponse, AppState, BoxedHandler,
     middleware::{GuardedHandler, MiddlewareSettings},
 };
 use axum::{
@@ -68,6 +68,11 @@ struct PathHandlers {
     methods: MethodRouter<Arc<AppState>>,
 }
 
+type Methods = MethodRouter<Arc<AppState>>;
+
+/// A route's handler with its middleware.
+type RouteHandler<R> = GuardedHandler<ErrorRenderer<R, BoxedHandler>>;
+
 /// Defines one builder method per HTTP method.
 macro_rules! methods {
     ($($name:ident $method:ident)*) => {$(
@@ -76,8 +81,8 @@ macro_rules! methods {
             H: Handler<T, Arc<AppState>, Future: Unpin>,
             T: 'static,
         {
-            let handler = with_middleware::<R, _>(Some(action), handler);
-            self.add(stringify!($method), path, |methods| methods.$name(handler))
+            let handler = with_middleware::<R, _>(Some(action), BoxedHandler::new(handler));
+            self.add(stringify!($method), path, handler, MethodRouter::$name)
         }
     )*};
 }
@@ -97,17 +102,18 @@ impl<R: RouteError> Routes<R> {
         mut self,
         method: &str,
         path: &'static str,
-        add: impl FnOnce(MethodRouter<Arc<AppState>>) -> MethodRouter<Arc<AppState>>,
+        handler: RouteHandler<R>,
+        add: fn(Methods, RouteHandler<R>) -> Methods,
     ) -> Self {
         match self.paths.iter_mut().find(|handlers| handlers.path == path) {
             Some(handlers) => {
                 handlers.allowed_methods = format!("{}, {method}", handlers.allowed_methods);
-                handlers.methods = add(mem::take(&mut handlers.methods));
+                handlers.methods = add(mem::take(&mut handlers.methods), handler);
             }
             None => self.paths.push(PathHandlers {
                 path,
                 allowed_methods: method.to_owned(),
-                methods: add(MethodRouter::new()),
+                methods: add(MethodRouter::new(), handler),
             }),
         }
         self

@@ -23,6 +23,7 @@ use conclave_service::{
 };
 use conclave_types::name::NamespacePath;
 use conclave_vault_policy::Operation;
+use futures::FutureExt;
 use hyper::{HeaderMap, http::request::Parts};
 use std::{net::IpAddr, sync::Arc};
 use tokio::time::Instant;
@@ -45,7 +46,9 @@ pub(super) async fn admit_with_credential(
         token_from_headers(&parts.headers).filter(|token| api::api_key_auth::has_key_prefix(token))
     {
         let key = Zeroizing::new(key.to_vec());
-        return Box::pin(api_key::admit_with_credential(app, parts, &key, route_operation)).await;
+        return api_key::admit_with_credential(app, parts, &key, route_operation)
+            .boxed()
+            .await;
     }
     let target = RequestTarget::from_extensions(&parts.extensions).clone();
     let (mut caller, presented_token) =
@@ -181,7 +184,7 @@ async fn look_up_token(
     let context = RequestContext::of(&parts.extensions);
     if credential.is_none() && context.is_from_console() {
         // Boxed, because few requests are from the console.
-        return Box::pin(look_up_session(app, parts, target, deadline)).await;
+        return look_up_session(app, parts, target, deadline).boxed().await;
     }
     let connection = &context.connection;
     let identification = app.identifier.identify_by_token(connection, credential);

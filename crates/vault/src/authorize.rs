@@ -30,7 +30,7 @@ use conclave_types::{
     object::Object,
 };
 use conclave_vault_policy::{Acl, Operation, Parameters, Request, TypedBody};
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use hyper::http::request::Parts;
 use std::{
     io,
@@ -181,8 +181,10 @@ pub(super) async fn authorize_request(
         .await?;
     if decision.permission.is_none() || route_operation.options.is_unaudited {
         // Boxed, like the denial and the spent use below, to keep the future of other requests small.
-        decision =
-            Box::pin(authorizer.decide_after_barrier(PreconditionGranularity::Namespaces, deadline)).await?;
+        decision = authorizer
+            .decide_after_barrier(PreconditionGranularity::Namespaces, deadline)
+            .boxed()
+            .await?;
     }
     let Some(permission) = decision.permission else {
         let denial = app
@@ -192,7 +194,7 @@ pub(super) async fn authorize_request(
             .presented_token
             .as_ref()
             .is_some_and(|presented_token| presented_token.session.is_some());
-        return Err(match Box::pin(denial).await {
+        return Err(match denial.boxed().await {
             OperationError::Denied if decision.is_token_invalid && is_session => VaultError::SessionEnded,
             OperationError::Denied if decision.is_token_invalid => VaultError::InvalidToken,
             error => error.into(),
@@ -212,7 +214,11 @@ pub(super) async fn authorize_request(
         caller.basis = std::mem::take(&mut caller.basis).spending(token.id);
         if route_operation.options.is_unaudited {
             let subject = question.subject();
-            token.uses_left = Box::pin(app.operations.spend_use(caller, subject, deadline)).await?;
+            token.uses_left = app
+                .operations
+                .spend_use(caller, subject, deadline)
+                .boxed()
+                .await?;
         }
     }
     let bearer = Bearer {

@@ -22,11 +22,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::any,
 };
-use conclave_api::{AppState, session_auth};
+use conclave_api::{AppState, BoxedHandler, session_auth};
 use conclave_cluster::model::Action;
 use conclave_service::operations::OperationError;
 use conclave_vault_policy::Operation;
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use hyper::{HeaderMap, Method, header::CONTENT_TYPE, http::request::Parts};
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -212,7 +212,7 @@ struct Route {
 #[derive(Clone)]
 struct RouteHandler {
     action: Action,
-    handler: Arc<dyn Fn(Request, Arc<AppState>) -> BoxFuture<'static, Response> + Send + Sync>,
+    handler: BoxedHandler,
 }
 
 impl RouteHandler {
@@ -221,12 +221,9 @@ impl RouteHandler {
         H: Handler<T, Arc<AppState>>,
         T: 'static,
     {
-        let handler = move |request, app| -> BoxFuture<'static, Response> {
-            Box::pin(handler.clone().call(request, app))
-        };
         Self {
             action,
-            handler: Arc::new(handler),
+            handler: BoxedHandler::new(handler),
         }
     }
 }
@@ -404,7 +401,9 @@ impl Route {
         // The rare cases are boxed, because every request allocates and moves this whole future.
         match spec.options.callers {
             _ if is_public => {
-                Box::pin(authenticate::admit_anonymous(&app, &mut parts, route_operation)).await?;
+                authenticate::admit_anonymous(&app, &mut parts, route_operation)
+                    .boxed()
+                    .await?;
                 if let Some(check) = parts.extensions.remove::<Arc<dyn LoginCheck>>() {
                     check.check(&mut parts).await?;
                 }
@@ -437,11 +436,14 @@ impl Route {
         }
         let wrap = wrapping::WrapRequest::for_request(&parts, route_operation.action)?;
         if let Some(wrap) = &wrap {
-            Box::pin(wrap.check_quota(&app)).await?;
+            wrap.check_quota(&app).boxed().await?;
         }
-        let response = (route_handler.handler)(Request::from_parts(parts, body), app.clone()).await;
+        let response = route_handler
+            .handler
+            .handle(Request::from_parts(parts, body), app.clone())
+            .await;
         Ok(match wrap {
-            Some(wrap) => Box::pin(wrap.wrap_response(&app, response)).await,
+            Some(wrap) => wrap.wrap_response(&app, response).boxed().await,
             None => response,
         })
     }

@@ -17,6 +17,7 @@ use conclave_cluster::{
 };
 use conclave_seal::Keyring;
 use conclave_types::{grants, name::FullName};
+use futures::{FutureExt, future::BoxFuture};
 use std::sync::{Arc, Mutex};
 use tokio::time::Instant;
 
@@ -85,7 +86,7 @@ impl<'a> Call<'a> {
             .is_err_and(|reason| reason.is_awaited())
         {
             // Boxed to keep the future small: this path is rare.
-            let keyring = Box::pin(operations.sealer.keyring_by(deadline)).await;
+            let keyring = operations.sealer.keyring_by(deadline).boxed().await;
             if keyring.is_err_and(|reason| reason.is_awaited()) {
                 return Err(OperationError::NoMajority);
             }
@@ -167,7 +168,7 @@ impl<'a> Call<'a> {
         version: Option<Version>,
     ) -> Result<(), OperationError> {
         if !self.has_permission(right) {
-            self.refresh_permissions().await?;
+            self.refresh_permissions().boxed().await?;
             if !self.has_permission(right) {
                 return self.deny(version).await;
             }
@@ -188,7 +189,7 @@ impl<'a> Call<'a> {
     /// Checks that the caller has at least one grant. Other callers do not even get an empty list.
     pub(crate) async fn require_any_grant(&self) -> Result<(), OperationError> {
         if self.caller.current_grants().is_empty() {
-            self.refresh_permissions().await?;
+            self.refresh_permissions().boxed().await?;
             if self.caller.current_grants().is_empty() {
                 return self.deny(None).await;
             }
@@ -197,7 +198,11 @@ impl<'a> Call<'a> {
     }
 
     /// Audits a denial, individually or aggregated, and fails with `Denied`.
-    pub(super) async fn deny(&self, version: Option<Version>) -> Result<(), OperationError> {
+    pub(super) fn deny(&self, version: Option<Version>) -> BoxFuture<'_, Result<(), OperationError>> {
+        self.audit_denial(version).boxed()
+    }
+
+    async fn audit_denial(&self, version: Option<Version>) -> Result<(), OperationError> {
         let decision = self
             .operations
             .aggregates
@@ -264,9 +269,9 @@ impl<'a> Call<'a> {
         }
         // Boxed to keep the future of a poll small, which rarely gets here.
         let response = if has_only_denials || self.caller.basis.is_empty() {
-            Box::pin(self.propose_unchecked(steps)).await
+            self.propose_unchecked(steps).boxed().await
         } else {
-            Box::pin(self.propose_authorized(steps)).await
+            self.propose_authorized(steps).boxed().await
         };
         // Nothing was proposed, so nothing was audited.
         let was_not_audited =

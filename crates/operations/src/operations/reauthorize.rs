@@ -19,6 +19,7 @@ use conclave_identity::{AuthzError, PreconditionGranularity};
 #[cfg(feature = "planted-faults")]
 use conclave_raft::planted::is_planted;
 use conclave_types::grants::Action as Right;
+use futures::FutureExt;
 use std::io;
 #[cfg(feature = "planted-faults")]
 use std::sync::Arc;
@@ -249,7 +250,7 @@ impl Call<'_> {
     pub(crate) async fn read_barrier(&self) -> Result<Freshness, OperationError> {
         if self.caller.basis.to_spend().is_some() {
             // Boxed to keep the future small: few leases have limited uses.
-            Box::pin(self.spend_use()).await?;
+            self.spend_use().boxed().await?;
         }
         for attempt in 1..=MAX_ATTEMPTS {
             let freshness = self.operations.cluster.read_barrier(self.deadline).await?;
@@ -313,7 +314,7 @@ impl Call<'_> {
             Ok(())
         } else {
             // Boxed because of recursion: a denial is proposed too.
-            Box::pin(self.deny(None)).await
+            self.deny(None).await
         }
     }
 }

@@ -15,6 +15,7 @@ use conclave_cluster::{
     model::{Action, SecretId},
 };
 use conclave_types::name::{FullName, StorePath};
+use futures::FutureExt;
 use std::borrow::Cow;
 use tokio::time::Instant;
 
@@ -78,7 +79,7 @@ impl<'a> TargetResolver<'a> {
                 let finding = self
                     .operations
                     .find_by_id(caller, secret, store, is_again, deadline);
-                let (name, secret_by_id) = Box::pin(finding).await?;
+                let (name, secret_by_id) = finding.boxed().await?;
                 (Cow::Owned(name), Some(secret_by_id))
             }
         };

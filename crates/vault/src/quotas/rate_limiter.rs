@@ -25,7 +25,7 @@ use conclave_cluster::model::Action;
 use conclave_server::RequestContext;
 use conclave_service::operations::{ApiKind, OperationError};
 use conclave_types::name::NamespacePath;
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use hyper::{
     Method,
     http::{Extensions, request::Parts},
@@ -87,7 +87,7 @@ async fn enforce_quotas(limits: Arc<RateLimiter>, mut request: Request) -> Respo
         let (parts, _) = request.into_parts();
         let rejection = if table.settings.records_refusals {
             // Boxed to keep the future of other requests small.
-            Box::pin(limits.audit_rejection(&parts, rejection)).await
+            limits.audit_rejection(&parts, rejection).boxed().await
         } else {
             rejection
         };

@@ -31,7 +31,7 @@ use conclave_types::{
     name::{FullName, StorePath},
     plaintext::Plaintext,
 };
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use put::PutOptions;
 use tokio::time::Instant;
 
@@ -290,7 +290,11 @@ impl Operations {
         let mut options = PutOptions::default();
         if rules.obeys_store {
             // Boxed to keep the future of setec's put small.
-            options.store = Some(Box::pin(self.current_store_settings(call, &name.store_path())).await?);
+            options.store = Some(
+                self.current_store_settings(call, &name.store_path())
+                    .boxed()
+                    .await?,
+            );
         }
         let name_key = call.keyring.name_key(name);
         match self.try_put(call, name, name_key, value, rules, &options).await? {
