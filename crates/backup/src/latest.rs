@@ -74,19 +74,11 @@ impl LatestSearch<'_> {
             candidates.extend(self.latest_of_cluster(cluster_backups, &mut unusable_files)?);
         }
         let latest = only_cluster(candidates, &unusable_files)?;
-        let mut newer = unusable_files
-            .iter()
-            .filter(|file| self.may_have_more(file, &latest));
-        match newer.next() {
-            Some(newest) if !self.allow_older => Err(LatestError::Outdated(format!(
-                "{} may have data that the latest usable backup, of {}, lacks, but cannot be used: {}. It is one of {} such \
-                 files. Add --allow-older to use {} all the same",
-                newest.backup.file.address(),
-                format_time_ms(latest.contents.header.time_ms),
-                newest.reason,
-                1 + newer.count(),
-                latest.file.address(),
-            ))),
+        unusable_files.retain(|file| self.may_have_more(file, &latest));
+        match unusable_files.split_first() {
+            Some((newest, others)) if !self.allow_older => {
+                Err(LatestError::Outdated(describe_outdated(&latest, newest, others)))
+            }
             _ => Ok(latest),
         }
     }
@@ -233,6 +225,37 @@ impl LatestSearch<'_> {
         let location = backup.file.address().to_string();
         (self.on_skip)(&SkippedBackup { location, reason });
     }
+}
+
+/// Explains why `latest` may be outdated, and how to continue.
+fn describe_outdated(
+    latest: &LatestBackup,
+    newest: &UnusableFile<'_>,
+    others: &[UnusableFile<'_>],
+) -> String {
+    let header = &latest.contents.header;
+    let count = match others.len() {
+        0 => String::new(),
+        other_count => format!(" It is one of {} such files.", other_count + 1),
+    };
+    let mut message = format!(
+        "{} may have data that the latest usable backup, of {}, lacks, but cannot be used: {}.{count} Add --allow-older to \
+         use {} all the same",
+        newest.backup.file.address(),
+        format_time_ms(header.time_ms),
+        newest.reason,
+        latest.file.address(),
+    );
+    // Unlike --allow-older, --cluster still stops at an unusable backup of the chosen cluster.
+    let cluster_id = header.cluster_id.to_string();
+    if newest.backup.cluster_id != cluster_id
+        && others.iter().all(|file| file.backup.cluster_id != cluster_id)
+    {
+        message += &format!(
+            ". The unusable file is of another cluster; if that was only a rehearsal, give --cluster {cluster_id} instead"
+        );
+    }
+    message
 }
 
 /// Returns the only candidate. A restored cluster never replaces its original, whether or not the keys verify that, because

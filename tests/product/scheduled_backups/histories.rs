@@ -220,10 +220,11 @@ async fn latest_does_not_choose_between_a_restored_copy_and_its_original() {
         json_of(&lab.cluster, &["backup", "verify", &original.newest()])[0]["cluster_id"].clone();
     let only_original = ["--cluster", original_id.as_str().expect("an ID")];
     let (mut rehearsal, keys) = lab.rehearse(&original.newest()).await;
-    assert_contains(
-        &lab.latest(&[]).expect_err("the keys may be outdated"),
-        "--allow-older",
-    );
+    let error = lab.latest(&[]).expect_err("the keys may be outdated");
+    assert_contains(&error, "--allow-older");
+    assert_contains(&error, &only_original.join(" "));
+    assert!(!error.contains("one of 1 such"), "{error}");
+    assert_eq!(lab.latest(&only_original), Ok(original.newest()));
     // The original has no later backup, as after a real restore.
     let copy_id = json_of(&lab.cluster, &["backup", "verify", &rehearsal.newest()])[0]["cluster_id"].clone();
     let only_copy = ["--cluster", copy_id.as_str().expect("an ID")];
