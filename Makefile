@@ -11,7 +11,7 @@ STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
-# Arguments for `cargo nextest run`, as in: make test TEST="--test product smoke::" or TEST="-p conclave-cluster --lib"
+# Arguments for `cargo nextest run`, as in: make test TEST="--test product smoke::" or TEST="-p conclave-state-machine --lib"
 TEST ?=
 # Options for `conclave-jepsen run` and `soak`, as in: make jepsen JEPSEN="--seed 7 --nodes 5 --mixed"
 JEPSEN ?=
