@@ -17,7 +17,7 @@ use conclave_service::{
     mounts::{KvMountPath, MountUnchanged},
     operations::{
         Caller, ImportProgress, ImportedSecret, ImportedState, ImportedVersion, ImportedVersions,
-        OperationError, source_marker,
+        source_marker,
     },
 };
 use conclave_types::{
@@ -55,7 +55,7 @@ pub(super) async fn import_secret(call: Call) -> Result<Json<SecretImported>, Na
     }
     let (store, caller) = resolve_mount(&call, &request.mount).await?;
     let progress = authorize_and_import(&call, &caller, &store.secret(name), &secret, request.dry_run).await;
-    let progress = progress.map_err(|error| NativeError::from(error).on_secret(&request.secret))?;
+    let progress = progress.map_err(|error| error.on_secret(&request.secret))?;
     let numbers = |versions: Vec<Version>| versions.into_iter().map(Version::get).collect();
     Ok(Json(SecretImported {
         made: numbers(progress.made),
@@ -74,8 +74,9 @@ async fn authorize_and_import(
     name: &FullName,
     secret: &ImportedSecret,
     is_dry_run: bool,
-) -> Result<ImportProgress, OperationError> {
+) -> Result<ImportProgress, NativeError> {
     let (credential, operations, deadline) = (&call.credential, &call.app.operations, call.app.deadline());
+    let mut denied_action = Action::CreateVersion;
     if let Some(token) = credential.token()
         && !token
             .would_allow(name, SecretAccess::ImportAndCompare, false)
@@ -86,13 +87,15 @@ async fn authorize_and_import(
         if let Some(progress) = Box::pin(import).await? {
             return Ok(progress);
         }
+        denied_action = Action::Get;
     }
     let caller = credential
         .authorize(caller, name, SecretAccess::ImportAndCompare)
-        .await?;
-    operations
-        .import(&caller, name, secret, is_dry_run, deadline)
         .await
+        .map_err(|error| NativeError::from(error).for_action(denied_action))?;
+    Ok(operations
+        .import(&caller, name, secret, is_dry_run, deadline)
+        .await?)
 }
 
 /// The store at a mount path, and the caller, whose request succeeds only while it is mounted there. An administrator can

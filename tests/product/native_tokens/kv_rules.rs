@@ -127,7 +127,12 @@ async fn an_import_confirms_no_guess_without_read() {
                 let versions = json!([{"version": version, "value": value}]);
                 let request =
                     json!({"mount": mount, "secret": "db", "dry_run": is_dry_run, "versions": versions});
-                bearer.call("secrets/import", &request).await.expect(status);
+                let text = bearer
+                    .call("secrets/import", &request)
+                    .await
+                    .expect(status)
+                    .text();
+                assert!(!text.contains("create-version"), "{text}");
             }
         }
     }
