@@ -80,7 +80,8 @@ impl Status {
                 if let Some(summary) = backups.summary() {
                     super::output::write_line(&summary)?;
                 }
-                for (address, failure) in backups.failures(&addresses) {
+                let failures = backups.failures(&addresses).into_iter();
+                for (address, failure) in failures.chain(backups.other_histories(&addresses)) {
                     super::output::write_line(&format!("{address}: {failure}"))?;
                 }
                 if let Some(note) = differing_grants(&addresses, &responses) {

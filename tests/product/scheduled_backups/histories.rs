@@ -25,6 +25,8 @@ async fn wait_for_other_history(cluster: &TestCluster) -> String {
     let status = cluster.succeed(&["status"]);
     assert_contains(&status, "retention is stopped");
     assert_contains(&status, &other.locations[0]);
+    let doctor = cluster.run(&["doctor"]);
+    assert_contains(&String::from_utf8_lossy(&doctor.stdout), "Stop the copy");
     other.locations[0].clone()
 }
 

@@ -98,16 +98,23 @@ impl BackupStatuses {
                     )
                 }));
             }
-            failures.extend(status.other_history.as_ref().map(|other| {
-                let newest = other.locations.first().map_or("", String::as_str);
-                let text = format!(
-                    "backups of another history: {}, the newest is {newest}. This cluster's disks were copied or rolled \
-                     back; see ConclaveBackupsDiverged in the troubleshooting guide",
-                    other.count
-                );
-                (address.as_str(), text)
-            }));
         }
         failures
+    }
+
+    /// Each warning about backups of another history, with the address of the node that reports it.
+    pub(crate) fn other_histories<'a>(&self, addresses: &'a [String]) -> Vec<(&'a str, String)> {
+        let statuses = addresses.iter().zip(&self.0);
+        let warnings = statuses.filter_map(|(address, status)| {
+            let other = status.other_history.as_ref()?;
+            let newest = other.locations.first().map_or("", String::as_str);
+            let text = format!(
+                "backups of another history: {}, the newest is {newest}. This cluster's disks were copied or rolled \
+                 back; see ConclaveBackupsDiverged in the troubleshooting guide",
+                other.count
+            );
+            Some((address.as_str(), text))
+        });
+        warnings.collect()
     }
 }

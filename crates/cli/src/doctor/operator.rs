@@ -170,6 +170,11 @@ fn check_backups(backups: &BackupStatuses, addresses: &[String], report: &mut Re
     for (address, failure) in backups.failures(addresses) {
         report.add(Finding::warn(Check::Backups, failure, ADVICE).at(address));
     }
+    for (address, warning) in backups.other_histories(addresses) {
+        let advice =
+            "Stop the copy, or change its backup.to. Then move the other history's files out of backup.to.";
+        report.add(Finding::warn(Check::Backups, warning, advice).at(address));
+    }
 }
 
 /// Finds voters that are down, including those that are not among the addresses.
