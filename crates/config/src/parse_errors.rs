@@ -170,8 +170,8 @@ key = 1
     proptest! {
         #[test]
         fn error_collection_terminates(text in "([a-z_.\\[\\]]{0,9}( = )?[\"a-z0-9\\[\\]{},=]{0,9}\n?){0,9}") {
-            let found = collect_parse_errors(&text);
-            prop_assert_eq!(found.is_empty(), toml::from_str::<Config>(&text).is_ok());
+            let errors = collect_parse_errors(&text);
+            prop_assert_eq!(errors.is_empty(), toml::from_str::<Config>(&text).is_ok());
         }
     }
 }

@@ -194,8 +194,8 @@ proptest! {
         let present = blocks.iter().take(5).flat_map(|(_, keys)| keys).map(|key| (*key, key.key));
         for (key, end) in queries.into_iter().chain(present) {
             prop_assert_eq!(reader.blocks_with(key).unwrap(), expected(key.kind, key.key..=key.key));
-            let found = reader.blocks_with_range(key.kind, key.key..=end).unwrap();
-            prop_assert_eq!(found, expected(key.kind, key.key..=end));
+            let blocks = reader.blocks_with_range(key.kind, key.key..=end).unwrap();
+            prop_assert_eq!(blocks, expected(key.kind, key.key..=end));
         }
 
         let mut reordered = blocks.clone();

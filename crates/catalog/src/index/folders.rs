@@ -81,8 +81,8 @@ mod tests {
                 .filter(|name| is_wanted(name))
                 .filter_map(|name| Some(name.strip_prefix(folder)?.split_once('/')?.0))
                 .collect();
-            let found = paths.view(&table).folders(folder, |entry| is_wanted(entry.name()));
-            prop_assert_eq!(found, expected.into_iter().collect::<Vec<_>>());
+            let folders = paths.view(&table).folders(folder, |entry| is_wanted(entry.name()));
+            prop_assert_eq!(folders, expected.into_iter().collect::<Vec<_>>());
         }
     }
 

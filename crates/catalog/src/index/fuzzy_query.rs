@@ -150,7 +150,7 @@ mod tests {
         fn a_word_matches_exactly_the_paths_that_contain_its_characters_in_order(word in "[abÉé/]{1,4}", path in "[abÉé/İ-]{0,10}") {
             let (query, lower) = (FuzzyQuery::new(&word), folded(&path));
             let mut rest = lower.chars();
-            let is_match = folded(&word).chars().all(|wanted| rest.any(|found| found == wanted));
+            let is_match = folded(&word).chars().all(|letter| rest.any(|other| other == letter));
             prop_assert_eq!(query.rank(&lower).is_some(), is_match);
             let characters: Vec<char> = lower.chars().collect();
             let ranges = query.matched_ranges(&path).into_iter();

@@ -59,11 +59,11 @@ fn patches() {
         let again = Object::parse(patched.as_str().as_bytes()).expect("an object");
         assert_eq!(again.patched(&patch).as_str(), patched.as_str());
         let parse = |object: &Object| serde_json::from_str::<Value>(object.as_str()).ok();
-        if let (Some(mut expected), Some(patch), Some(found)) =
+        if let (Some(mut expected), Some(patch), Some(actual)) =
             (parse(&object), parse(&patch), parse(&patched))
         {
             merge(&mut expected, &patch);
-            assert_eq!(found, expected);
+            assert_eq!(actual, expected);
         }
     });
 }
