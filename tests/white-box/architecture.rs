@@ -149,6 +149,21 @@ fn the_features_package_enables_what_the_workspace_does() {
     );
 }
 
+/// `.cargo/config.toml` has the reason.
+#[test]
+fn no_dependency_of_the_request_path_is_unoptimized() {
+    let config = read(&repository().join(".cargo/config.toml"));
+    let lines = config.lines();
+    let unoptimized: BTreeSet<_> = lines
+        .filter_map(|line| line.strip_suffix(".opt-level = 0"))
+        .collect();
+    assert!(unoptimized.contains("conclave-cli"), "{unoptimized:?}");
+    let dependencies = Dependencies::read(&metadata());
+    let request_path = dependencies.all("conclave-api-setec");
+    let violations: Vec<_> = request_path.intersection(&unoptimized).collect();
+    assert!(violations.is_empty(), "optimize these: {violations:?}");
+}
+
 #[test]
 fn every_crate_declares_its_allowed_dependencies() {
     let mut silent = product_crates();

@@ -1,7 +1,7 @@
 //! Encrypts unseal keys and root tokens to PGP public keys. `conclave-seal` re-exports it.
 //!
-//! The `pgp` library instantiates much generic code in its caller. That code runs rarely, so it is in this crate, which
-//! `make dev` does not optimize. Keep the functions non-generic, or their callers compile that code again.
+//! The `pgp` library instantiates much generic code in its caller. That code is in this crate, so that an edit of
+//! `conclave-seal` does not compile it again. Keep the functions non-generic, or their callers compile that code again.
 //!
 //! May depend on no other Conclave crate.
 //!
