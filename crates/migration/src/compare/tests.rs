@@ -180,6 +180,7 @@ fn the_same_text_can_allow_a_list_that_vault_denies() {
         })
     };
     assert_eq!(with_version("2.0.1"), "staff Wider, ada Wider");
+    assert_eq!(with_version("0.0"), "staff Wider, ada Wider");
     assert_eq!(with_version("2.6.2"), "");
 }
 

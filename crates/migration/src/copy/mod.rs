@@ -221,6 +221,14 @@ impl SealStatus {
     async fn read(server: &Server) -> Result<Self, ClientError> {
         Ok(server.get("sys/seal-status").await?.expect().unwrap_or_default())
     }
+
+    /// The version by which a source's permissions are compared. An unknown one counts as an old Vault, which allows least.
+    fn source_version(&self) -> String {
+        match self.version.as_str() {
+            "" => "0.0".to_owned(),
+            version => version.to_owned(),
+        }
+    }
 }
 
 /// Errors are ignored, because the next renewal comes long before the token expires.

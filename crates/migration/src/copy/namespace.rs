@@ -89,7 +89,7 @@ impl<'a> NamespaceCopy<'a> {
             }
             false => new_namespace(path),
         };
-        source.server_version.clone_from(&run.source_status.version);
+        source.server_version = run.source_status.source_version();
         destination
             .server_version
             .clone_from(&run.destination_status.version);

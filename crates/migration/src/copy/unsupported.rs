@@ -39,6 +39,13 @@ struct MfaEnforcement {
     identity_group_ids: Option<Vec<String>>,
 }
 
+impl MfaEnforcement {
+    fn names_identities(&self) -> bool {
+        let mut lists = self.identity_entity_ids.iter().chain(&self.identity_group_ids);
+        lists.any(|ids| !ids.is_empty())
+    }
+}
+
 impl NamespaceCopy<'_> {
     pub(super) async fn report_unsupported(&mut self) -> Result<(), ClientError> {
         if self.is_deleted {
@@ -175,6 +182,7 @@ impl Restriction {
             let is_covered = self.enforcement.as_ref().is_none_or(|enforcement| {
                 lists(&enforcement.auth_method_accessors, &mount.accessor)
                     || lists(&enforcement.auth_method_types, &mount.engine)
+                    || (source.gaps.contains(&Gap::EntityLookup) && enforcement.names_identities())
             });
             if is_covered {
                 blocks.block_mount(path, Status::Blocked, reason.clone());
@@ -190,5 +198,30 @@ impl Restriction {
         for id in enforcement.identity_group_ids.iter().flatten() {
             blocks.block_group(source, id, Status::Blocked, &reason);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::snapshot::Mount;
+    use serde_json::json;
+
+    #[test]
+    fn mfa_for_a_group_blocks_every_role_if_entities_cannot_be_looked_up() {
+        let restriction = Restriction {
+            label: "mfa".to_owned(),
+            enforcement: serde_json::from_value(json!({"identity_group_ids": ["staff"]})).unwrap(),
+        };
+        let is_blocked = |source: &Namespace| {
+            let mut blocks = LoginBlocks::default();
+            restriction.block_roles(source, &mut blocks);
+            blocks.of_role("approle", "web", &Default::default()).is_some()
+        };
+        let mut source = Namespace::default();
+        source.auth_mounts.insert("approle".to_owned(), Mount::default());
+        assert!(!is_blocked(&source));
+        source.gaps.insert(Gap::EntityLookup);
+        assert!(is_blocked(&source));
     }
 }

@@ -55,7 +55,9 @@ pub(crate) const ACL_POLICIES: &str = "sys/policies/acl";
 /// Mount types that every namespace has, and that hold nothing to copy.
 const BUILT_IN_ENGINES: [&str; 4] = ["agent_registry", "cubbyhole", "identity", "system"];
 /// Policies that the server defines, and that cannot be written.
-const FIXED_POLICIES: [&str; 3] = ["control-group", "response-wrapping", "root"];
+const FIXED_POLICIES: [&str; 2] = ["response-wrapping", "root"];
+/// Vault Enterprise defines this one too. Elsewhere it is an ordinary name.
+const CONTROL_GROUP_POLICY: &str = "control-group";
 
 /// Builds a snapshot, from a whole namespace or from selected objects.
 pub(crate) struct Reader<'a> {
@@ -185,6 +187,7 @@ impl<'a> Reader<'a> {
         if self.namespace.gaps.contains(&Gap::Policies) {
             names = self.namespace.named_policies();
         }
+        names.remove(CONTROL_GROUP_POLICY);
         self.read_named_policies(&names).await
     }
 

@@ -173,7 +173,7 @@ impl AccessCopy<'_> {
     /// Compares the permissions as they would be if the destination had these roles and all of the source's KV mounts.
     async fn compare_planned(&mut self, roles: &[ListedRole]) -> Result<PermissionComparison, ClientError> {
         let source_status = SealStatus::read(&self.source.server.in_namespace("")?).await?;
-        self.source.namespace.server_version = source_status.version;
+        self.source.namespace.server_version = source_status.source_version();
         self.source.read_children().await?;
         self.destination.read_children().await?;
         let (source, mut planned) = (&self.source.namespace, self.destination.namespace.clone());
@@ -297,11 +297,28 @@ impl AccessCopy<'_> {
             }
             // It is staged first, because a field that the destination does not store may be a constraint.
             (None, None) => match self.write(object, &staged_role).await? {
-                Outcome::Copied => self.write(object, source_fields).await,
+                Outcome::Copied => self.activate(object, source_fields, &staged_role).await,
                 Outcome::Differs(reason) => Ok(Outcome::Differs(reason + &staged_note())),
                 outcome => Ok(outcome),
             },
         }
+    }
+
+    /// Staging replaces a role's bound addresses, so only this write shows whether the destination stores them.
+    async fn activate(
+        &mut self,
+        object: &Object,
+        source_fields: &Fields,
+        staged_role: &Fields,
+    ) -> Result<Outcome, ClientError> {
+        Ok(match self.write(object, source_fields).await? {
+            Outcome::Differs(reason) => match self.write(object, staged_role).await? {
+                Outcome::Copied => Outcome::Differs(reason + &staged_note()),
+                _ => Outcome::Differs(reason + "; it could not be deactivated again"),
+            },
+            Outcome::Refused(reason) => Outcome::Refused(reason + &staged_note()),
+            outcome => outcome,
+        })
     }
 }
 
