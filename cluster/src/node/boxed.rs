@@ -1,5 +1,5 @@
 //! The large futures of [`super::Cluster`], boxed. An `async fn` is compiled again wherever it is awaited. Each of these
-//! is rare or waits for the network, so the allocation does not count.
+//! is rare or waits for the network, so the allocation is negligible.
 
 use super::{
     Freshness, Inner, MemberStatus, OperateError, ProposeError, StartError, Verification,

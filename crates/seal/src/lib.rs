@@ -6,7 +6,7 @@
 //!
 //! In function and type names, `seal` and `open` usually mean encrypt and decrypt, as in AEAD libraries.
 //!
-//! May depend on `conclave-cluster`, `conclave-jobs`, `conclave-types` and the crates below them.
+//! May depend on `conclave-cluster`, `conclave-jobs`, `conclave-pgp`, `conclave-types` and the crates below them.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 

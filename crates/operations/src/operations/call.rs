@@ -197,7 +197,8 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Audits a denial, individually or aggregated, and fails with `Denied`.
+    /// Audits a denial, individually or aggregated, and fails with `Denied`. Boxed, because it is recursive: a denial
+    /// is proposed too.
     pub(super) fn deny(&self, version: Option<Version>) -> BoxFuture<'_, Result<(), OperationError>> {
         self.audit_denial(version).boxed()
     }

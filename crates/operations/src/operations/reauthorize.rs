@@ -313,7 +313,6 @@ impl Call<'_> {
         if is_allowed && self.has_all_required() {
             Ok(())
         } else {
-            // Boxed because of recursion: a denial is proposed too.
             self.deny(None).await
         }
     }
