@@ -881,7 +881,7 @@ async fn every_metric_is_described_and_none_names_a_secret_or_principal() {
                         "of" => &["clients", "nodes"],
                         "slot" => &["file"],
                         "kind" => &["segment", "heads", "pruned", "retired"],
-                        "outcome" | "action" | "reason" | "database" | "column_family" => &[],
+                        "outcome" | "action" | "reason" | "database" | "column_family" | "task" => &[],
                         other => panic!("{family} has the label {other}={value}"),
                     };
                     let is_word = value.len() <= 32
