@@ -160,6 +160,9 @@ async fn nothing_is_lost_while_the_raft_log_can_write_the_file_again() {
     fixture.purge_logs().await;
     fixture.cluster.restart(0).await;
     let file = fixture.add_segment_about("new").await;
+    // A clean stop flushes the row that names the file. Without that row a crashed node does not need the file.
+    fixture.stop_all().await;
+    fixture.cluster.restart(0).await;
     let (previous, old_keys) = crash_after_reading(&mut fixture, "new").await;
     assert_rebuilt(&fixture, &file);
     fixture.cluster.restart(0).await;
