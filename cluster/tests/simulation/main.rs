@@ -113,7 +113,7 @@ fn a_failed_write_that_is_acknowledged_is_caught() {
 
 #[test]
 fn an_audit_file_unlinked_before_the_flush_is_caught() {
-    assert_caught(PlantedBug::UnlinkedBeforeFlush, "/audit-");
+    assert_caught_from(39, PlantedBug::UnlinkedBeforeFlush, "/audit-");
 }
 
 #[test]
@@ -148,7 +148,13 @@ fn assert_caught_when_idle(plant: PlantedBug, says: &str) {
 
 /// Checks that one of the first seeds catches the planted bug, with a failure that contains `says`.
 fn assert_caught(plant: PlantedBug, says: &str) {
-    let failure = (1..=40).find_map(|seed| run_one(seed, plant).err());
+    assert_caught_from(1, plant, says);
+}
+
+/// Like [`assert_caught`], for a bug that few seeds find. `first_seed` is tried first, which saves minutes while it is one of them.
+fn assert_caught_from(first_seed: u64, plant: PlantedBug, says: &str) {
+    let mut seeds = (first_seed..=40).chain(1..first_seed);
+    let failure = seeds.find_map(|seed| run_one(seed, plant).err());
     let failure = failure.expect("one of the first seeds finds the planted bug");
     assert!(failure.contains(says), "{failure}");
     println!("caught: {failure}");
