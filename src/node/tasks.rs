@@ -99,7 +99,7 @@ fn audit_tasks(node: &Arc<Components>) -> Vec<Task> {
 
 fn storage_tasks(node: &Arc<Components>) -> Vec<Task> {
     vec![
-        // An index that a panic left half updated is rebuilt by whoever locks it next.
+        // A panic poisons the lock of the index, and the next caller rebuilds it.
         restarting("name-index", node, |node| node.app.operations.name_index_task()),
         restarting("usage", node, |node| node.usage.write_task()).with_rounds(),
         restarting("backups", node, |node| {

@@ -86,7 +86,7 @@ fn is_marked(mark: &Path) -> Result<bool, DevError> {
 }
 
 fn write_marker(mark: &Path) -> io::Result<()> {
-    // In place, because a leftover temporary file would make the directory look like somebody else's.
+    // In place, because a directory with a leftover temporary file would be rejected as not empty.
     let mut file = PendingFile::create_new(mark, 0o600)?;
     file.write_all(MARKER_TEXT.as_bytes())?;
     file.commit()
