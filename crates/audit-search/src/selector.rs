@@ -152,7 +152,7 @@ impl Selector {
         };
         let identity = details.and_then(|details| details.identity.as_deref());
         identity.is_some_and(|identity| {
-            // Root tokens and those from version 0.1.0 have only the path.
+            // Root tokens and those from before release 0.3 have only the path.
             let mut auth_mounts = identity
                 .chain()
                 .filter_map(|link| link.auth_accessor.as_ref().or(link.auth_mount.as_ref()));

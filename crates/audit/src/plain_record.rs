@@ -50,8 +50,8 @@ pub struct PlainRecord<Text = String> {
     pub device: Option<Text>,
     /// The format of these details, which is 2. Format 1 has no `action` or `operation`.
     pub format: u32,
-    /// Who is behind the caller's credential. Absent if the principal already says so, and in entries of
-    /// version 0.1.0.
+    /// Who is behind the caller's credential. Absent if the principal already says so, and in entries from
+    /// before release 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Arc<AuditIdentity>>,
     /// The secret's name.

@@ -18,8 +18,8 @@ use serde::{Serialize, de::DeserializeOwned};
 
 /// The secrets of one KV mount. It shares its [`Client`]'s connections.
 ///
-/// Each method names the grant that it requires; a token needs what the equivalent KV request needs. Nodes of version
-/// 0.1.0 lack these routes. For the default mount, the methods that say so then use setec's API. Otherwise the error is one
+/// Each method names the grant that it requires; a token needs what the equivalent KV request needs. Nodes older than
+/// 0.3 lack these routes. For the default mount, the methods that say so then use setec's API. Otherwise the error is one
 /// for which [`ClientError::needs_newer_node`] holds.
 ///
 /// # Examples
@@ -94,7 +94,7 @@ impl Client {
         self.read_new_route("store/list", request).await
     }
 
-    /// Sends a request that changes nothing to a route that version 0.1.0 lacks.
+    /// Sends a request that changes nothing to a route that nodes older than 0.3 lack.
     pub(super) async fn read_new_route<T: DeserializeOwned>(
         &self,
         route: &str,
@@ -151,7 +151,7 @@ impl StoreClient {
     }
 
     /// Lists the secrets whose names start with `prefix`, sorted by name: those on which the caller has `info`, or for a token
-    /// those that Vault's LIST shows. Works with version 0.1.0.
+    /// those that Vault's LIST shows. Works with nodes older than 0.3.
     pub async fn list(&self, prefix: &str) -> Result<Vec<SecretSummary>, ClientError> {
         Ok(self.listing(prefix).await?.secrets)
     }
@@ -187,7 +187,7 @@ impl StoreClient {
         self.client.read_new_route("store/info", &request).await
     }
 
-    /// Returns the value of `version`, or of the active version. Requires `get`. Works with version 0.1.0.
+    /// Returns the value of `version`, or of the active version. Requires `get`. Works with nodes older than 0.3.
     pub async fn get(&self, name: &str, version: Option<u32>) -> Result<NamedValue, ClientError> {
         let mut values = self.get_many(&[SecretSelector::new(name, version)]).await?;
         let missing = || ClientError::Other("the node's response has no value".to_owned());
@@ -195,7 +195,7 @@ impl StoreClient {
     }
 
     /// Returns all these values, in order, or fails with an error that names a secret. Requires `get` on each. Works with
-    /// version 0.1.0.
+    /// nodes older than 0.3.
     ///
     /// Each value is read and audited separately, so the result is not a snapshot. A secret that was selected by
     /// [`SecretSelector::if_changed`] and has not changed is omitted, and not audited. Many or large
@@ -224,7 +224,7 @@ impl StoreClient {
 
     /// Returns the active value of every secret that [`Self::list`] shows for `prefix`, or fails. It omits secrets without an
     /// active version, and those of which a token may see only the name; [`Self::read_prefix`] names them. Requires `info` and
-    /// `get`. Works with version 0.1.0.
+    /// `get`. Works with nodes older than 0.3.
     pub async fn get_prefix(&self, prefix: &str) -> Result<Vec<NamedValue>, ClientError> {
         Ok(self.read_prefix(prefix).await?.values)
     }
@@ -232,7 +232,7 @@ impl StoreClient {
     /// Stores a value. Requires `put`, and `activate` to activate it. A value equal to the active or the latest version's
     /// creates no new version. **Not idempotent** with check-and-set.
     ///
-    /// Without check-and-set it works with version 0.1.0, where activating is a second request, and `is_new` is always true.
+    /// Without check-and-set it works with nodes older than 0.3, where activating is a second request, and `is_new` is always true.
     pub async fn put(
         &self,
         name: &str,
@@ -289,7 +289,7 @@ impl StoreClient {
             .await
     }
 
-    /// Makes a version the active one. Requires `activate`. Works with version 0.1.0.
+    /// Makes a version the active one. Requires `activate`. Works with nodes older than 0.3.
     ///
     /// If check-and-set is required, it looks up the active version and names that. This also requires `info`, or else `get`.
     pub async fn activate(&self, name: &str, version: u32) -> Result<(), ClientError> {

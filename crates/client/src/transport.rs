@@ -184,7 +184,7 @@ impl Client {
     /// Returns a client that authenticates with a Vault token, and shares this one's connections. The token's policies then
     /// decide every request, and a client certificate adds nothing to them.
     ///
-    /// Nodes of version 0.1.0 ignore the token. Leave [`Settings::identity`] empty, so that they deny the request instead of
+    /// Nodes older than 0.3 ignore the token. Leave [`Settings::identity`] empty, so that they deny the request instead of
     /// serving it under the certificate.
     ///
     /// # Errors

@@ -159,7 +159,7 @@ pub struct VersionDescription {
     pub created_ms: u64,
     /// The last change of its state.
     pub updated_ms: u64,
-    /// The principal or token name that wrote it. `None` if version 0.1.0 stored it.
+    /// The principal or token name that wrote it. `None` if a release before 0.3 stored it.
     pub author: Option<String>,
     /// The user, role, device or key behind the author, such as `role:ci via user:ada`.
     pub author_identity: Option<String>,

@@ -28,7 +28,7 @@ pub struct VersionMetadata {
     pub imported: String,
     /// Whether the version was unreadable at the source when an import last checked.
     pub hidden_there: bool,
-    /// Who created the version. `None` if version 0.1.0 stored it.
+    /// Who created the version. `None` if a release before 0.3 stored it.
     pub created_by: Option<VersionAuthor>,
     /// Unknown fields from newer builds, as raw JSON.
     pub others: BTreeMap<String, String>,

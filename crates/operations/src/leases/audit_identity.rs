@@ -54,7 +54,7 @@ impl Token {
         identity
     }
 
-    /// The identity of a token that has none stored, because version 0.1.0 created or renewed it. Its creator, its
+    /// The identity of a token that has none stored, because a release before 0.3 created or renewed it. Its creator, its
     /// namespace and its entity's name are unknown.
     fn derived_identity(&self) -> AuditIdentity {
         let mut identity = match &self.role {
