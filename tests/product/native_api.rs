@@ -217,6 +217,7 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
         ("POST", "cluster/verify"),
         ("GET", "backup"),
         ("GET", "backup/status"),
+        ("POST", "backup/start"),
         ("POST", "backup/test"),
         ("GET", "checklist"),
         ("POST", "seal/slots/test-keys"),

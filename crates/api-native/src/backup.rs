@@ -1,5 +1,5 @@
-//! The handlers that stream the whole state as one file, and report on scheduled backups. Both require `operate` and are
-//! audited.
+//! The handlers that stream the whole state as one file, and start and report on scheduled backups. All require `operate` and
+//! are audited.
 
 use super::{
     call::{Call, Json, PartitionTolerantCall},
@@ -13,6 +13,12 @@ pub(super) async fn download(call: Call) -> Result<ApiResponse, NativeError> {
     let open = app.streams.open(&call.caller.principal)?;
     let backup = app.operations.backup(&call.caller, app.deadline()).await?;
     Ok(ApiResponse::file(backup, open))
+}
+
+pub(super) async fn start(call: Call) -> Result<Json<BackupStatus>, NativeError> {
+    call.app.operator.authorize_backup_start(&call.caller).await?;
+    call.app.backups.request().await?;
+    Ok(Json(call.app.backups.status()))
 }
 
 pub(super) async fn status(

@@ -206,6 +206,7 @@ fn add_operator_routes(routes: Routes) -> Routes {
         .route("cluster/verify", Operate, post(cluster::verify))
         .route("backup", Operate, get(backup::download))
         .route("backup/status", Operate, get(backup::status))
+        .route("backup/start", Operate, post(backup::start))
         .route("backup/locate", Operate, post(store::recover::locate))
         .route("backup/recover", Operate, post(store::recover::recover))
         .route("backup/test", Operate, post(doctor::test_backup))

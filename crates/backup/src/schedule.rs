@@ -3,6 +3,7 @@
 //! The leader does it. If the leader cannot, because it is sealed, has no schedule or keeps failing, another node takes over
 //! after a delay. The job belongs to no connection and no term, so it survives a reload and a leadership transfer.
 
+mod request;
 mod starts;
 mod survey;
 
@@ -31,6 +32,7 @@ use conclave_service::{
     operations::{OperationError, Operations},
     proofs::Archiver,
 };
+use request::BackupRequest;
 use starts::StartState;
 use std::{
     convert::Infallible,
@@ -86,6 +88,8 @@ struct LocalState {
     next_survey: Option<Instant>,
     start: StartState,
     failed_start_writes: u32,
+    /// The last backup that an operator requested from this node.
+    request: Option<BackupRequest>,
 }
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -229,7 +233,11 @@ impl ScheduledBackups {
                 due_since = None;
                 continue;
             };
-            let is_due = run.is_due(*due_since.get_or_insert_with(Instant::now));
+            if self.skips_pause(&record) {
+                not_before = Instant::now();
+            }
+            let is_due =
+                run.is_due(*due_since.get_or_insert_with(Instant::now)) || self.is_requested(&record);
             if !is_due || Instant::now() < not_before || stop.is_cancelled() || self.awaits_witness(&record) {
                 continue;
             }
@@ -297,7 +305,7 @@ impl ScheduledBackups {
                 || last.time_ms > now_ms + CLOCK_SKEW_MAX_MS
                 || u128::from(now_ms.saturating_sub(last.time_ms)) >= settings.interval.as_millis()
         });
-        is_old && !is_claimed
+        (is_old || self.is_requested(record)) && !is_claimed
     }
 
     /// Takes one backup or verifies `unverified_file`, records it and deletes old ones. Returns false if another node was faster.

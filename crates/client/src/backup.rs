@@ -48,6 +48,13 @@ impl Client {
             .map_err(ClientError::of_reading)
     }
 
+    /// Has one node take the next scheduled backup now, and returns before it starts. A node does that at most once per interval.
+    /// Requires `operate`. Choose the node with [`Self::at`].
+    pub async fn start_backup(&self) -> Result<BackupStatus, ClientError> {
+        self.post_new_route("backup/start", &serde_json::json!({}), Repetition::Harmful)
+            .await
+    }
+
     /// The first step of `conclave backup recover`: returns the key under which backups have a secret. Requires `operate`
     /// and `get`.
     pub async fn locate_in_backup(&self, request: &LocateSecret) -> Result<SecretLocated, ClientError> {

@@ -46,6 +46,7 @@ fn operate_routes() -> Vec<(&'static str, Value)> {
         ("cluster/verify", json!({})),
         ("backup", Value::Null),
         ("backup/status", Value::Null),
+        ("backup/start", json!({})),
         ("backup/test", json!({})),
         ("checklist", Value::Null),
         ("seal/slots/test-keys", json!({})),

@@ -48,6 +48,12 @@ impl Operator {
             .await
     }
 
+    /// Authorizes and audits the early start of a scheduled backup, which needs a crate above this one.
+    pub async fn authorize_backup_start(&self, caller: &Caller) -> Result<(), OperationError> {
+        self.audit_operation(caller, "backup start", AuditMode::Required)
+            .await
+    }
+
     /// Adds the slot for a key in this node's configuration, or for the unseal keys from [`Self::deal_slot_shares`]. Returns the
     /// progress instead if more unseal keys are needed.
     pub async fn add_seal_slot(
