@@ -64,6 +64,6 @@ pub use shares::{
 };
 pub use slots::{
     BackupSlotCheck, CheckOutcome, MemberChecks, NodeSealSource, SLOTS_MAX, Slot, SlotCheck, SlotOptions,
-    SlotOverview, is_valid_slot_name,
+    SlotOverview, is_valid_slot_name, try_configured_key,
 };
 pub use stored_keyring::{SYSTEM_NAMESPACE, seal_key_id_of, seal_slot_keys_of, seal_slots_of};

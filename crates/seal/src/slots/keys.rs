@@ -79,6 +79,13 @@ pub(super) async fn probe(configured_slot: &ConfiguredSlot, keyring: &Keyring) -
     wrapped_key.map(drop)
 }
 
+/// Tries a configured key on a host that has no keyring.
+pub async fn try_configured_key(configured_slot: &ConfiguredSlot) -> Result<(), String> {
+    let provider = configured_slot.provider.clone()?;
+    let wrapped_key = wrap_verified(&*provider, &Key::random(), &KeyringId::default()).await;
+    wrapped_key.map(drop)
+}
+
 pub(crate) fn unusable_slot_error(name: &str, reason: &str) -> SealError {
     SealError::Slot(format!(
         "this node cannot use the seal slot {name}: {reason}; nothing was changed"

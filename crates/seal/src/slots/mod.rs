@@ -34,6 +34,7 @@ pub use backup::BackupSlotCheck;
 pub(super) use change::SlotEdit;
 pub use check::{CheckOutcome, SlotCheck, SlotOptions};
 pub(super) use check::{SlotState, run_checks};
+pub use keys::try_configured_key;
 pub(super) use keys::{open_any, unusable_slot_error, wrap_missing, wrap_slot};
 pub(super) use list::{ID_PREFIX, SlotList};
 pub use list::{SLOTS_MAX, Slot, is_valid_slot_name};
