@@ -88,6 +88,23 @@ pub fn certificate_problem(error: &CertificateError) -> String {
     }
 }
 
+/// Whether the problem is that no trusted CA issued the certificate.
+pub fn is_unknown_issuer(error: &CertificateError) -> bool {
+    match error {
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => true,
+        CertificateError::Other(OtherError(cause)) => cause.is::<SystemTrustError>(),
+        _ => false,
+    }
+}
+
+/// Whether the problem is that the system has no CA certificates at all.
+pub fn lacks_system_cas(error: &CertificateError) -> bool {
+    let CertificateError::Other(OtherError(cause)) = error else {
+        return false;
+    };
+    matches!(cause.downcast_ref(), Some(SystemTrustError::NoRoots))
+}
+
 /// A Unix time in RFC 3339 format.
 pub fn format_time(time_s: i64) -> String {
     Timestamp::from_second(time_s).map_or_else(|_| format!("{time_s} s after 1970"), |time| time.to_string())

@@ -7,6 +7,8 @@
 //! | module | purpose |
 //! |---|---|
 //! | `trust` | which server certificates are accepted |
+//! | `pinned_ca` | a CA that is known by its fingerprint |
+//! | `proxy` | the forward proxy through which the CLI may reach the nodes |
 //! | `client_certificate` | a client certificate that is reloaded when its files change |
 //! | `errors` | error messages that include the cause |
 //! | `retry` | jitter for pauses, and the `Retry-After` header |
@@ -17,11 +19,17 @@
 
 mod client_certificate;
 mod errors;
+mod pinned_ca;
+mod proxy;
 mod retry;
 mod trust;
 
 pub use client_certificate::{ClientCertificateError, ReloadingCertificate};
-pub use errors::{certificate_problem, chain, describe, format_time, tls_error};
+pub use errors::{
+    certificate_problem, chain, describe, format_time, is_unknown_issuer, lacks_system_cas, tls_error,
+};
+pub use pinned_ca::PinnedCa;
+pub use proxy::{HttpsProxy, ProxyVariables};
 pub use retry::{jittered, retry_after};
 pub use trust::ServerTrust;
 

@@ -4,6 +4,7 @@
 //! a leaf that is configured without its CA, and the self-signed certificates of `openssl req -x509`, which are marked
 //! as CAs. The host name, the validity period and the extended key usage are checked in both cases.
 
+use super::PinnedCa;
 use conclave_files::{FileContentError, FileError, pem};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
@@ -17,6 +18,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::{
     path::Path,
+    slice,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -34,7 +36,9 @@ enum TrustSource {
     Configured(TrustedCertificates),
     /// Loaded by the first handshake, so that plain HTTP works on a system that has no CA certificates.
     System(OnceLock<TrustedCertificates>),
-    Unverified,
+    Pinned(PinnedCa),
+    /// The CA, if any, is looked for among the certificates that the server presents.
+    Unverified(Option<PinnedCa>),
 }
 
 #[derive(Debug)]
@@ -86,9 +90,19 @@ impl ServerTrust {
         }
     }
 
+    /// Trusts this CA and no other. No server is accepted until its certificate is found.
+    pub fn pinned(ca: PinnedCa) -> Self {
+        Self::new(TrustSource::Pinned(ca))
+    }
+
+    /// Like [`Self::unverified`], and looks for this CA in the server's chain.
+    pub fn searching_for(ca: PinnedCa) -> Self {
+        Self::new(TrustSource::Unverified(Some(ca)))
+    }
+
     /// Accepts every certificate. Only for downloading public data that the caller verifies in another way.
     pub fn unverified() -> Self {
-        Self::new(TrustSource::Unverified)
+        Self::new(TrustSource::Unverified(None))
     }
 
     /// A TLS configuration that uses this verifier and has no client certificate.
@@ -133,7 +147,20 @@ impl ServerCertVerifier for ServerTrust {
                     error => error,
                 })?
             }
-            TrustSource::Unverified => {}
+            TrustSource::Pinned(ca) => {
+                let certificate = ca.certificate().ok_or(CertificateError::UnknownIssuer)?;
+                let mut roots = RootCertStore::empty();
+                roots.add(certificate.clone())?;
+                verify(&TrustedCertificates {
+                    roots,
+                    pinned_certificates: vec![certificate.clone()],
+                })?;
+            }
+            TrustSource::Unverified(Some(ca)) => {
+                ca.find_in(slice::from_ref(leaf));
+                ca.find_in(intermediates);
+            }
+            TrustSource::Unverified(None) => {}
         }
         Ok(ServerCertVerified::assertion())
     }
@@ -333,6 +360,30 @@ mod tests {
         ] {
             assert!(result.clone().unwrap_err().contains("another CA"), "{result:?}");
         }
+    }
+
+    #[test]
+    fn a_fingerprint_trusts_one_ca_with_the_usual_checks() {
+        use sha2::{Digest, Sha256};
+        let (ca, other) = (self_signed_ca(|_| {}), self_signed_ca(|_| {}));
+        let pinned_ca = PinnedCa::new(Sha256::digest(ca.der()).into());
+        let accepts = |trust: ServerTrust, leaf: CertificateDer<'static>, host: &'static str| {
+            let chain = [other.der().clone(), ca.der().clone()];
+            let name = ServerName::try_from(host).unwrap();
+            let result = trust.verify_server_cert(&leaf, &chain, &name, &[], UnixTime::now());
+            result.is_ok()
+        };
+        let pinned = || ServerTrust::pinned(pinned_ca.clone());
+        assert!(!accepts(pinned(), leaf(&ca, |_| {}), HOST), "it is not found yet");
+        let search = ServerTrust::searching_for(pinned_ca.clone());
+        assert!(accepts(search, leaf(&other, |_| {}), HOST));
+        assert_eq!(pinned_ca.certificate(), Some(ca.der()));
+        assert!(accepts(pinned(), leaf(&ca, |_| {}), HOST));
+        // Anyone can append the public CA certificate to their own chain.
+        assert!(!accepts(pinned(), leaf(&other, |_| {}), HOST));
+        assert!(!accepts(pinned(), leaf(&ca, |_| {}), "other.example"));
+        let expired = leaf(&ca, |params| params.not_after = date_time_ymd(2020, 1, 1));
+        assert!(!accepts(pinned(), expired, HOST));
     }
 
     #[test]
