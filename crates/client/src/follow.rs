@@ -5,8 +5,8 @@
 
 use super::{
     Client, ClientError,
+    connector::ConnectFailure,
     native::{ROOT, error_from_response},
-    tls_diagnosis::CertificateRejection,
     transport::{BACKOFF_MAX, BACKOFF_MIN, is_retryable_status, join_reasons, origin},
 };
 use bytes::Bytes;
@@ -71,6 +71,8 @@ struct ServerSentEvent {
 enum OpenError {
     /// Another node, or a later attempt, may succeed.
     Here(String),
+    /// The request was not sent, or got no response.
+    Connection(ConnectFailure),
     /// The node rejected the client certificate.
     Certificate(String),
     Everywhere(ClientError),
@@ -264,6 +266,7 @@ pub(super) async fn connect_with(
         let mut reasons = Vec::new();
         // A rejected client certificate is fatal only if every node rejects it.
         let mut rejections = Vec::new();
+        let mut misconfigured_count = 0;
         for _ in 0..client.addresses.len() {
             let position = client.preferred_index.load(Ordering::Relaxed) % client.addresses.len();
             let address = &client.addresses[position];
@@ -271,6 +274,10 @@ pub(super) async fn connect_with(
                 Ok(response) => return Ok(response),
                 Err(OpenError::Everywhere(error)) => return Err(error),
                 Err(OpenError::Here(reason)) => reasons.push(format!("{}: {reason}", origin(address))),
+                Err(OpenError::Connection(failure)) => {
+                    misconfigured_count += usize::from(failure.is_permanent);
+                    reasons.push(format!("{}: {}", origin(address), failure.reason));
+                }
                 Err(OpenError::Certificate(reason)) => {
                     let reason = format!("{}: {reason}", origin(address));
                     rejections.push(ClientError::Denied(reason.clone()));
@@ -285,7 +292,8 @@ pub(super) async fn connect_with(
             return Err(error);
         }
         let pause = outbound::jittered(backoff.pause());
-        if !was_connected && Instant::now() + pause >= deadline {
+        let is_misconfigured = misconfigured_count == client.addresses.len();
+        if !was_connected && (is_misconfigured || Instant::now() + pause >= deadline) {
             return Err(ClientError::Unavailable(join_reasons(reasons)));
         }
         sleep(pause).await;
@@ -303,6 +311,8 @@ async fn open(
         .expect("an origin and an absolute path are a URL");
     let to_error = |error: reqwest::Error| OpenError::Here(outbound::describe(error));
     let slow = |_| OpenError::Here("the request timed out".to_owned());
+    let download = client.download_ca(address, OPEN_TIMEOUT);
+    download.await.map_err(OpenError::Connection)?;
     let request = match json {
         None => client.http.get(url),
         Some(json) => client
@@ -316,9 +326,8 @@ async fn open(
         Ok(response) => response,
         Err(error) => {
             return Err(match client.certificate_rejection(address, &error).await {
-                Some(CertificateRejection::Ours(reason)) => OpenError::Certificate(reason),
-                Some(CertificateRejection::Nodes(reason)) => OpenError::Here(reason),
-                None => OpenError::Here(outbound::describe(error)),
+                Some(reason) => OpenError::Certificate(reason),
+                None => OpenError::Connection(client.explain(address, error)),
             });
         }
     };

@@ -88,6 +88,8 @@
 mod audit_exports;
 mod audit_searches;
 mod backup;
+#[doc(hidden)]
+pub mod connector;
 mod doctor;
 mod error;
 mod follow;

@@ -34,24 +34,13 @@ impl Settings {
     /// # Errors
     /// A PEM file cannot be read or used.
     pub fn tls(&self) -> Result<ClientConfig, SettingsError> {
-        let mut config = ServerTrust::from_file(Some(&self.authority))?.tls();
-        if let Some((certificate, key)) = &self.identity {
-            let resolver = ReloadingCertificate::read(certificate, key);
-            let resolver = resolver.map_err(|error| SettingsError(error.to_string()))?;
-            config.client_auth_cert_resolver = Arc::new(resolver);
-        }
-        Ok(config)
+        let trust = ServerTrust::from_file(Some(&self.authority))?;
+        tls_config(trust, self.identity.as_ref())
     }
 
     /// The addresses as base URLs.
     pub fn base_urls(&self) -> Result<Vec<reqwest::Url>, SettingsError> {
-        if self.addresses.is_empty() {
-            return Err(SettingsError("no node address is configured".into()));
-        }
-        self.addresses
-            .iter()
-            .map(|address| parse_address(address))
-            .collect()
+        super::connector::base_urls(&self.addresses)
     }
 }
 
@@ -59,6 +48,19 @@ impl From<FileError> for SettingsError {
     fn from(error: FileError) -> Self {
         Self(error.to_string())
     }
+}
+
+pub(super) fn tls_config(
+    trust: ServerTrust,
+    identity: Option<&(PathBuf, PathBuf)>,
+) -> Result<ClientConfig, SettingsError> {
+    let mut config = trust.tls();
+    if let Some((certificate, key)) = identity {
+        let resolver = ReloadingCertificate::read(certificate, key);
+        let resolver = resolver.map_err(|error| SettingsError(error.to_string()))?;
+        config.client_auth_cert_resolver = Arc::new(resolver);
+    }
+    Ok(config)
 }
 
 pub(super) fn parse_address(address: &str) -> Result<reqwest::Url, SettingsError> {

@@ -1,73 +1,71 @@
-//! Explains a connection failure that a certificate caused, either the client's or the node's.
+//! Explains why a node rejected the client certificate.
 //!
 //! With TLS 1.3, a node verifies the client certificate only after the client has finished its handshake. The
 //! request is in flight by then, so the node's alert may be lost when the connection closes. After a
 //! connection closes without an alert, this module therefore connects again and sends nothing, to receive the
 //! alert.
 
-use conclave_outbound::{certificate_problem, format_time, tls_error};
+use conclave_outbound::{HttpsProxy, format_time, tls_error};
 use conclave_pki::CertificateSubject;
+use futures::FutureExt;
 use reqwest::Url;
 use rustls::{AlertDescription, ClientConfig, Error as TlsError, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 use tokio::{io::AsyncReadExt, net::TcpStream, time::timeout};
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use x509_parser::prelude::{FromDer, X509Certificate};
-
-/// Which certificate was rejected, and why.
-pub(super) enum CertificateRejection {
-    /// The client's. During a CA rotation, another node may accept it.
-    Ours(String),
-    /// The node's. Another node's certificate may be valid.
-    Nodes(String),
-}
 
 /// How long to wait for an alert. A node that accepts the certificate also responds immediately, with its
 /// HTTP/2 preface.
 const ALERT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Returns the certificate problem behind a failed request, if any. `tls` is set if there is a client
+/// Returns the problem with the client certificate behind a failed request, if any. `tls` is set if there is a client
 /// certificate.
 pub(super) async fn explain(
     address: &Url,
     error: &reqwest::Error,
     tls: Option<&Arc<ClientConfig>>,
-) -> Option<CertificateRejection> {
+    proxy: Option<&HttpsProxy>,
+) -> Option<String> {
     let cause = match (tls_error(error), tls) {
         (Some(cause), _) => Some(cause),
         (None, Some(tls)) if !error.is_connect() && !error.is_timeout() => {
-            probe_tls_alert(address, tls.clone()).await
+            probe_tls_alert(address, tls.clone(), proxy).await
         }
         _ => None,
     };
     let client_certificate = tls.and_then(|tls| own_certificate(tls));
     match cause? {
-        TlsError::AlertReceived(alert) => {
-            describe_alert(alert, client_certificate.as_ref()).map(CertificateRejection::Ours)
-        }
-        TlsError::InvalidCertificate(error) => {
-            let reason = certificate_problem(&error);
-            Some(CertificateRejection::Nodes(format!(
-                "the server's certificate {reason}"
-            )))
-        }
+        TlsError::AlertReceived(alert) => describe_alert(alert, client_certificate.as_ref()),
         _ => None,
     }
 }
 
 /// Connects without sending a request, and returns the node's TLS alert.
-async fn probe_tls_alert(address: &Url, tls: Arc<ClientConfig>) -> Option<TlsError> {
-    let host = address.host_str()?.trim_matches(['[', ']']);
-    let port = address.port_or_known_default()?;
-    let name = ServerName::try_from(host.to_owned()).ok()?;
-    let probe = async {
-        let stream = TcpStream::connect((host, port)).await?;
-        let mut stream = TlsConnector::from(tls).connect(name, stream).await?;
-        stream.read_u8().await
-    };
+async fn probe_tls_alert(
+    address: &Url,
+    tls: Arc<ClientConfig>,
+    proxy: Option<&HttpsProxy>,
+) -> Option<TlsError> {
+    let probe = async { connect(address, tls, proxy).await?.read_u8().await };
     let error = timeout(ALERT_TIMEOUT, probe).await.ok()?.err()?;
     tls_error(&error)
+}
+
+/// Opens a TLS connection to a node.
+pub(super) async fn connect(
+    address: &Url,
+    tls: Arc<ClientConfig>,
+    proxy: Option<&HttpsProxy>,
+) -> io::Result<TlsStream<TcpStream>> {
+    let host = address.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+    let stream = match proxy {
+        Some(proxy) => proxy.tunnel(address).boxed().await?,
+        None => TcpStream::connect((host, address.port_or_known_default().unwrap_or_default())).await?,
+    };
+    TlsConnector::from(tls).connect(name, stream).await
 }
 
 fn own_certificate(tls: &ClientConfig) -> Option<CertificateDer<'static>> {

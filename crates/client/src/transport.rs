@@ -2,14 +2,16 @@
 
 use super::{
     ClientError, Settings, SettingsError,
+    connector::{ConnectFailure, Connector},
     keyed::error_message,
-    tls_diagnosis::{self, CertificateRejection},
+    tls_diagnosis,
 };
 use bytes::Bytes;
 use conclave_backoff::Backoff;
 use conclave_outbound::{self as outbound, chain, jittered};
 use conclave_proto::messages::{ErrorBody, ErrorCode};
 use conclave_types::credential;
+use futures::FutureExt;
 use reqwest::{
     ClientBuilder, Method, RequestBuilder, StatusCode, Url,
     header::{HeaderMap, HeaderValue, LOCATION, RETRY_AFTER},
@@ -37,6 +39,8 @@ pub struct Client {
     pub(super) preferred_index: Arc<AtomicUsize>,
     /// The TLS configuration, for diagnosing closed connections. `None` without a client certificate.
     tls: Option<Arc<ClientConfig>>,
+    /// Set in the CLI's clients.
+    connector: Option<Arc<Connector>>,
     /// Whether any node has responded since the client certificate was last rejected.
     has_response: Arc<AtomicBool>,
     timeout: Duration,
@@ -114,6 +118,8 @@ enum Attempt {
     Answered(Response),
     /// The request was certainly not executed. Holds the reason and any `Retry-After`.
     NotDone(String, Option<Duration>),
+    /// The request was not sent, and will not be with this configuration.
+    Misconfigured(String),
     /// The request was sent, and may have been executed.
     Unknown(String),
     /// The node rejected the client certificate, so the request was not executed.
@@ -132,6 +138,18 @@ impl Client {
         Self::from_builder(http, settings.base_urls()?.into(), tls, settings.timeout)
     }
 
+    /// Creates a client of the CLI. Internal.
+    #[doc(hidden)]
+    pub fn with_connector(connector: Connector, timeout: Duration) -> Result<Self, SettingsError> {
+        let has_certificate = connector.tls.client_auth_cert_resolver.has_certs();
+        let tls = has_certificate.then(|| connector.tls.clone());
+        let client = Self::from_builder(connector.http(), connector.addresses.clone(), tls, timeout)?;
+        Ok(Self {
+            connector: Some(Arc::new(connector)),
+            ..client
+        })
+    }
+
     pub(super) fn from_builder(
         http: ClientBuilder,
         addresses: Arc<[Url]>,
@@ -145,6 +163,7 @@ impl Client {
             addresses,
             preferred_index: Arc::default(),
             tls,
+            connector: None,
             has_response: Arc::default(),
             timeout,
         })
@@ -223,6 +242,7 @@ impl Client {
             let mut wait = jittered(backoff.pause());
             // A rejected client certificate is fatal only if every node rejects it.
             let mut rejections = Vec::new();
+            let mut misconfigured_count = 0;
             for offset in 0..self.addresses.len() {
                 let position = (first + offset) % self.addresses.len();
                 let address = &self.addresses[position];
@@ -245,6 +265,10 @@ impl Client {
                     Attempt::NotDone(reason, retry_after) => {
                         reasons.insert(position, format!("{}: {reason}", origin(address)));
                         wait = wait.max(retry_after.unwrap_or_default().min(BACKOFF_MAX));
+                    }
+                    Attempt::Misconfigured(reason) => {
+                        reasons.insert(position, format!("{}: {reason}", origin(address)));
+                        misconfigured_count += 1;
                     }
                     Attempt::Refused(error) => {
                         reasons.insert(position, error.to_string());
@@ -270,7 +294,7 @@ impl Client {
                     error
                 });
             }
-            if Instant::now() + wait >= deadline {
+            if misconfigured_count == self.addresses.len() || Instant::now() + wait >= deadline {
                 let reasons = join_reasons(reasons.into_values());
                 return Err(if perhaps_done {
                     ClientError::OutcomeUnknown(reasons)
@@ -294,6 +318,10 @@ impl Client {
     }
 
     async fn attempt(&self, address: &Url, request: &Request, time: Duration) -> Attempt {
+        let start = Instant::now();
+        if let Err(failure) = self.download_ca(address, time).await {
+            return self.not_sent(failure);
+        }
         let url = address
             .join(&request.path)
             .expect("an origin and an absolute path are a URL");
@@ -302,7 +330,7 @@ impl Client {
             .request(request.method.clone(), url)
             .headers(request.headers.clone())
             .body(request.body.clone())
-            .timeout(time)
+            .timeout(time.saturating_sub(start.elapsed()))
             .send();
         let response = match pending_response.await {
             Ok(response) => response,
@@ -354,28 +382,56 @@ impl Client {
         let was_taken = self.has_response.load(Ordering::Relaxed);
         match self.certificate_rejection(address, &error).await {
             // The request may have been sent on an open connection before the certificate was rejected.
-            Some(CertificateRejection::Ours(reason)) if was_taken && !error.is_connect() => {
+            Some(reason) if was_taken && !error.is_connect() => {
                 self.has_response.store(false, Ordering::Relaxed);
                 Attempt::Unknown(reason)
             }
-            Some(CertificateRejection::Ours(reason)) => {
-                Attempt::Refused(ClientError::Denied(format!("{}: {reason}", origin(address))))
-            }
-            Some(CertificateRejection::Nodes(reason)) => Attempt::NotDone(reason, None),
-            None if error.is_connect() || error.is_builder() => {
-                Attempt::NotDone(outbound::describe(error), None)
-            }
-            None => Attempt::Unknown(outbound::describe(error)),
+            Some(reason) => Attempt::Refused(ClientError::Denied(format!("{}: {reason}", origin(address)))),
+            None if error.is_connect() || error.is_builder() => self.not_sent(self.explain(address, error)),
+            None => Attempt::Unknown(self.explain(address, error).reason),
         }
     }
 
-    /// Returns the certificate problem behind a connection error, if any.
+    /// A configuration that has worked before is retried, because the node or the proxy may be changing.
+    fn not_sent(&self, failure: ConnectFailure) -> Attempt {
+        if failure.is_permanent && !self.has_response.load(Ordering::Relaxed) {
+            return Attempt::Misconfigured(failure.reason);
+        }
+        Attempt::NotDone(failure.reason, None)
+    }
+
+    /// See [`Connector::download_ca`].
+    pub(super) async fn download_ca(&self, address: &Url, time: Duration) -> Result<(), ConnectFailure> {
+        let Some(connector) = &self.connector else {
+            return Ok(());
+        };
+        let result = connector.download_ca(address, time).boxed().await;
+        result.map_err(|error| connector.explain_download(address, error))
+    }
+
+    /// Describes a failed request.
+    pub(super) fn explain(&self, address: &Url, error: reqwest::Error) -> ConnectFailure {
+        match &self.connector {
+            Some(connector) => connector.explain(address, error),
+            None => ConnectFailure {
+                reason: outbound::describe(error),
+                is_permanent: false,
+            },
+        }
+    }
+
+    /// Returns why the node rejected the client certificate, if that caused the error. During a CA rotation, another node may
+    /// accept it.
     pub(super) async fn certificate_rejection(
         &self,
         address: &Url,
         error: &reqwest::Error,
-    ) -> Option<CertificateRejection> {
-        tls_diagnosis::explain(address, error, self.tls.as_ref()).await
+    ) -> Option<String> {
+        let proxy = self
+            .connector
+            .as_ref()
+            .and_then(|connector| connector.proxy(address));
+        tls_diagnosis::explain(address, error, self.tls.as_ref(), proxy).await
     }
 }
 

@@ -41,7 +41,19 @@ impl Target {
     /// # Errors
     /// An address or a PEM file cannot be used.
     pub fn all(settings: &Settings, protocol: &str) -> Result<Vec<Self>, SettingsError> {
-        let mut tls = settings.tls()?;
+        let tls = settings.tls()?;
+        Self::with_tls(settings.base_urls()?, tls, protocol)
+    }
+
+    /// Like [`Self::all`], for any TLS configuration.
+    ///
+    /// # Errors
+    /// An address cannot be used.
+    pub fn with_tls(
+        urls: Vec<reqwest::Url>,
+        mut tls: ClientConfig,
+        protocol: &str,
+    ) -> Result<Vec<Self>, SettingsError> {
         tls.alpn_protocols = vec![protocol.as_bytes().to_vec()];
         let tls = Arc::new(tls);
         let to_target = |url: reqwest::Url| {
@@ -57,7 +69,7 @@ impl Target {
                 token: None,
             })
         };
-        settings.base_urls()?.into_iter().map(to_target).collect()
+        urls.into_iter().map(to_target).collect()
     }
 
     /// The same target, to which every request presents this Vault token.
