@@ -10,6 +10,7 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod aws;
+pub mod aws_profile;
 mod backup;
 mod ca_bundles;
 mod console;
@@ -26,6 +27,7 @@ mod root_token;
 mod scaleway;
 mod seal_providers;
 mod sections;
+pub mod storage_address;
 mod tailnet;
 mod usage;
 

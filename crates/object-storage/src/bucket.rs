@@ -3,11 +3,11 @@
 //! No request transfers more than one part, so each has a timeout and can be repeated.
 
 use super::{
-    AwsCredentials, AwsError, FileEntry, Listing, address::join_key, credentials::process_variable,
+    AwsCredentials, AwsError, FileEntry, Listing, credentials::process_variable,
     endpoint::endpoint_and_region, http_client::PreparedClient, unusable_keys::original_of,
 };
 use bytes::Bytes;
-use conclave_config::{AwsSection, S3Addressing, S3Encryption, S3Section};
+use conclave_config::{AwsSection, S3Addressing, S3Encryption, S3Section, storage_address::join_key};
 use object_store::{
     ClientOptions, GetOptions, GetRange, MultipartId, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode,
     RetryConfig,

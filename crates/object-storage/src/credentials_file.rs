@@ -1,8 +1,8 @@
 //! Reads access keys from a file in the format of `~/.aws/credentials`.
 
 use async_trait::async_trait;
+use conclave_config::aws_profile::AwsProfile;
 use conclave_files::{Exposure, text};
-use conclave_types::credential;
 use object_store::{CredentialProvider, aws::AwsCredential};
 use std::{fs, path::PathBuf, sync::Arc};
 use zeroize::Zeroizing;
@@ -44,27 +44,11 @@ impl CredentialProvider for CredentialsFile {
 }
 
 fn parse(text: &str, profile: &str) -> Result<AwsCredential, String> {
-    let (mut section, mut settings) = (None, Vec::new());
-    for line in text.lines().map(str::trim) {
-        if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
-            section = Some(name.trim());
-        } else if section == Some(profile) {
-            settings.extend(line.split_once('='));
-        }
-    }
-    let find = |name: &str| {
-        let mut settings = settings.iter().rev();
-        let setting = settings.find(|(key, _)| key.trim().eq_ignore_ascii_case(name));
-        let setting = setting.filter(|(_, value)| !value.trim().is_empty());
-        let word = setting.map(|(_, value)| credential::parse(value).map(str::to_owned));
-        word.map(|word| word.ok_or_else(|| format!("{name} is not one word of printable ASCII")))
-            .transpose()
-    };
-    let require = |name: &str| find(name)?.ok_or_else(|| format!("has no {name} under [{profile}]"));
+    let keys = AwsProfile::parse(text, profile)?;
     Ok(AwsCredential {
-        key_id: require("aws_access_key_id")?,
-        secret_key: require("aws_secret_access_key")?,
-        token: find("aws_session_token")?,
+        key_id: keys.key_id.to_owned(),
+        secret_key: keys.secret_key.to_owned(),
+        token: keys.token.map(str::to_owned),
     })
 }
 

@@ -5,7 +5,6 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `address` | parsing a directory's path or an `s3://` URL |
 //! | `storage` | listing, reading, writing and deleting files in either |
 //! | `directory` | durable writes to a directory |
 //! | `bucket` | the S3 client, ranged reads, multipart uploads and error messages |
@@ -18,7 +17,6 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
-mod address;
 mod bucket;
 mod credentials;
 mod credentials_file;
@@ -28,6 +26,6 @@ mod http_client;
 mod storage;
 mod unusable_keys;
 
-pub use address::Address;
+pub use conclave_config::storage_address::Address;
 pub use credentials::{AwsCredentials, AwsError, configured_region};
 pub use storage::{Draft, FileEntry, Listing, Storage, StoredFile, Upload};

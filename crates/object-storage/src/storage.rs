@@ -2,12 +2,11 @@
 
 use super::{
     Address, AwsError,
-    address::join_key,
     bucket::{Bucket, BucketUpload, ObjectReader},
     directory::{self, NewFile},
 };
 use bytes::Bytes;
-use conclave_config::{AwsSection, S3Section};
+use conclave_config::{AwsSection, S3Section, storage_address::join_key};
 use std::{
     fs::{self, File},
     io::{self, ErrorKind, Read, Seek, SeekFrom, Write},

@@ -1,6 +1,6 @@
 //! The address of a directory or file, on a file system or in S3.
 
-use conclave_config::is_url;
+use super::is_url;
 use std::{
     fmt,
     path::{Path, PathBuf},
@@ -68,7 +68,8 @@ impl Address {
         }
     }
 
-    pub(super) fn join(&self, name: &str) -> Self {
+    /// The address of `name` below this one.
+    pub fn join(&self, name: &str) -> Self {
         match self {
             Self::Local(path) => Self::Local(path.join(name)),
             Self::S3 { bucket, key } => Self::S3 {
@@ -89,8 +90,8 @@ impl fmt::Display for Address {
     }
 }
 
-/// Either part may be empty.
-pub(super) fn join_key(prefix: &str, name: &str) -> String {
+/// Joins two parts of an S3 key. Either may be empty.
+pub fn join_key(prefix: &str, name: &str) -> String {
     format!("{prefix}/{name}").trim_matches('/').to_owned()
 }
 
