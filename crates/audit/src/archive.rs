@@ -6,9 +6,11 @@
 //! prune those entries. Existing files are not trusted either: the last bundle is verified before another is
 //! appended.
 
+pub use conclave_shared_errors::audit::ArchiveError;
+
 use super::{
     bundle_file::{BundleWriter, verify_bundle},
-    checkpoint::{Checkpoint, CheckpointError},
+    checkpoint::Checkpoint,
     signatures::VerifierKeys,
     verify::{Fault, Report, VerifyError},
 };
@@ -64,56 +66,6 @@ pub struct SignedCheckpoint {
     pub note: String,
     /// The consistency proof from an earlier tree, if one was requested.
     pub consistency: Option<Vec<Hash>>,
-}
-
-/// Why archiving failed.
-#[derive(Debug, thiserror::Error)]
-pub enum ArchiveError<E> {
-    #[error("{0}")]
-    Source(E),
-    #[error("{}: {error}", path.display())]
-    File { path: PathBuf, error: io::Error },
-    /// The last bundle is invalid. Appending to it would let the cluster prune entries that no archive holds.
-    #[error(
-        "{}: cannot append to the archive because its last bundle is invalid: {reason}. Restore the \
-         original file, or move it away",
-        path.display()
-    )]
-    Unfollowable { path: PathBuf, reason: String },
-    /// The checkpoint's signatures do not verify. They cannot be added after the bundle is written.
-    #[error("the newest checkpoint: {0}")]
-    Checkpoint(#[from] CheckpointError),
-    /// The cluster considers more entries archived than this directory holds: its disk may be unmounted, or
-    /// it is an old copy. Entries that only another archive holds may be pruned, and would leave a gap here.
-    #[error(
-        "{}: this archive has {present} records, but {archived} are archived elsewhere. Check that \
-         its disk is mounted and that it is the newest copy. To continue with it anyway, run \
-         `conclave audit archive --begin`",
-        folder.display()
-    )]
-    Elsewhere {
-        folder: PathBuf,
-        present: u64,
-        archived: u64,
-    },
-    /// The bucket's archive is that of the cluster from which this one was restored.
-    #[error(
-        "{}: this archive belongs to {log}, from which this cluster was restored. Start one under a new prefix with \
-         `conclave audit archive --begin`, and set audit.archive to it",
-        folder.display()
-    )]
-    OtherCluster { folder: PathBuf, log: String },
-    #[error("records from number {0} on were pruned while they were being archived; try again")]
-    Pruned(u64),
-    #[error(
-        "{}: another process keeps writing the same bundles first; run only one archiver on this directory",
-        .0.display()
-    )]
-    Contended(PathBuf),
-    #[error("the records that the cluster returned do not match its signed checkpoint: {0}")]
-    Unsound(Fault),
-    #[error("cannot read back the new bundle: {0}")]
-    Unreadable(#[from] VerifyError),
 }
 
 /// A bundle ends at a multiple of this entry number, or at the end of the log.

@@ -23,6 +23,8 @@
 //! The log signs first, as C2SP requires, with a key derived from the keyring. Then each node signs with its
 //! own key. Only the nodes' keys distinguish a quorum from a single unsealed node.
 
+pub use conclave_shared_errors::audit::CheckpointError;
+
 use super::{
     log::{ContinuedLog, Log, log_name},
     lost::{format_range, parse_range},
@@ -56,29 +58,6 @@ pub struct Checkpoint {
 pub struct CheckpointKey {
     name: String,
     key: SigningKey,
-}
-
-/// Why a checkpoint was rejected.
-#[derive(Debug, thiserror::Error)]
-pub enum CheckpointError {
-    /// The text is not a checkpoint.
-    #[error("it is not a checkpoint of a Conclave cluster")]
-    Malformed,
-    /// A verifier key is malformed.
-    #[error("{0:?} is not a verifier key; use the output of `conclave audit key`")]
-    Key(String),
-    /// None of the keys belongs to the checkpoint's log.
-    #[error(
-        "it belongs to the log {origin:?}, but the key {key:?} does not; after a restore a log has \
-         a new name and new keys"
-    )]
-    OtherLog { origin: String, key: String },
-    /// No majority of the given keys signed the checkpoint.
-    #[error("only {signed} of the {known} signers whose keys were given signed it; a majority is required")]
-    Unsigned { signed: usize, known: usize },
-    /// A signature does not verify under the key that it names.
-    #[error("a signature is wrong: {0}")]
-    Forged(String),
 }
 
 impl Checkpoint {

@@ -5,6 +5,8 @@
 //! tree needs and the cluster still has is on disk, and was checked against its parent tile. Files left by an
 //! interrupted run are checked again by the next run.
 
+pub use conclave_shared_errors::audit::MirrorError;
+
 use super::{
     Checkpoint, CheckpointError, continuation_fault,
     tile_path::{FULL_WIDTH, tile_path},
@@ -32,36 +34,6 @@ pub struct MirrorUpdate {
     pub size: u64,
     /// The number of tiles written.
     pub new_tiles: u64,
-}
-
-/// Why a mirror cannot be updated or read.
-#[derive(Debug, thiserror::Error)]
-pub enum MirrorError {
-    #[error(transparent)]
-    File(#[from] io::Error),
-    #[error("the mirror's checkpoint: {0}")]
-    Checkpoint(#[from] CheckpointError),
-    #[error("the mirror has no checkpoint; run `conclave audit mirror` to completion first")]
-    Empty,
-    #[error("another `conclave audit mirror` is updating this directory; wait for it to finish")]
-    Busy,
-    #[error("{0} does not match the checkpoint's Merkle tree")]
-    WrongTile(String),
-    #[error("the tiles do not match the checkpoint's root: one is missing or was altered")]
-    WrongTiles,
-    #[error(
-        "the mirror lacks {0}: it was created after those records were pruned, or the file was \
-         removed. An older mirror may have it"
-    )]
-    Incomplete(String),
-    #[error("the mirror has only {size} records; update it with `conclave audit mirror` first")]
-    Behind { size: u64 },
-    #[error(
-        "the log does not continue this mirror: records were altered or removed since, or it is a \
-         different log. The mirror was not changed. Keep both checkpoints as evidence.\n\nIn the \
-         mirror:\n{mirrored}\nFrom the cluster:\n{offered}"
-    )]
-    NotContinued { mirrored: String, offered: String },
 }
 
 /// A signed note and its parsed content.

@@ -4,11 +4,14 @@
 //! own proof, so a bad entry is identified and the others stay valid. No proof covers the scope itself, so
 //! the user must check that it is the one they requested. A scope that cannot be proven complete is a fault.
 
+pub use conclave_shared_errors::audit::{Fault, VerifyError};
+pub use conclave_types::time::format_time_ms;
+
 use super::{
     PlainRecord,
     action_names::{action_name, outcome_name, parse_action, parse_outcome},
     bundle_gaps::BundleGaps,
-    checkpoint::{Checkpoint, CheckpointError},
+    checkpoint::Checkpoint,
     log::ContinuedLog,
     lost::{self, lost_fault, lost_gap},
     plain_record::commitment,
@@ -21,14 +24,11 @@ use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     bundle::{BundleHeader, BundleTrailer, ExportReceipt, FORMAT, Preimage, ProvenRecord},
 };
-use conclave_types::{
-    name::{FullName, SecretName, StorePath},
-    time::timestamp,
-};
+use conclave_types::name::{FullName, SecretName, StorePath};
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet, HashSet},
-    io, mem,
+    mem,
     ops::{Range, RangeInclusive},
 };
 use tlog_tiles::Hash;
@@ -91,106 +91,6 @@ pub struct Report {
     pub gaps: Vec<AuditGap>,
     /// The faults found. Empty if the whole bundle is proven.
     pub faults: Vec<Fault>,
-}
-
-/// A defect in a bundle. A position is a leaf index or, in a bundle about one secret, that secret's sequence
-/// number.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Fault {
-    #[error("line {line} is not part of a bundle: {reason}")]
-    Malformed { line: u64, reason: String },
-    #[error("record {leaf} was altered: the cluster never recorded it so")]
-    Altered { leaf: u64 },
-    #[error("record {leaf} was altered: its {field} is not the recorded one")]
-    FieldAltered { leaf: u64, field: &'static str },
-    #[error("record {leaf} does not say who, from where, and about what")]
-    Unopened { leaf: u64 },
-    #[error("record {leaf} is forged: what it says of its caller belongs to another record")]
-    Forged { leaf: u64 },
-    #[error("record {leaf} was added: the log had only {size} records")]
-    Added { leaf: u64, size: u64 },
-    #[error("record {leaf} was added: it is there already")]
-    Repeated { leaf: u64 },
-    #[error("record {leaf} was added: the recorded one is there too, and says something else")]
-    MadeUp { leaf: u64 },
-    #[error("record {leaf} was moved: it belongs further up")]
-    Moved { leaf: u64 },
-    #[error("{}", describe_missing(.0))]
-    Missing(RangeInclusive<u64>),
-    #[error("of those about this secret, counted from its first, {}", describe_missing(.0))]
-    MissingAbout(RangeInclusive<u64>),
-    #[error("record {leaf} is not shown to be about this secret")]
-    OtherSecret { leaf: u64 },
-    #[error("no record is shown to be about this secret")]
-    SecretUnnamed,
-    #[error("record {leaf} is from another time than was asked for")]
-    OtherTime { leaf: u64 },
-    #[error("record {leaf} belongs into another part of the archive")]
-    OtherPart { leaf: u64 },
-    #[error("record {leaf} is of a kind that this version does not know")]
-    Unknown { leaf: u64 },
-    #[error("records up to {} are gone: pruned, or older than the tree", format_time_ms(*.until_ms))]
-    Gone { until_ms: u64 },
-    #[error("{}: not archived yet, or removed", describe_missing(.0))]
-    NotArchived(RangeInclusive<u64>),
-    #[error("{}: pruned before they were archived, or moved away", describe_missing(.0))]
-    BeforeArchive(RangeInclusive<u64>),
-    #[error("nothing shows that there is no record after the last one")]
-    EndUnproven,
-    #[error("the bundle was cut off")]
-    CutOff,
-    #[error("the log does not continue the earlier checkpoint: records were altered or removed since")]
-    NotContinued,
-    #[error("the checkpoint to be continued is the later one")]
-    Earlier,
-    #[error("nothing shows that the log continues the earlier checkpoint: export with --previous")]
-    ContinuationUnproven,
-    #[error(
-        "nothing shows that the log continues the earlier checkpoint: the archive has not all records of that time; compare \
-         it with a mirror"
-    )]
-    BeginningMissing,
-    #[error("the mirror has another past: two were signed")]
-    OtherThanMirrored,
-    #[error("record {leaf} is not the receipt of an export of this secret and period")]
-    InvalidReceipt { leaf: u64 },
-    #[error("{selection} matched {matched} secrets, but the file has {found} of them")]
-    SecretsMissing {
-        selection: String,
-        matched: u64,
-        found: u64,
-    },
-    #[error(
-        "{selection} may match more secrets: the log was pruned up to {}",
-        format_time_ms(*.until_ms)
-    )]
-    SecretsPruned { selection: String, until_ms: u64 },
-    #[error(
-        "the bundle was filtered by caller or request, so it cannot be proven complete: export without that \
-         filter, or accept it with --allow-partial"
-    )]
-    Partial,
-    #[error("records {} to {} were recorded as lost; accept that with --allow-lost", .0.start(), .0.end())]
-    Lost(RangeInclusive<u64>),
-    #[error(
-        "of those about this secret, counted from its first, numbers {} to {} are skipped where records were recorded as \
-         lost; accept that with --allow-lost",
-        .0.start(), .0.end()
-    )]
-    LostAbout(RangeInclusive<u64>),
-}
-
-/// Why a bundle could not be verified at all.
-#[derive(Debug, thiserror::Error)]
-pub enum VerifyError {
-    #[error(transparent)]
-    File(#[from] io::Error),
-    #[error("not a valid audit bundle: {0}")]
-    NoBundle(String),
-    #[error("the bundle has format {0}, but this version of Conclave reads only format {FORMAT}")]
-    Format(u32),
-    #[error("the bundle's checkpoint: {0}")]
-    Checkpoint(#[from] CheckpointError),
 }
 
 /// The maximum number of faults reported.
@@ -798,16 +698,4 @@ fn broken_continuation(header: &BundleHeader, now: &Checkpoint, previous: &Check
     };
     let proof_result = tlog_tiles::check_tree(&proof, new.size, Hash(new.tree), old.size, Hash(old.tree));
     proof_result.is_err().then_some(Fault::NotContinued)
-}
-
-/// Formats a time in Unix milliseconds for display.
-pub fn format_time_ms(time_ms: u64) -> String {
-    timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
-}
-
-fn describe_missing(positions: &RangeInclusive<u64>) -> String {
-    match (positions.start(), positions.end()) {
-        (first, last) if first == last => format!("record {first} is missing"),
-        (first, last) => format!("records {first} to {last} are missing"),
-    }
 }

@@ -27,7 +27,7 @@ use clap::{
 };
 use conclave_client::{Client, ClientError, Settings};
 use conclave_files::pem;
-use conclave_identity::ClientCertificate;
+use conclave_pki::CertificateSubject;
 use conclave_proto::messages::access_denied_message;
 use conclave_types::credential;
 use sourced::{Sourced, SourcedParser};
@@ -520,6 +520,6 @@ pub(crate) fn warn_if_overridden(name: &str, format: Format) {
 fn certificate_principal(settings: &Settings) -> Option<String> {
     let (certificate, _) = settings.identity.as_ref()?;
     let chain = pem::certificates(certificate).ok()?;
-    let client = ClientCertificate::of(chain.first()?).ok()?;
-    Some(client.principal.to_string())
+    let subject = CertificateSubject::from_der(chain.first()?).ok()?;
+    Some(subject.named.principal().to_string())
 }

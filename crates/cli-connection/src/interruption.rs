@@ -1,6 +1,6 @@
 //! Lets a command revoke a credential before a signal ends it.
 
-use procfs::process::Process;
+use conclave_platform::is_signal_ignored;
 use rustix::process::Signal;
 use signal_hook::{flag, iterator::Signals, low_level::emulate_default_handler};
 use std::{
@@ -18,7 +18,7 @@ pub(crate) fn clean_up_on_signal(
     clean_up: impl FnOnce() + Send + 'static,
 ) -> io::Result<()> {
     let caught_signals = [Signal::INT, Signal::TERM, Signal::HUP].into_iter();
-    let caught_signals = caught_signals.filter(|signal| !is_ignored(*signal));
+    let caught_signals = caught_signals.filter(|signal| !is_signal_ignored(*signal));
     let numbers: Vec<i32> = caught_signals.map(Signal::as_raw).collect();
     let mut signals = Signals::new(&numbers)?;
     for number in numbers {
@@ -33,10 +33,4 @@ pub(crate) fn clean_up_on_signal(
         }
     })?;
     Ok(())
-}
-
-/// Whether this process ignores a signal, as it does SIGHUP under nohup.
-pub fn is_ignored(signal: Signal) -> bool {
-    let status = Process::myself().and_then(|process| process.status());
-    status.is_ok_and(|status| status.sigign & (1 << (signal.as_raw() - 1)) != 0)
 }

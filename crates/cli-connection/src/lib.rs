@@ -7,16 +7,16 @@
 //! | [`login`] | `conclave login`, `logout` and `whoami` |
 //! | [`join`] | `conclave join`, and the renewal of a device's certificate |
 //! | [`location`] | the `--mount` and `--namespace` options |
-//! | [`interruption`] | revoking a credential before a signal ends the command |
+//! | `interruption` | revoking a credential before a signal ends the command |
 //! | [`vault`] | requests to Vault's API with the current login |
 //!
-//! May depend on `conclave-cli-io`, the client and the crates that read certificates; never on an API crate.
+//! May depend on `conclave-cli-io`, the client and the crates that read certificates; never on a server crate.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod connection;
 pub mod context;
-pub mod interruption;
+mod interruption;
 pub mod join;
 pub mod location;
 pub mod login;

@@ -10,10 +10,12 @@
 //! | 5 | invalid |
 //! | 6 | unavailable (for example, a node stays sealed after `seal retry`), or the outcome is unknown |
 
-use conclave_audit::{ArchiveError, MirrorError};
 use conclave_client::{ClientError, SettingsError};
-use conclave_dev::DevError;
 use conclave_pki::PkiError;
+use conclave_shared_errors::{
+    DevError,
+    audit::{ArchiveError, MirrorError},
+};
 use std::process::ExitCode;
 
 /// Why a command failed.

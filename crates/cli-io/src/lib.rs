@@ -1,6 +1,6 @@
 //! What every CLI command shares: reading input, writing output and files, and exit codes.
 //!
-//! May depend on the crates whose errors it maps to exit codes; never on an API crate.
+//! May depend on the client, `conclave-shared-errors` and the crates below them; never on a server crate.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 

@@ -5,14 +5,16 @@
 use super::CliError;
 use anstream::{AutoStream, ColorChoice};
 use clap::builder::styling::AnsiColor;
-use conclave_process::telemetry;
 use conclave_types::name::is_format_character;
 use serde::Serialize;
 use std::{
     borrow::Cow,
     fmt::Write as _,
     io::{self, Write as _},
+    sync::OnceLock,
 };
+
+static STDERR_WRITER: OnceLock<fn(&str)> = OnceLock::new();
 
 /// How results are written to standard output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -83,9 +85,9 @@ impl Format {
         match line.split_once(' ') {
             Some((label, rest)) if label.eq_ignore_ascii_case("warning:") => {
                 let label = Tone::Warning.paint(label, AutoStream::choice(&io::stderr()));
-                telemetry::print_stderr(&format!("{label} {rest}"));
+                write_stderr_line(&format!("{label} {rest}"));
             }
-            _ => telemetry::print_stderr(&line),
+            _ => write_stderr_line(&line),
         }
     }
 }
@@ -122,7 +124,20 @@ pub fn print_error(error: &CliError) {
     let label = Tone::Failure.paint("conclave:", AutoStream::choice(&io::stderr()));
     let message = escape_invisible(&error.to_string());
     let message = escape_for_terminal(&message, Format::Text, Reader::from_stream(&io::stderr()));
-    telemetry::print_stderr(&format!("{label} {message}"));
+    write_stderr_line(&format!("{label} {message}"));
+}
+
+/// Sends this module's lines for standard error through `writer`, so that a node's last message follows its queued log lines
+/// and cannot block. Only the first call takes effect.
+pub fn set_stderr_writer(writer: fn(&str)) {
+    STDERR_WRITER.get_or_init(|| writer);
+}
+
+fn write_stderr_line(line: &str) {
+    match STDERR_WRITER.get() {
+        Some(writer) => writer(line),
+        None => eprintln!("{line}"),
+    }
 }
 
 /// Escapes text for a prompt.

@@ -13,7 +13,8 @@ use super::{
     values::ValueMap,
 };
 use crate::{CliError, output::Format};
-use rustix::process::{Pid, Resource, Signal, getppid, getrlimit, set_parent_process_death_signal};
+use conclave_platform::{exec_limit_bytes, own_executable, terminate_with_parent};
+use rustix::process::{Pid, getppid};
 use std::{
     collections::BTreeMap,
     ffi::{OsStr, OsString},
@@ -38,11 +39,10 @@ pub(super) struct Program {
 }
 
 impl Program {
-    /// Checks Linux's limit on the arguments and the environment together (execve(2)). With `--watch`, the error of `exec`
+    /// Checks the system's limit on the arguments and the environment together. With `--watch`, the error of `exec`
     /// would come only after the running program was stopped.
     pub(super) fn check_size(&self, variables: &ValueMap) -> Result<(), CliError> {
-        let stack_bytes = getrlimit(Resource::Stack).current.unwrap_or(u64::MAX);
-        let limit_bytes = (stack_bytes / 4).clamp(128 << 10, 6 << 20);
+        let limit_bytes = exec_limit_bytes();
         let arguments = self.arguments.iter().map(|argument| argument.len());
         let inherited_sizes = self.inherited.iter();
         let inherited_sizes = inherited_sizes.map(|(name, value)| name.len() + 1 + value.len());
@@ -79,8 +79,8 @@ impl Program {
             .descriptors()
             .map(|(variable, descriptor)| format!("{variable}={descriptor}"))
             .collect();
-        // This path works even after an upgrade has replaced the binary.
-        self.command(OsStr::new("/proc/self/exe"), variables)
+        let launcher = own_executable()?;
+        self.command(launcher.as_os_str(), variables)
             .arg0(LAUNCHER_NAME)
             .envs(files.named_paths())
             .args([process::id().to_string(), descriptors.join(",")])
@@ -89,8 +89,8 @@ impl Program {
             .spawn()
             .map(|child| Pid::from_child(&child))
             .map_err(|error| {
-                let name = self.name.display();
-                CliError::Other(format!("cannot start {name} through /proc/self/exe: {error}"))
+                let (name, launcher) = (self.name.display(), launcher.display());
+                CliError::Other(format!("cannot start {name} through {launcher}: {error}"))
             })
     }
 
@@ -122,7 +122,7 @@ pub fn exec_if_launcher(arguments: &[OsString]) {
 
 /// Ties this process's life to the supervisor's, and returns the variables that hold the files' paths.
 fn prepare_launch(supervisor: &str, descriptors: &str) -> io::Result<Vec<(String, PathBuf)>> {
-    set_parent_process_death_signal(Some(Signal::TERM))?;
+    terminate_with_parent()?;
     // No signal comes if the supervisor died before that call.
     if Pid::as_raw(getppid()).to_string() != supervisor {
         return Err(io::Error::other("the supervisor has exited"));

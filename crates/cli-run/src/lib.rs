@@ -1,7 +1,7 @@
 //! `conclave run`, which starts a program with secrets in its environment or in in-memory files; `conclave export`, which
 //! writes the same variables as text; and `conclave project`, which approves the project files of both.
 //!
-//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env` and the crates below them.
+//! May depend on `conclave-cli-connection`, `conclave-cli-io`, `conclave-env`, `conclave-platform` and the crates below them.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
@@ -112,6 +112,7 @@ impl Run {
     }
 
     async fn fetch_and_start(self, format: Format) -> Result<(), CliError> {
+        self.check_platform()?;
         let named_files = self
             .named_files
             .as_ref()
@@ -140,6 +141,18 @@ impl Run {
             }
         };
         exit_like(result?)
+    }
+
+    /// Rejects the options that this system cannot honor, before any secret is read.
+    fn check_platform(&self) -> Result<(), CliError> {
+        let needs_linux = |option: &str, error| CliError::Usage(format!("{option} needs Linux: {error}"));
+        if !self.file.is_empty() {
+            conclave_platform::check_memory_files().map_err(|error| needs_linux("--file", error))?;
+        }
+        if self.watch {
+            conclave_platform::check_supervision().map_err(|error| needs_linux("--watch", error))?;
+        }
+        Ok(())
     }
 
     /// What the options of only this command select.

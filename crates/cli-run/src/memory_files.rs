@@ -4,10 +4,10 @@
 
 use super::{named_files::NamedFiles, values::ValueMap};
 use crate::CliError;
-use rustix::fs::{MemfdFlags, memfd_create};
+use conclave_platform::create_memory_file;
 use std::{
     collections::BTreeMap,
-    fs::{self, File, Permissions},
+    fs::{File, Permissions},
     io,
     os::{
         fd::{AsRawFd, RawFd},
@@ -56,8 +56,7 @@ impl MemoryFiles {
             return named.write(variable, content);
         }
         if !self.anonymous.contains_key(variable) {
-            // Without CLOEXEC, so that the program inherits it.
-            let file = File::from(memfd_create("conclave-secret", MemfdFlags::empty())?);
+            let file = create_memory_file("conclave-secret")?;
             file.set_permissions(Permissions::from_mode(0o400))?;
             self.anonymous.insert(variable.to_owned(), file);
         }
@@ -67,20 +66,16 @@ impl MemoryFiles {
     }
 }
 
-/// The path of one of this process's descriptors. It names the process instead of `self`, so that it also works in
-/// descendants that have closed the descriptor, such as those of npm and Python.
+/// The path by which the program opens one of this process's descriptors.
 pub(super) fn descriptor_path(descriptor: RawFd) -> Result<PathBuf, CliError> {
-    let process = fs::read_link("/proc/self")
-        .map_err(|error| CliError::Other(format!("--file needs /proc to be mounted: {error}")))?;
-    Ok(PathBuf::from(format!(
-        "/proc/{}/fd/{descriptor}",
-        process.display()
-    )))
+    conclave_platform::descriptor_path(descriptor)
+        .map_err(|error| CliError::Other(format!("--file needs /proc to be mounted: {error}")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::fs;
     use zeroize::Zeroizing;
 
     #[test]

@@ -5,8 +5,9 @@
 
 use crate::CliError;
 use conclave_files::durable;
+use conclave_platform::{is_in_memory, shared_memory_directory};
 use conclave_types::random::random_bytes;
-use rustix::{fs::statfs, process::geteuid};
+use rustix::process::geteuid;
 use std::{
     env,
     fs::{self, DirBuilder, File},
@@ -16,9 +17,6 @@ use std::{
 };
 
 const NAME_PREFIX: &str = "conclave-run-";
-const SHARED_MEMORY: &str = "/dev/shm";
-/// The types of tmpfs and ramfs in statfs(2).
-const MEMORY_FILE_SYSTEMS: [u32; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// A directory that is created with its first file, and removed when this is dropped.
 pub(super) struct NamedFiles {
@@ -34,7 +32,7 @@ impl NamedFiles {
         let runtime_directory = runtime_directory.filter(|path| is_own_directory(path) && is_in_memory(path));
         let parent = parent
             .or(runtime_directory.as_deref())
-            .unwrap_or(Path::new(SHARED_MEMORY));
+            .unwrap_or(shared_memory_directory()?);
         if !parent.is_dir() || !is_in_memory(parent) {
             return Err(CliError::Usage(format!(
                 "{} is not a directory on tmpfs, and secrets are not written to disk; name one with --named-files=DIR",
@@ -76,10 +74,6 @@ impl Drop for NamedFiles {
             let _ = fs::remove_dir_all(&self.directory);
         }
     }
-}
-
-fn is_in_memory(directory: &Path) -> bool {
-    statfs(directory).is_ok_and(|status| MEMORY_FILE_SYSTEMS.contains(&(status.f_type as u32)))
 }
 
 fn is_own_directory(path: &Path) -> bool {

@@ -4,8 +4,8 @@
 //! A process group would be simpler, but the program has to stay in the supervisor's group to read from the terminal and to
 //! stop on Ctrl-Z.
 
-use procfs::process::{Process, all_processes};
-use rustix::process::{Pid, getpid, set_child_subreaper};
+use conclave_platform::{adopt_orphans, running_processes};
+use rustix::process::{Pid, getpid};
 use std::{collections::BTreeMap, io};
 
 /// The descendants of this process.
@@ -17,7 +17,7 @@ pub(super) struct ProcessTree {
 impl ProcessTree {
     /// Makes this process adopt its orphaned descendants, which the caller must reap. Call it before the program starts.
     pub(super) fn new() -> io::Result<Self> {
-        set_child_subreaper(Some(getpid()))?;
+        adopt_orphans()?;
         let unrelated_pids = descendants(&[]);
         Ok(Self { unrelated_pids })
     }
@@ -29,23 +29,13 @@ impl ProcessTree {
 }
 
 fn descendants(excluded_pids: &[Pid]) -> Vec<Pid> {
-    let current_pid = getpid().as_raw_pid();
-    // The /proc of another PID namespace has other numbers, which would name unrelated processes here.
-    if !Process::myself().is_ok_and(|process| process.pid == current_pid) {
-        return Vec::new();
-    }
     let mut children: BTreeMap<i32, Vec<Pid>> = BTreeMap::new();
-    // A process that cannot be read has just exited.
-    for process in all_processes().into_iter().flatten().flatten() {
-        if let Ok(stat) = process.stat()
-            && stat.state != 'Z'
-            && let Some(pid) = Pid::from_raw(stat.pid)
-            && !excluded_pids.contains(&pid)
-        {
-            children.entry(stat.ppid).or_default().push(pid);
+    for (pid, parent) in running_processes() {
+        if !excluded_pids.contains(&pid) {
+            children.entry(parent).or_default().push(pid);
         }
     }
-    let (mut pids, mut pending) = (Vec::new(), vec![current_pid]);
+    let (mut pids, mut pending) = (Vec::new(), vec![getpid().as_raw_pid()]);
     while let Some(parent) = pending.pop() {
         for child in children.remove(&parent).unwrap_or_default() {
             pending.push(child.as_raw_pid());

@@ -1,6 +1,6 @@
 //! The signals that the supervisor receives and passes on.
 
-use conclave_cli_connection::interruption::is_ignored;
+use conclave_platform::{is_from_kernel, is_signal_ignored};
 use rustix::process::Signal;
 use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
 use std::{io, thread};
@@ -17,8 +17,6 @@ const FORWARDED: [(&str, Signal); 8] = [
     ("ALRM", Signal::ALARM),
     ("WINCH", Signal::WINCH),
 ];
-/// The `si_code` of a signal that the kernel generated, for example for Ctrl-C (sigaction(2)).
-const SI_KERNEL: i32 = 0x80;
 const QUEUE_LENGTH: usize = 64;
 
 /// A signal that this process received.
@@ -34,7 +32,7 @@ pub(super) fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
     let forwarded_signals = FORWARDED.into_iter().map(|(_, signal)| signal);
     // Under nohup the program must ignore SIGHUP too, and it inherits that only if the signal is not caught here.
     let caught_signals =
-        forwarded_signals.filter(|signal| *signal != Signal::HUP || !is_ignored(Signal::HUP));
+        forwarded_signals.filter(|signal| *signal != Signal::HUP || !is_signal_ignored(Signal::HUP));
     let mut signals =
         SignalsInfo::<WithRawSiginfo>::new(caught_signals.chain([Signal::CHILD]).map(Signal::as_raw))?;
     let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
@@ -45,7 +43,7 @@ pub(super) fn listen() -> io::Result<mpsc::Receiver<ReceivedSignal>> {
             };
             // The SIGHUP of a hangup is not among them: it goes only to the session leader.
             let is_from_terminal =
-                info.si_code == SI_KERNEL && [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal);
+                is_from_kernel(info.si_code) && [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal);
             let received_signal = ReceivedSignal {
                 signal,
                 is_from_terminal,

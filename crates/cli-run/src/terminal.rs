@@ -3,12 +3,12 @@
 //! An interactive shell makes its own process group the foreground one, and cannot undo that if it is killed. Its
 //! successor would then start in the background, and stop at its first read.
 
+use conclave_platform::with_signal_blocked;
 use rustix::{
     process::{Pid, Signal, getpgid, getpgrp},
     termios::{OptionalActions, Termios, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp},
 };
 use std::fs::File;
-use vmm_sys_util::signal::{block_signal, unblock_signal};
 
 /// The controlling terminal.
 pub(super) struct Terminal {
@@ -35,14 +35,12 @@ impl Terminal {
     /// Returns to the foreground, and restores the modes. It does nothing if the terminal has been closed.
     pub(super) fn reclaim(&self) {
         // Otherwise the kernel would stop a background process for these calls.
-        let was_blocked_here = block_signal(Signal::TTOU.as_raw()).is_ok();
-        if tcsetpgrp(&self.device, getpgrp()).is_ok()
-            && let Some(modes) = &self.modes
-        {
-            let _ = tcsetattr(&self.device, OptionalActions::Now, modes);
-        }
-        if was_blocked_here {
-            let _ = unblock_signal(Signal::TTOU.as_raw());
-        }
+        with_signal_blocked(Signal::TTOU, &|| {
+            if tcsetpgrp(&self.device, getpgrp()).is_ok()
+                && let Some(modes) = &self.modes
+            {
+                let _ = tcsetattr(&self.device, OptionalActions::Now, modes);
+            }
+        });
     }
 }

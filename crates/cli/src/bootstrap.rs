@@ -9,10 +9,10 @@ pub(crate) use credentials::{CredentialCounts, CredentialOptions, CredentialRete
 pub(crate) use seal_key::{ConfiguredSeal, KeyringAccess, SealCheck, slots_to_json};
 
 use super::{CliError, config::ConfigOptions, output::Format};
-use conclave_audit::format_time_ms;
 use conclave_backup::SkippedBackup;
 use conclave_cluster::disaster_recovery::{RecoveryNode, RestoreReport};
 use conclave_config::{self as config, create_data_dir};
+use conclave_types::time::format_time_ms;
 use rustix::process::geteuid;
 use serde_json::json;
 use std::{fs, os::unix::fs::MetadataExt};

@@ -7,11 +7,11 @@ use super::{
     output::{Format, table},
 };
 use clap::{Args, Subcommand};
-use conclave_audit::format_time_ms;
 use conclave_proto::{
     Approval,
     messages::{ApproveDevice, DeleteDevice, DeviceEntry, DeviceList, ListDevices},
 };
+use conclave_types::time::format_time_ms;
 
 /// List, approve and delete devices that enrolled with `conclave join`
 #[derive(Args, Debug)]

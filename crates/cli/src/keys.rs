@@ -9,7 +9,6 @@ use super::{
     units::{parse_duration, to_ms},
 };
 use clap::{Args, Subcommand, ValueEnum};
-use conclave_audit::format_time_ms;
 use conclave_proto::{
     Permission,
     messages::{
@@ -19,6 +18,7 @@ use conclave_proto::{
     tailnet_permissions::{AuthKeyCapabilities, Scopes, TailnetPermissions},
 };
 use conclave_types::name::{Tag, Tags};
+use conclave_types::time::format_time_ms;
 use serde_json::json;
 use std::{io::Write, path::PathBuf, time::Duration};
 

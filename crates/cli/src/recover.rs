@@ -9,9 +9,9 @@ use super::{
     progress::Progress,
 };
 use clap::Args;
-use conclave_audit::format_time_ms;
 use conclave_cluster::{disaster_recovery::Survivor, state::StateView};
 use conclave_raft::state_machine::LogPosition;
+use conclave_types::time::format_time_ms;
 use conclave_types::time::saturating_timestamp;
 use jiff::{SignedDuration, Timestamp};
 

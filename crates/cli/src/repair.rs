@@ -9,7 +9,6 @@ use super::{
     output::Format,
 };
 use clap::Args;
-use conclave_audit::format_time_ms;
 use conclave_backup::Catalog;
 use conclave_cluster::{
     audit::lost_ranges,
@@ -21,6 +20,7 @@ use conclave_cluster::{
 use conclave_config as config;
 use conclave_object_storage::Storage;
 use conclave_raft::transport::tls::{Revocations, TlsFiles};
+use conclave_types::time::format_time_ms;
 use serde_json::json;
 use std::{
     path::{Path, PathBuf},

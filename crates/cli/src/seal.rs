@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 use conclave_backoff::Backoff;
 use conclave_client::{Client, ClientError};
 use conclave_proto::messages::{Rekey, SealStatus};
-use conclave_seal::KeyFile;
+use conclave_types::seal_key;
 use serde_json::json;
 use std::{
     future::Future,
@@ -177,13 +177,14 @@ impl Seal {
 fn generate_key(file: &Path, format: Format) -> Result<(), CliError> {
     let (id, stream) = match NewFile::special(file)? {
         Some(mut special) => {
-            let id = KeyFile::generate_into(&mut special)?;
+            let id = seal_key::generate_into(&mut special)?;
             let stream = special.summary_stream();
             special.finish()?;
             (id, stream)
         }
         None => {
-            let id = KeyFile::generate(file).map_err(|error| CliError::Other(error.to_string()))?;
+            let id = seal_key::generate(file)
+                .map_err(|error| CliError::Other(format!("seal key {}: {error}", file.display())))?;
             (id, Stream::Output)
         }
     };

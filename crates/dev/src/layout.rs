@@ -21,8 +21,7 @@ use super::{ClusterDirectory, DevError, DevNodeInfo, Ports, ports::NodePorts};
 use conclave_config::RootToken;
 use conclave_files::durable;
 use conclave_pki::{
-    CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, PkiError, Validity,
-    write_private_file,
+    CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, Validity, write_private_file,
 };
 use conclave_types::random::random_bytes;
 use std::{
@@ -479,12 +478,6 @@ fn write(certificate: &IssuedCertificate, directory: &Path, name: &str) -> Resul
 /// Writes a new seal key file with mode 0600. An existing file is never overwritten.
 pub fn generate_seal_key(path: &Path) -> std::io::Result<()> {
     write_private_file(path, &*Zeroizing::new(random_bytes::<SEAL_KEY_BYTES>()))
-}
-
-impl From<PkiError> for DevError {
-    fn from(error: PkiError) -> Self {
-        Self(error.to_string())
-    }
 }
 
 #[cfg(test)]

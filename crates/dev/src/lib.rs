@@ -25,6 +25,7 @@ mod token_client;
 
 pub use cluster_directory::{ClusterDirectory, default_directory};
 pub use cluster_info::{DevClusterInfo, DevNodeInfo, Keys};
+pub use conclave_shared_errors::DevError;
 pub use console_link::console_link;
 pub use demo::{DEMO_PASSWORD, DEMO_SETTINGS, DEMO_USERS, fill_with_demo};
 pub use layout::{Layout, LayoutOptions, NodeLayout, Seal, generate_seal_key};
@@ -45,15 +46,4 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// Atomically replaces a file with mode 0600.
 fn write_private(path: &Path, line: &str) -> Result<(), DevError> {
     durable::replace(path, format!("{line}\n").as_bytes(), 0o600).map_err(|error| DevError::at(path, error))
-}
-
-/// A development cluster could not be created or started. The message names the file, port or node.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct DevError(pub String);
-
-impl DevError {
-    fn at(path: &Path, error: impl std::fmt::Display) -> Self {
-        Self(format!("{}: {error}", path.display()))
-    }
 }

@@ -1,4 +1,4 @@
-//! Tolerant readers for PEM and text files, and the [durable] file writer.
+//! Tolerant readers for PEM and text files, the [durable] file writer, and a certificate's [fingerprint].
 //!
 //! Files that are read may have a byte-order mark, be in UTF-16, use any line endings, lack the final
 //! newline, or be concatenated. Each is either read like its plain form or rejected with file, line and cause.
@@ -10,6 +10,7 @@
 pub mod certificate_flaws;
 pub mod durable;
 mod exposure;
+pub mod fingerprint;
 pub mod pem;
 pub mod text;
 

@@ -1,6 +1,6 @@
 //! The authorization decision that is stored in a request's audit entry.
 
-use conclave_proto::audit_entry::AccessDecision;
+use conclave_proto::audit_entry::{AccessDecision, DECIDED_BY_GRANTS, DECIDED_BY_SCOPE};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -27,9 +27,9 @@ pub struct Decision {
 
 impl Decision {
     /// `decided_by` for a decision by the caller's grants.
-    pub const GRANTS: &str = "grants";
+    pub const GRANTS: &str = DECIDED_BY_GRANTS;
     /// `decided_by` for a decision by the token's scope.
-    pub const SCOPE: &str = "scope";
+    pub const SCOPE: &str = DECIDED_BY_SCOPE;
 
     /// Whether an external policy decision point decided, which has its own ID for each decision.
     pub fn is_external(&self) -> bool {

@@ -66,6 +66,13 @@ pub enum SubjectName {
 }
 
 impl SubjectName {
+    /// The principal of either kind of subject.
+    pub fn principal(&self) -> &Principal {
+        match self {
+            Self::Client(principal) | Self::Device(_, principal) => principal,
+        }
+    }
+
     fn from_certificate(certificate: &X509Certificate<'_>) -> Result<Self, CertificateNameError> {
         let names = certificate.subject_alternative_name();
         let names = names.map_err(|_| CertificateNameError::Malformed)?;

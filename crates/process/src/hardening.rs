@@ -1,9 +1,11 @@
 //! Keeps plaintext from leaving the process's memory: disables core dumps and ptrace, and locks memory if
 //! that is permitted.
 
+pub use conclave_platform::{make_non_dumpable, protect_memory};
+
 use rustix::{
     mm::{MlockAllFlags, mlockall},
-    process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit},
+    process::{Resource, getrlimit},
 };
 
 /// Hardens a node's process. Returns a warning for each measure that failed. Failures are not fatal, because
@@ -14,38 +16,6 @@ pub fn harden() -> Vec<String> {
         warnings.push(format!("memory is not locked and may be swapped out: {reason}"));
     }
     warnings
-}
-
-/// Disables core dumps, and access by other processes of the same user. Commands call it, because they
-/// may hold keys or values. Returns a warning for each measure that failed.
-pub fn protect_memory() -> Vec<String> {
-    let attempts = [
-        ("core dumps could not be switched off", disable_core_dumps()),
-        ("the process could not be made non-dumpable", make_non_dumpable()),
-    ];
-    let failures = attempts
-        .into_iter()
-        .filter_map(|(message, result)| Some((message, result.err()?)));
-    failures
-        .map(|(message, reason)| format!("{message}: {reason}"))
-        .collect()
-}
-
-/// The part of [`protect_memory`] that `exec` resets, for a process that starts a user's program. It prevents core dumps even
-/// without the resource limit.
-pub fn make_non_dumpable() -> Result<(), String> {
-    set_dumpable_behavior(DumpableBehavior::NotDumpable).map_err(|error| error.to_string())
-}
-
-fn disable_core_dumps() -> Result<(), String> {
-    setrlimit(
-        Resource::Core,
-        Rlimit {
-            current: Some(0),
-            maximum: Some(0),
-        },
-    )
-    .map_err(|error| error.to_string())
 }
 
 /// Locks current and future memory, each page on first use. Under a finite limit it locks nothing, because a
@@ -73,6 +43,7 @@ fn may_exceed_memory_lock_limit() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use rustix::process::DumpableBehavior;
 
     /// Kilobytes of this process that are locked in memory.
     fn locked_kb() -> u64 {

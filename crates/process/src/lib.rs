@@ -1,6 +1,6 @@
 //! Process-wide setup: logging, and protection of memory from swap and core dumps.
 //!
-//! May depend on `conclave-config` and `conclave-raft`.
+//! May depend on `conclave-config`, `conclave-platform` and `conclave-raft`.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 

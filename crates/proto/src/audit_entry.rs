@@ -49,6 +49,11 @@ pub struct AuditEntry {
     pub error: Option<String>,
 }
 
+/// [`AccessDecision::decided_by`] for a decision by the caller's grants.
+pub const DECIDED_BY_GRANTS: &str = "grants";
+/// [`AccessDecision::decided_by`] for a decision by the token's scope.
+pub const DECIDED_BY_SCOPE: &str = "scope";
+
 /// The authorization decision behind an entry. The fields are empty if no decision was requested, unless the
 /// entry came from [`AuditEntry::with_access`].
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -8,10 +8,10 @@ use super::{
     provider::{ProviderError, SealProvider},
     wrapping::{unwrap, wrap},
 };
-use conclave_files::{Exposure, durable};
+use conclave_files::Exposure;
+use conclave_types::seal_key;
 use futures::future::{BoxFuture, FutureExt};
 use rustix::fs::OFlags;
-use sha2::{Digest, Sha256};
 use std::{
     fs::OpenOptions,
     io::{Read, Write},
@@ -45,7 +45,7 @@ pub enum KeyFileError {
 
 impl KeyFile {
     /// The size of a key file.
-    pub const BYTES: usize = 32;
+    pub const BYTES: usize = seal_key::BYTES;
 
     /// Reads a key file.
     pub fn load(path: &Path) -> Result<Self, KeyFileError> {
@@ -97,24 +97,16 @@ impl KeyFile {
 
     /// Creates a key file with mode 0600 and returns the key's ID. Never overwrites a file.
     pub fn generate(path: &Path) -> Result<String, KeyFileError> {
-        let key = Key::random();
-        durable::create_new(path, key.as_bytes(), 0o600).map_err(|error| io_error(path, &error))?;
-        Ok(Self::new(key).id)
+        seal_key::generate(path).map_err(|error| io_error(path, &error))
     }
 
     /// Writes a new key to `output` and returns the key's ID.
     pub fn generate_into(output: &mut impl Write) -> std::io::Result<String> {
-        let key = Key::random();
-        output.write_all(key.as_bytes())?;
-        Ok(Self::new(key).id)
+        seal_key::generate_into(output)
     }
 
     fn new(key: Key) -> Self {
-        // 64 bits of a hash of 256 random bits: enough to tell keys apart, but useless for recovering one.
-        let hash = Sha256::new_with_prefix(b"conclave seal key id 1\0")
-            .chain_update(key.as_bytes())
-            .finalize();
-        let id = hex::encode(&hash[..8]);
+        let id = seal_key::id(key.as_bytes());
         Self { key, id }
     }
 }

@@ -14,4 +14,5 @@ pub mod name;
 pub mod object;
 pub mod plaintext;
 pub mod random;
+pub mod seal_key;
 pub mod time;

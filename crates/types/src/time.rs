@@ -13,6 +13,11 @@ pub fn saturating_timestamp(time_ms: u64) -> Timestamp {
     timestamp(time_ms).unwrap_or(Timestamp::MAX)
 }
 
+/// Formats a time in Unix milliseconds for display.
+pub fn format_time_ms(time_ms: u64) -> String {
+    timestamp(time_ms).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
 /// Parses a duration with a unit. Months and years are rejected, because their length varies.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let span: Span = text.trim().parse().ok()?;

@@ -2,8 +2,8 @@
 
 use super::TOKEN_VARIABLE;
 use crate::CliError;
-use conclave_audit::format_time_ms;
 use conclave_client::ClientError;
+use conclave_types::time::format_time_ms;
 use jiff::Timestamp;
 use std::{
     fmt,

@@ -12,8 +12,8 @@ use super::{
     output::{Format, print_stderr, table},
 };
 use clap::{Args, Subcommand};
-use conclave_audit::format_time_ms;
 use conclave_client::Settings;
+use conclave_types::time::format_time_ms;
 use serde::Serialize;
 use serde_json::json;
 use std::path::{self, Path, PathBuf};

@@ -2,11 +2,11 @@
 
 use super::HOW_TO_JOIN;
 use crate::CliError;
-use conclave_audit::format_time_ms;
 use conclave_client::ClientError;
-use conclave_identity::ClientCertificate;
-use conclave_raft::transport::certificates::Fingerprint;
+use conclave_files::fingerprint::Fingerprint;
+use conclave_pki::CertificateSubject;
 use conclave_types::grants::PrincipalKind;
+use conclave_types::time::format_time_ms;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -30,20 +30,20 @@ impl Certificate {
     pub(crate) fn read(pem: &str) -> Result<Self, String> {
         let der = CertificateDer::from_pem_slice(pem.as_bytes())
             .map_err(|_| "the file contains no PEM certificate".to_owned())?;
-        let client = ClientCertificate::of(&der).map_err(|error| error.to_string())?;
-        if client.principal.kind() != PrincipalKind::Device {
+        let subject = CertificateSubject::from_der(&der).map_err(|error| error.to_string())?;
+        let principal = subject.named.principal();
+        if principal.kind() != PrincipalKind::Device {
             return Err(format!(
-                "the certificate of {} is not a device certificate",
-                client.principal
+                "the certificate of {principal} is not a device certificate"
             ));
         }
         let (_, certificate) = X509Certificate::from_der(&der).map_err(|error| error.to_string())?;
         let begins_s = u64::try_from(certificate.validity().not_before.timestamp()).unwrap_or(0);
         let not_before = SystemTime::UNIX_EPOCH + Duration::from_secs(begins_s);
         Ok(Self {
-            device: client.principal.name().to_owned(),
-            ends: client.not_after,
-            due: renewal_time(not_before, client.not_after, &client.fingerprint),
+            device: principal.name().to_owned(),
+            ends: subject.not_after,
+            due: renewal_time(not_before, subject.not_after, &Fingerprint::of(&der)),
         })
     }
 

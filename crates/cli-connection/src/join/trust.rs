@@ -3,9 +3,9 @@
 use crate::CliError;
 use clap::Args;
 use conclave_client::{Client, ClientError};
+use conclave_files::fingerprint::Fingerprint;
 use conclave_files::pem;
 use conclave_pki::certificate_pem;
-use conclave_raft::transport::certificates::Fingerprint;
 use std::{path::PathBuf, time::Duration};
 
 /// The options that identify the nodes' CA.

@@ -34,8 +34,8 @@ use super::{
 };
 use api::{AuthMount, IssuedToken};
 use clap::Args;
-use conclave_audit::format_time_ms;
 use conclave_client::{Client, ClientError, Settings};
+use conclave_types::time::format_time_ms;
 use futures::future::BoxFuture;
 use method::{LoginInput, Method};
 use serde_json::json;

@@ -147,10 +147,7 @@ impl BrowserOptions {
 
 /// Starts the browser, if this session has one. The URL is printed anyway, so a failure is only a note.
 fn open_browser(url: &Url) {
-    let has_desktop = ["DISPLAY", "WAYLAND_DISPLAY"]
-        .iter()
-        .any(|name| env::var_os(name).is_some());
-    let default = if has_desktop { "xdg-open" } else { "" };
+    let default = conclave_platform::default_browser().unwrap_or_default();
     let browser = env::var("BROWSER").unwrap_or_else(|_| default.to_owned());
     let mut words = browser.split_whitespace();
     let Some(program) = words.next() else { return };

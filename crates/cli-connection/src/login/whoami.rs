@@ -6,9 +6,9 @@ use crate::{
     output::Format,
 };
 use clap::Args;
-use conclave_audit::format_time_ms;
 use conclave_client::views::{CallerDescription, GrantRule, TokenDescription};
 use conclave_files::pem;
+use conclave_types::time::format_time_ms;
 use serde::Serialize;
 
 const LABEL_WIDTH: usize = 12;

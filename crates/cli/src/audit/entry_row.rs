@@ -1,9 +1,13 @@
 //! An audit entry as a row of a table or of a CSV file.
 
 use super::rows::RowFormat;
-use conclave_audit::format_time_ms;
-use conclave_identity::Decision;
-use conclave_proto::{audit_search::AuditSearchEntry, bundle::ExportReceipt, messages::AuditEntry};
+use conclave_proto::{
+    audit_entry::{DECIDED_BY_GRANTS, DECIDED_BY_SCOPE},
+    audit_search::AuditSearchEntry,
+    bundle::ExportReceipt,
+    messages::AuditEntry,
+};
+use conclave_types::time::format_time_ms;
 
 pub(super) const TABLE_HEADINGS: [&str; 9] = [
     "TIME",
@@ -179,8 +183,8 @@ fn describe_decision(entry: &AuditEntry) -> Option<String> {
     let access = &entry.access;
     let (decider, effect) = (access.decided_by.as_deref()?, access.effect.as_deref()?);
     match decider {
-        Decision::GRANTS => None,
-        Decision::SCOPE => Some("the token lacks the scope".to_owned()),
+        DECIDED_BY_GRANTS => None,
+        DECIDED_BY_SCOPE => Some("the token lacks the scope".to_owned()),
         decider => {
             let id = access.decision_id.as_deref().unwrap_or_default();
             Some(format!("{effect} by {decider} ({id})"))

@@ -8,7 +8,6 @@ use crate::{
     output::Format,
 };
 use clap::{Args, value_parser};
-use conclave_audit::format_time_ms;
 use conclave_client::ClientError;
 use conclave_cluster::{
     backup::{self, BackupError, SecretRows},
@@ -17,6 +16,7 @@ use conclave_cluster::{
 use conclave_proto::backups::{LocateSecret, RecoverSecret};
 use conclave_raft::codec;
 use conclave_service::operations::BackedUpVersion;
+use conclave_types::time::format_time_ms;
 use serde_json::json;
 use tokio::task::spawn_blocking;
 

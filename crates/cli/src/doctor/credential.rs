@@ -6,9 +6,9 @@ use super::{
     report::{Check, Finding, Report},
 };
 use crate::connection::{CredentialSource, ResolvedConnection, now_ms};
-use conclave_audit::format_time_ms;
 use conclave_client::{Client, ClientError, views::CallerDescription};
 use conclave_files::pem;
+use conclave_types::time::format_time_ms;
 use futures::future::join_all;
 
 /// Logins are often short, so the warning comes late.

@@ -4,8 +4,8 @@ use super::{
     probe::{Observation, Probe},
     report::{Check, Finding, Report, count},
 };
-use conclave_audit::format_time_ms;
 use conclave_proto::messages::HealthState;
+use conclave_types::time::format_time_ms;
 
 /// The default of `cluster.clock_skew_bound_ms`.
 const CLOCK_OFFSET_MAX_MS: u64 = 5_000;

@@ -9,12 +9,12 @@ use crate::{
     progress::Progress,
     seal::{KEY_TIMEOUT, test_unseal_keys},
 };
-use conclave_audit::format_time_ms;
 use conclave_client::Client;
 use conclave_proto::{
     doctor::{BackupSlot, BackupTest},
     seal_slots::{MemberSlots, SealSlots, SlotDescription, SlotState},
 };
+use conclave_types::time::format_time_ms;
 use std::{path::Path, time::Duration};
 
 /// The slowest rate at which a node is expected to read a backup.

@@ -9,7 +9,7 @@ use crate::{
 };
 use clap::{Args, ValueEnum};
 use conclave_client::{ClientError, PutOptions, store::VersionWritten};
-use conclave_service::leases::random_characters;
+use conclave_types::random::random_characters;
 use conclave_types::{object::Object, plaintext};
 use serde_json::json;
 use std::{

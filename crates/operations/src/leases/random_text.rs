@@ -1,6 +1,7 @@
 //! Generates the random alphanumeric text of bearers and handles.
 
-use conclave_types::random::random_bytes;
+pub use conclave_types::random::random_characters;
+
 use zeroize::Zeroizing;
 
 pub(super) const ALPHABET: &[u8; 62] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz";
@@ -14,23 +15,6 @@ pub(super) fn random_text(prefix: &str, suffix: &str) -> Zeroizing<String> {
     text.push_str(prefix);
     text.push_str(&random_characters(ALPHABET, CHARACTERS));
     text.push_str(suffix);
-    text
-}
-
-/// Draws `count` characters uniformly from an alphabet.
-pub fn random_characters(alphabet: &[u8], count: usize) -> Zeroizing<String> {
-    let mut text = Zeroizing::new(String::with_capacity(count));
-    // Discard bytes above the last multiple of the alphabet's length, to avoid modulo bias.
-    let fair = 256 - 256 % alphabet.len();
-    while text.len() < count {
-        let bytes = Zeroizing::new(random_bytes::<32>());
-        let numbers = bytes.iter().map(|byte| usize::from(*byte));
-        let characters = numbers
-            .filter(|byte| *byte < fair)
-            .map(|byte| char::from(alphabet[byte % alphabet.len()]));
-        let missing = count - text.len();
-        text.extend(characters.take(missing));
-    }
     text
 }
 
