@@ -1,21 +1,21 @@
-//! The command line of the `conclave` program: parsing, dispatch and error reporting.
+//! The command line of the full binary.
 
 use crate::server_command::Server;
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand, error::ErrorKind};
+use clap::{Parser, Subcommand};
 use conclave_cli::{
-    CliError, help,
+    CliError,
     output::{self, Format},
 };
-use conclave_process::{hardening, telemetry};
-use std::{ffi::OsString, process::ExitCode};
+use conclave_cli_portable::entry::{self, GlobalOptions, Program};
+use conclave_process::telemetry;
+use std::process::ExitCode;
 
 /// Conclave, a replicated secrets cluster: server, client and tools
 #[derive(Parser, Debug)]
 #[command(name = "conclave", version, max_term_width = 100)]
 pub struct CommandLine {
-    /// Print JSON, one value per line. Errors go to standard error as {"error":{"code","message"}}
-    #[arg(long, global = true)]
-    json: bool,
+    #[command(flatten)]
+    options: GlobalOptions,
     #[command(subcommand)]
     command: Command,
 }
@@ -31,94 +31,37 @@ enum Command {
 impl CommandLine {
     /// Parses this process's arguments and runs the command.
     pub fn run_process() -> ExitCode {
-        let arguments: Vec<OsString> = std::env::args_os().collect();
-        conclave_cli::exec_if_launcher(&arguments);
-        match Self::read(&arguments) {
-            Ok(line) => line.run(),
-            Err(error) if wants_json(&arguments) && is_usage_error(&error) => {
-                report(&CliError::Usage(one_line_message(&error)), Format::Json)
-            }
-            // clap prints help and version to standard output, and errors to standard error.
-            Err(error) => error.exit(),
-        }
-    }
-
-    fn read(arguments: &[OsString]) -> Result<Self, clap::Error> {
-        let matches = help::extend(Self::command()).try_get_matches_from(arguments)?;
-        Self::from_arg_matches(&matches)
-    }
-
-    fn run(self) -> ExitCode {
-        let format = if self.json { Format::Json } else { Format::Text };
-        if matches!(self.command, Command::Other(conclave_cli::Command::Run(_))) {
-            // The program would inherit a hard core dump limit of 0, and could never raise it.
-            let _ = hardening::make_non_dumpable();
-        } else {
-            // A node repeats this and logs any failure.
-            let _ = hardening::protect_memory();
-        }
-        let result = match self.command {
-            Command::Server(command) => command.run(),
-            Command::Other(command) => command.run(format, || help::extend(Self::command())),
-        };
-        let code = match result {
-            Ok(()) => ExitCode::SUCCESS,
-            Err(failure) => {
-                // Flush first, because a full log queue would drop the error message.
-                telemetry::flush_before_exit();
-                report(&failure, format)
-            }
-        };
+        output::set_stderr_writer(telemetry::print_stderr);
+        let code = entry::run_process::<Self>();
         telemetry::flush_before_exit();
         code
     }
 }
 
-/// Prints the error to standard error, and returns its exit code.
-fn report(failure: &CliError, format: Format) -> ExitCode {
-    match format {
-        Format::Text => output::print_error(failure),
-        Format::Json => {
-            let error = serde_json::json!({"code": failure.code(), "message": failure.to_string()});
-            format.print_stderr(&serde_json::json!({"error": error}).to_string());
-        }
+impl Program for CommandLine {
+    fn options(&self) -> &GlobalOptions {
+        &self.options
     }
-    failure.exit_code()
-}
 
-/// Looks for `--json` without clap, because it is needed when clap rejects the arguments.
-fn wants_json(arguments: &[OsString]) -> bool {
-    let mut options = arguments.iter().skip(1).take_while(|argument| *argument != "--");
-    options.any(|argument| argument == "--json")
-}
-
-fn is_usage_error(error: &clap::Error) -> bool {
-    !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion)
-}
-
-/// clap's error message on one line, without the usage text.
-fn one_line_message(error: &clap::Error) -> String {
-    let without_command = [
-        ErrorKind::MissingSubcommand,
-        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
-    ];
-    if without_command.contains(&error.kind()) {
-        return "a command is missing".to_owned();
+    fn starts_users_program(&self) -> bool {
+        matches!(self.command, Command::Other(conclave_cli::Command::Run(_)))
     }
-    let text = error.to_string();
-    let lines: Vec<&str> = text
-        .lines()
-        .map(str::trim)
-        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
-        .filter(|line| !line.is_empty())
-        .collect();
-    lines.join(" ").trim_start_matches("error: ").to_owned()
+
+    fn run(self, format: Format) -> Result<(), CliError> {
+        let result = match self.command {
+            Command::Server(command) => command.run(),
+            Command::Other(command) => command.run(format, Self::definition),
+        };
+        // A full log queue would drop the error message that follows.
+        result.inspect_err(|_| telemetry::flush_before_exit())
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
+    use clap::CommandFactory;
+    use std::{collections::BTreeSet, ffi::OsString};
 
     /// clap checks this only with debug assertions, which no profile enables.
     #[test]
@@ -139,7 +82,7 @@ mod tests {
 
     #[test]
     fn every_help_has_the_exit_codes() {
-        let mut open = vec![help::extend(CommandLine::command())];
+        let mut open = vec![CommandLine::definition()];
         while let Some(mut command) = open.pop() {
             let help = command.render_long_help().to_string();
             assert!(help.contains("4 denied"), "{help}");
@@ -150,7 +93,7 @@ mod tests {
 
     #[test]
     fn every_command_has_examples_that_parse() {
-        let mut open = vec![help::extend(CommandLine::command())];
+        let mut open = vec![CommandLine::definition()];
         while let Some(command) = open.pop() {
             let footer = command.get_after_help().expect("a footer").to_string();
             let lines = footer.lines().filter(|line| !line.trim_start().starts_with('#'));
@@ -167,7 +110,7 @@ mod tests {
                     .map(OsString::from)
                     .collect();
                 if let Err(error) = CommandLine::read(&words) {
-                    assert!(!is_usage_error(&error), "{example}: {error}");
+                    assert!(!error.use_stderr(), "{example}: {error}");
                 }
             }
             open.extend(command.get_subcommands().cloned());
@@ -229,26 +172,6 @@ mod tests {
         ] {
             assert_eq!(parsed(released), parsed(current));
         }
-    }
-
-    #[test]
-    fn usage_errors_fit_in_one_sentence() {
-        let arguments = |words: &[&str]| words.iter().map(OsString::from).collect::<Vec<_>>();
-        for (words, part) in [
-            (&["conclave", "--json", "get"][..], "<NAME>"),
-            (&["conclave", "--json", "status", "--nothing"], "--nothing"),
-            (&["conclave", "--json"], "a command is missing"),
-            (&["conclave", "seal", "--json"], "a command is missing"),
-        ] {
-            let line = arguments(words);
-            let error = CommandLine::read(&line).expect_err("it is wrong");
-            assert!(wants_json(&line) && is_usage_error(&error));
-            let message = one_line_message(&error);
-            assert!(message.contains(part) && !message.contains("Usage"), "{message}");
-        }
-        assert!(!wants_json(&arguments(&["conclave", "get", "--", "--json"])));
-        let help = CommandLine::read(&arguments(&["conclave", "--json", "get", "--help"]));
-        assert!(!is_usage_error(&help.expect_err("help")));
     }
 
     #[test]

@@ -6,8 +6,6 @@ use super::{
     input::Confirmation,
     output::{Format, table},
     progress::{Progress, to_mib},
-    recover::Recover,
-    repair::Repair,
     standby, units,
 };
 use clap::{Args, Subcommand};
@@ -17,6 +15,7 @@ use conclave_proto::messages::{
     AddMember, ClusterMembers, MemberChanged, MemberEntry, MemberId, Standby, Standbys, Status,
     TransferLeadership, Verification,
 };
+use futures::{FutureExt, future::LocalBoxFuture};
 use serde::Serialize;
 use std::{
     future::Future,
@@ -29,11 +28,12 @@ use tokio::time::Instant;
 #[derive(Args, Debug)]
 pub struct Cluster {
     #[command(subcommand)]
-    action: Action,
+    pub(crate) action: Action,
 }
 
+// No doc comment: clap would make it the description of the command.
 #[derive(Subcommand, Debug)]
-enum Action {
+pub enum Action {
     /// List the members
     List {
         #[command(flatten)]
@@ -92,13 +92,11 @@ enum Action {
         #[command(flatten)]
         connection: Connection,
     },
-    Recover(Recover),
-    Repair(Repair),
 }
 
 /// The options of a long-running operation.
 #[derive(Args, Debug)]
-struct WaitOptions {
+pub struct WaitOptions {
     /// How long to wait for the result
     #[arg(long = "max-wait", alias = "wait-s", value_name = "DURATION", default_value = "1m",
           value_parser = units::seconds(1..=3_600))]
@@ -122,12 +120,17 @@ fn waiting_client(connection: &Connection, wait_s: u64) -> Result<Client, CliErr
     Ok(connection.client()?.with_timeout(Duration::from_secs(wait_s + 5)))
 }
 
-impl Cluster {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        match self.action {
-            Action::List { connection } => list(&connection.client()?, format).await,
-            Action::Add { name, standby, long } => add(&name, standby, &long, format).await,
-            Action::Promote { member, long } => {
+impl Action {
+    /// The future is boxed, so that it is compiled only in this crate.
+    pub fn run(self, format: Format) -> LocalBoxFuture<'static, Result<(), CliError>> {
+        self.dispatch(format).boxed_local()
+    }
+
+    async fn dispatch(self, format: Format) -> Result<(), CliError> {
+        match self {
+            Self::List { connection } => list(&connection.client()?, format).await,
+            Self::Add { name, standby, long } => add(&name, standby, &long, format).await,
+            Self::Promote { member, long } => {
                 let client = long.waiting_client()?;
                 let request = resolve_member(&client, &member, &long, RoleFilter::Learner).await?;
                 let response = watch_members(
@@ -142,7 +145,7 @@ impl Cluster {
                     format!("{} is now a voter", names.label(id))
                 })
             }
-            Action::Remove {
+            Self::Remove {
                 member,
                 confirmation,
                 long,
@@ -160,7 +163,7 @@ impl Cluster {
                 .await?;
                 report(format, response, |_| format!("{label} is removed"))
             }
-            Action::Replace {
+            Self::Replace {
                 member,
                 confirmation,
                 long,
@@ -180,10 +183,8 @@ impl Cluster {
                 .await?;
                 report(format, response, |id| format!("{label} is replaced by {id}"))
             }
-            Action::Transfer { member, long } => transfer(member.as_deref(), &long, format).await,
-            Action::Verify { wait_s, connection } => verify(&connection, wait_s, format).await,
-            Action::Recover(recover) => recover.run(format),
-            Action::Repair(repair) => repair.run(format).await,
+            Self::Transfer { member, long } => transfer(member.as_deref(), &long, format).await,
+            Self::Verify { wait_s, connection } => verify(&connection, wait_s, format).await,
         }
     }
 }

@@ -8,10 +8,12 @@ use super::{
 };
 use clap::Args;
 use conclave_client::{Client, ClientError};
-use conclave_cluster::apply::NEWEST_STATE_MACHINE_VERSION;
 use conclave_proto::messages::{NodeRole, Standbys, Status as NodeStatus};
 use serde_json::json;
 use std::collections::BTreeMap;
+
+/// The newest state machine version of this release. `conclave-cli` asserts that at compile time.
+pub const NEWEST_STATE_MACHINE_VERSION: u32 = 13;
 
 /// Show each node's status
 #[derive(Args, Debug)]

@@ -7,17 +7,14 @@
 //! | `source` | chooses the backup to read |
 //! | `list` | `backup list` |
 //! | `recover` | `backup recover` |
-//! | `status` | scheduled backups in `status` and `doctor` |
 
 mod list;
 mod recover;
 mod source;
-mod status;
 mod storage;
 mod target;
 
 pub(crate) use source::BackupSource;
-pub(crate) use status::BackupStatuses;
 pub(crate) use storage::{StorageOptions, is_directory, storage_error};
 
 use super::{

@@ -1,10 +1,10 @@
-//! The CLI: every subcommand of `conclave` except `server`, with one module per group of subcommands. The
-//! larger jobs have crates of their own, whose names start with `cli-`.
+//! The full binary's CLI: every subcommand of `conclave` except `server`. It adds the commands that need the server's crates to
+//! those of `conclave-cli-portable`.
 //!
 //! Results go to standard output, and everything else to standard error. Secret values are never taken from
 //! arguments. [`exit`] lists the exit codes.
 //!
-//! May depend on the client, and on server crates for the commands that work on files offline; never on an
+//! May depend on the other `cli-` crates, and on server crates for the commands that work on files offline; never on an
 //! API crate.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
@@ -15,39 +15,29 @@ mod backup_file;
 mod bench;
 mod bootstrap;
 mod cluster;
-mod completions;
 pub mod config;
 mod dev;
-mod devices;
-mod doctor;
-mod events;
-mod grants;
-mod health;
-pub mod help;
-mod keys;
 mod kubernetes;
-mod manual;
-mod pki;
-mod read;
 mod recover;
 mod repair;
-mod report;
 mod restore;
-mod seal;
-mod standby;
-mod status;
-mod vault;
-mod version;
-mod write;
 
 pub use conclave_cli_io::{CliError, exit, output};
+pub use conclave_cli_portable::help;
 pub use conclave_cli_run::exec_if_launcher;
 
 use clap::Subcommand;
 use conclave_cli_connection::{connection, context, join, location, login};
-use conclave_cli_follow as follow;
-use conclave_cli_io::{fields, input, new_file, omissions, progress, units};
+use conclave_cli_io::{input, new_file, progress, units};
+use conclave_cli_portable::{
+    Command as Portable, block_on, completions, devices, doctor, events, grants, health, keys, manual, pki,
+    read, report, seal, status, vault, version, write,
+};
+use conclave_cluster::apply::NEWEST_STATE_MACHINE_VERSION;
+use futures::FutureExt;
 use output::Format;
+
+const _: () = assert!(status::NEWEST_STATE_MACHINE_VERSION == NEWEST_STATE_MACHINE_VERSION);
 
 // No doc comment: clap would make it the description of the whole program.
 #[derive(Subcommand, Debug)]
@@ -112,81 +102,63 @@ impl Command {
     /// Runs the command. It is not `async`, so that its futures are compiled only in this crate. `definition`
     /// builds the whole command line, for shell completions and man pages.
     pub fn run(self, format: Format, definition: fn() -> clap::Command) -> Result<(), CliError> {
-        match self {
+        let portable = match self {
+            Self::Dev(command) => return block_on(command.run(format).boxed_local(), format),
+            Self::Audit(command) => return block_on(command.run(format).boxed_local(), format),
+            Self::Cluster(command) => return block_on(command.run(format).boxed_local(), format),
+            Self::Backup(command) => return block_on(command.run(format).boxed_local(), format),
+            Self::Kubernetes(command) => return block_on(command.run(format).boxed_local(), format),
             // These build a runtime of their own, or need none.
-            Self::Restore(command) => command.run(format),
-            Self::Bench(command) => command.run(format),
-            Self::Config(command) => command.run(format),
-            Self::Version(command) => command.run(format),
-            Self::Completions(command) => command.run(definition()),
-            Self::Manual(command) => command.run(definition()),
-            other => tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .map_err(|error| CliError::Other(format!("cannot start: {error}")))?
-                .block_on(join::run_and_renew(other.run_client(format), format))
-                .map_err(connection::suggest_login),
-        }
-    }
-
-    async fn run_client(self, format: Format) -> Result<(), CliError> {
-        match self {
-            Self::Dev(command) => command.run(format).await,
-            Self::Login(command) => command.run(format).await,
-            Self::Logout(command) => command.run(format).await,
-            Self::Whoami(command) => command.run(format).await,
-            Self::Context(command) => command.run(format),
-            Self::Sso(command) => command.run(format).await,
-            Self::Team(command) => command.run(format).await,
-            Self::App(command) => command.run(format).await,
-            Self::User(command) => command.run(format).await,
-            Self::Share(command) => command.run(format).await,
-            Self::List(command) => command.run(format).await,
-            Self::Info(command) => command.run(format).await,
-            Self::Get(command) => command.run(format).await,
-            Self::Put(command) => command.run(format).await,
-            Self::CreateVersion(command) => command.run(format).await,
-            Self::Activate(command) => command.run(format).await,
-            Self::Rollback(command) => command.run(format).await,
-            Self::Metadata(command) => command.run(format).await,
-            Self::Delete(command) => command.run(format).await,
-            Self::DeleteVersion(command) => command.run(format).await,
-            Self::Run(command) => command.run(format).await,
-            Self::Undelete(command) => command.run(format).await,
-            Self::Status(command) => command.run(format).await,
-            Self::Health(command) => command.run(format).await,
-            Self::Audit(command) => command.run(format).await,
-            Self::Report(command) => command.run(format).await,
-            Self::Events(command) => command.run(format).await,
-            Self::Cluster(command) => command.run(format).await,
-            Self::Backup(command) => command.run(format).await,
-            Self::Import(command) => command.run(format).await,
-            Self::Export(command) => command.run(format).await,
-            Self::Project(command) => command.run(format),
-            Self::Seal(command) => command.run(format).await,
-            Self::Pki(command) => command.run(format).await,
-            Self::Vault(command) => command.run(format).await,
-            Self::Doctor(command) => command.run(format).await,
-            Self::Namespace(command) => command.run(format).await,
-            Self::Policy(command) => command.run(format).await,
-            Self::Auth(command) => command.run(format).await,
-            Self::Group(command) => command.run(format).await,
-            Self::Token(command) => command.run(format).await,
-            Self::Api(command) => command.run(format).await,
-            Self::Grants(command) => command.run(format).await,
-            Self::Mount(command) => command.run(format).await,
-            Self::Keys(command) => command.run(format).await,
-            Self::Devices(command) => command.run(format).await,
-            Self::Join(command) => command.run(format).await,
-            Self::Kubernetes(command) => command.run(format).await,
-            Self::Restore(_)
-            | Self::Bench(_)
-            | Self::Config(_)
-            | Self::Version(_)
-            | Self::Completions(_)
-            | Self::Manual(_) => {
-                unreachable!("`Command::run` handles the commands that need no client")
-            }
-        }
+            Self::Restore(command) => return command.run(format),
+            Self::Bench(command) => return command.run(format),
+            Self::Config(command) => return command.run(format),
+            Self::Login(command) => Portable::Login(command),
+            Self::Logout(command) => Portable::Logout(command),
+            Self::Whoami(command) => Portable::Whoami(command),
+            Self::Context(command) => Portable::Context(command),
+            Self::Sso(command) => Portable::Sso(command),
+            Self::Team(command) => Portable::Team(command),
+            Self::App(command) => Portable::App(command),
+            Self::User(command) => Portable::User(command),
+            Self::Share(command) => Portable::Share(command),
+            Self::List(command) => Portable::List(command),
+            Self::Info(command) => Portable::Info(command),
+            Self::Get(command) => Portable::Get(command),
+            Self::Put(command) => Portable::Put(command),
+            Self::CreateVersion(command) => Portable::CreateVersion(command),
+            Self::Activate(command) => Portable::Activate(command),
+            Self::Rollback(command) => Portable::Rollback(command),
+            Self::Metadata(command) => Portable::Metadata(command),
+            Self::Delete(command) => Portable::Delete(command),
+            Self::DeleteVersion(command) => Portable::DeleteVersion(command),
+            Self::Run(command) => Portable::Run(command),
+            Self::Undelete(command) => Portable::Undelete(command),
+            Self::Status(command) => Portable::Status(command),
+            Self::Health(command) => Portable::Health(command),
+            Self::Doctor(command) => Portable::Doctor(command),
+            Self::Report(command) => Portable::Report(command),
+            Self::Events(command) => Portable::Events(command),
+            Self::Import(command) => Portable::Import(command),
+            Self::Export(command) => Portable::Export(command),
+            Self::Project(command) => Portable::Project(command),
+            Self::Seal(command) => Portable::Seal(command),
+            Self::Pki(command) => Portable::Pki(command),
+            Self::Vault(command) => Portable::Vault(command),
+            Self::Mount(command) => Portable::Mount(command),
+            Self::Namespace(command) => Portable::Namespace(command),
+            Self::Policy(command) => Portable::Policy(command),
+            Self::Auth(command) => Portable::Auth(command),
+            Self::Group(command) => Portable::Group(command),
+            Self::Token(command) => Portable::Token(command),
+            Self::Api(command) => Portable::Api(command),
+            Self::Grants(command) => Portable::Grants(command),
+            Self::Keys(command) => Portable::Keys(command),
+            Self::Devices(command) => Portable::Devices(command),
+            Self::Join(command) => Portable::Join(command),
+            Self::Version(command) => Portable::Version(command),
+            Self::Completions(command) => Portable::Completions(command),
+            Self::Manual(command) => Portable::Manual(command),
+        };
+        portable.run(format, definition)
     }
 }

@@ -17,7 +17,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 /// Count recent audit entries by principal and action, highest count first
 #[derive(Args, Debug)]
-pub(super) struct Callers {
+pub struct Callers {
     #[command(flatten)]
     selection: SelectionArgs,
     /// Count at most this many entries; 0 means all

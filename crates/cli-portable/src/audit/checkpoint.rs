@@ -14,7 +14,7 @@ use conclave_proto::messages::{AuditCheckpoint, AuditCheckpointRequest};
 /// Prints the log's key, then each node's, for `conclave audit verify --key`. Fetch them while you trust the
 /// cluster, and store them where its operators cannot change them.
 #[derive(Args, Debug)]
-pub(super) struct Key {
+pub struct Key {
     #[command(flatten)]
     connection: Connection,
 }
@@ -23,7 +23,7 @@ pub(super) struct Key {
 ///
 /// Store it outside the cluster to prove later that no earlier entry was changed or removed.
 #[derive(Args, Debug)]
-pub(super) struct Checkpoint {
+pub struct Checkpoint {
     #[command(flatten)]
     connection: Connection,
 }
@@ -57,7 +57,7 @@ impl Checkpoint {
 }
 
 /// Warns about nodes that did not sign. JSON output already lists them.
-pub(super) fn warn_about_missing_signatures(format: Format, checkpoint: &AuditCheckpoint) {
+pub fn warn_about_missing_signatures(format: Format, checkpoint: &AuditCheckpoint) {
     if format == Format::Text && !checkpoint.unsigned_by.is_empty() {
         let missing = checkpoint.unsigned_by.join(", ");
         print_stderr(&format!(

@@ -1,14 +1,14 @@
 //! States on standard error what a result covers, so that standard output has only the rows.
 
 use crate::output::Format;
-use conclave_audit::{Checkpoint, format_time_ms};
 use conclave_proto::{
     audit_gap::{AuditGap, GapKind},
     audit_search::{AuditCoverage, AuditSelection},
 };
+use conclave_types::time::format_time_ms;
 use serde_json::json;
 
-pub(super) const DEFAULT_MOUNT_NOTE: &str =
+pub const DEFAULT_MOUNT_NOTE: &str =
     "Only the secret/ mount is selected; use --mount, --namespace or --all-mounts for others.";
 
 /// Prints the period, the notices and, last, what is missing. With `--json`, prints `{"coverage": …}`.
@@ -31,7 +31,7 @@ pub(crate) fn print_default_mount_note(format: Format, selection: &AuditSelectio
 }
 
 /// Prints a sentence. With `--json`, prints `{"notice": …}`.
-pub(crate) fn print_notice(format: Format, notice: &str) {
+pub fn print_notice(format: Format, notice: &str) {
     match format {
         Format::Json => format.print_stderr(&json!({"notice": notice}).to_string()),
         Format::Text => format.print_stderr(notice),
@@ -39,13 +39,13 @@ pub(crate) fn print_notice(format: Format, notice: &str) {
 }
 
 /// The warning that the period starts before entries named identities.
-pub(super) fn unknown_identities_warning(since_ms: u64) -> String {
+pub fn unknown_identities_warning(since_ms: u64) -> String {
     let time = format_time_ms(since_ms);
     format!("WARNING: entries before {time} may name no identity; search for those by --principal.")
 }
 
 /// The notices that do not repeat a gap, and then a warning for each gap.
-pub(super) fn notice_and_gap_lines(notices: &[String], gaps: &[AuditGap]) -> Vec<String> {
+pub fn notice_and_gap_lines(notices: &[String], gaps: &[AuditGap]) -> Vec<String> {
     let notices = notices
         .iter()
         .filter(|notice| gaps.iter().all(|gap| gap.text != **notice));
@@ -56,14 +56,14 @@ pub(super) fn notice_and_gap_lines(notices: &[String], gaps: &[AuditGap]) -> Vec
 }
 
 /// A gap's text with a capital letter and a full stop.
-pub(super) fn gap_sentence(gap: &AuditGap) -> String {
+pub fn gap_sentence(gap: &AuditGap) -> String {
     let mut characters = gap.text.trim_end_matches('.').chars();
     let first = characters.next().map(|first| first.to_uppercase().to_string());
     format!("{}{}.", first.unwrap_or_default(), characters.as_str())
 }
 
 /// The gaps that `pruned` and `identities_since_ms` do not state. Nodes of every version send those two.
-pub(super) fn other_gaps(coverage: &AuditCoverage) -> Vec<AuditGap> {
+pub fn other_gaps(coverage: &AuditCoverage) -> Vec<AuditGap> {
     let is_stated = |gap: &AuditGap| match gap.kind {
         GapKind::Pruned => gap.until_ms.is_some(),
         GapKind::Unattributed => !coverage.notices.contains(&gap.text),
@@ -75,21 +75,6 @@ pub(super) fn other_gaps(coverage: &AuditCoverage) -> Vec<AuditGap> {
         .filter(|gap| !is_stated(gap))
         .cloned()
         .collect()
-}
-
-/// The time up to which the log was pruned at a checkpoint, if that is within a period that starts at `since_ms`.
-pub(super) fn pruned_until_ms(checkpoint: &Checkpoint, since_ms: Option<u64>) -> Option<u64> {
-    let gone_ms = checkpoint.roots.gone_until_ms;
-    (gone_ms > 0 && since_ms.unwrap_or(0) <= gone_ms).then_some(gone_ms)
-}
-
-/// The warning that an export's period starts before the oldest entry of the log.
-pub(super) fn pruned_export_warning(until_ms: u64) -> String {
-    let time = format_time_ms(until_ms);
-    format!(
-        "WARNING: the log was pruned up to {time}. Earlier entries are not exported; an archive has them with \
-         their own proofs."
-    )
 }
 
 fn describe(coverage: &AuditCoverage) -> String {

@@ -44,7 +44,7 @@ const CSV_HEADINGS: [&str; 19] = [
 ];
 
 /// The headings of [`cells`].
-pub(super) fn headings(format: RowFormat) -> &'static [&'static str] {
+pub fn headings(format: RowFormat) -> &'static [&'static str] {
     match format {
         RowFormat::Csv => &CSV_HEADINGS,
         RowFormat::Table | RowFormat::Json => &TABLE_HEADINGS,
@@ -52,7 +52,7 @@ pub(super) fn headings(format: RowFormat) -> &'static [&'static str] {
 }
 
 /// The cells of an entry. CSV has one fact per column, where a table combines or omits them.
-pub(super) fn cells(format: RowFormat, search_entry: &AuditSearchEntry) -> Vec<String> {
+pub fn cells(format: RowFormat, search_entry: &AuditSearchEntry) -> Vec<String> {
     match format {
         RowFormat::Csv => csv_cells(search_entry).into(),
         RowFormat::Table | RowFormat::Json => table_cells(search_entry).into(),
@@ -61,7 +61,7 @@ pub(super) fn cells(format: RowFormat, search_entry: &AuditSearchEntry) -> Vec<S
 
 /// Whether an entry is left out. Only tables hide bookkeeping, and never an entry without a caller or with an
 /// error, which can reveal a stolen node certificate.
-pub(super) fn is_hidden(format: RowFormat, shows_all: bool, search_entry: &AuditSearchEntry) -> bool {
+pub fn is_hidden(format: RowFormat, shows_all: bool, search_entry: &AuditSearchEntry) -> bool {
     let is_routine = search_entry.is_internal
         && search_entry.entry.principal.is_some()
         && search_entry.entry.error.is_none();
@@ -69,7 +69,7 @@ pub(super) fn is_hidden(format: RowFormat, shows_all: bool, search_entry: &Audit
 }
 
 /// The notice about `count` hidden entries.
-pub(super) fn hidden_notice(count: u64) -> Option<String> {
+pub fn hidden_notice(count: u64) -> Option<String> {
     (count > 0).then(|| format!("Internal entries hidden: {count}; use --all to show them."))
 }
 
@@ -126,7 +126,7 @@ fn csv_cells(search_entry: &AuditSearchEntry) -> [String; 19] {
 }
 
 /// The full path. Streams and bundles may not have it, and then only the default mount's is known.
-pub(super) fn path(search_entry: &AuditSearchEntry) -> Option<String> {
+pub fn path(search_entry: &AuditSearchEntry) -> Option<String> {
     let entry = &search_entry.entry;
     let default_mount_secret = entry.secret.as_ref().filter(|_| entry.store.is_none());
     let default_path = || default_mount_secret.map(|name| format!("secret/{name}"));

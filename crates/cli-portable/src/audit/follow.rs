@@ -20,7 +20,7 @@ use conclave_proto::{audit_search::AuditSearchEntry, events::PrunedEvent};
 /// Prints a table, CSV, one CloudEvent per line (--json) or Vault's audit format (--format vault), or posts
 /// the entries to a webhook (--webhook). If a node fails, the stream resumes on another one without gaps.
 #[derive(Args, Debug)]
-pub(super) struct Follow {
+pub struct Follow {
     #[command(flatten)]
     selection: SelectionArgs,
     /// Also show internal bookkeeping entries in the table. All other formats always have them

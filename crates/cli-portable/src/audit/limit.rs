@@ -9,7 +9,7 @@ use conclave_proto::messages::AuditLimit;
 ///
 /// Without options, shows the current settings.
 #[derive(Args, Debug)]
-pub(super) struct Limit {
+pub struct Limit {
     /// The size limit, including database keys, such as 10GiB; at least 16KiB
     #[arg(long = "max-size", alias = "bytes", value_name = "SIZE", value_parser = units::bytes(0..=u64::MAX))]
     bytes: Option<u64>,

@@ -17,7 +17,7 @@ use conclave_proto::audit_search::AuditSearchRequest;
 /// prints one object per line. If there are more entries than --limit, the last line is {"next": …}, for
 /// --cursor.
 #[derive(Args, Debug)]
-pub(super) struct List {
+pub struct List {
     #[command(flatten)]
     selection: SelectionArgs,
     /// The KV mount of --secret, by the `store` field of its entries. Prefer --mount

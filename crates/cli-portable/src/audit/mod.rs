@@ -1,4 +1,4 @@
-//! `conclave audit`: commands that read, retain, export and verify the audit log.
+//! `conclave audit`: commands that read and retain the audit log. `conclave-cli` adds those that check proofs.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -7,12 +7,6 @@
 //! | `callers` | counts entries by principal |
 //! | `limit` | retention settings |
 //! | `checkpoint` | signed checkpoints, and their public keys |
-//! | `export` | writes entries with proofs to a file |
-//! | `archive` | appends all entries with proofs to a directory |
-//! | `verify` | verifies an export or an archive offline |
-//! | `show` | prints an export or an archive as a table |
-//! | `fault_text` | explanations of verification faults |
-//! | `mirror` | copies the Merkle tree to a directory |
 //! | `selection` | the shared filter options |
 //! | `coverage` | notices about what a result covers |
 //! | `rows` | table, CSV and JSON output |
@@ -20,66 +14,54 @@
 //! | `time` | the `--since` and `--until` options |
 //! | `pages` | pagination |
 
-mod archive;
 mod callers;
-mod checkpoint;
-pub(crate) mod coverage;
-mod entry_row;
-mod export;
-mod fault_text;
+pub mod checkpoint;
+pub mod coverage;
+pub mod entry_row;
 mod follow;
 mod limit;
 mod list;
-mod mirror;
-mod pages;
-pub(crate) mod rows;
-pub(crate) mod selection;
-mod show;
+pub mod pages;
+pub mod rows;
+pub mod selection;
 pub(crate) mod time;
-mod verify;
 
 use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
+use futures::{FutureExt, future::LocalBoxFuture};
 
-/// The maximum size of a checkpoint file.
-const NOTE_BYTES_MAX: u64 = 1 << 20;
-
-/// Read, export and verify the audit log
+/// Read the audit log, and set its retention
 #[derive(Args, Debug)]
 pub struct Audit {
     #[command(subcommand)]
-    action: Action,
+    pub(crate) action: Action,
 }
 
+// No doc comment: clap would make it the description of the command.
 #[derive(Subcommand, Debug)]
-enum Action {
+pub enum Action {
     List(list::List),
     Follow(follow::Follow),
     Callers(callers::Callers),
     Limit(limit::Limit),
     Key(checkpoint::Key),
     Checkpoint(checkpoint::Checkpoint),
-    Export(export::Export),
-    Archive(archive::Archive),
-    Verify(verify::Verify),
-    Show(show::Show),
-    Mirror(mirror::Mirror),
 }
 
-impl Audit {
-    pub async fn run(self, format: Format) -> Result<(), CliError> {
-        match self.action {
-            Action::List(list) => list.run(format).await,
-            Action::Follow(follow) => follow.run(format).await,
-            Action::Callers(callers) => callers.run(format).await,
-            Action::Limit(limit) => limit.run(format).await,
-            Action::Key(key) => key.run(format).await,
-            Action::Checkpoint(checkpoint) => checkpoint.run(format).await,
-            Action::Export(export) => export.run(format).await,
-            Action::Archive(archive) => archive.run(format).await,
-            Action::Verify(verify) => verify.run(format),
-            Action::Show(show) => show.run(format),
-            Action::Mirror(mirror) => mirror.run(format).await,
+impl Action {
+    /// The future is boxed, so that it is compiled only in this crate.
+    pub fn run(self, format: Format) -> LocalBoxFuture<'static, Result<(), CliError>> {
+        self.dispatch(format).boxed_local()
+    }
+
+    async fn dispatch(self, format: Format) -> Result<(), CliError> {
+        match self {
+            Self::List(list) => list.run(format).await,
+            Self::Follow(follow) => follow.run(format).await,
+            Self::Callers(callers) => callers.run(format).await,
+            Self::Limit(limit) => limit.run(format).await,
+            Self::Key(key) => key.run(format).await,
+            Self::Checkpoint(checkpoint) => checkpoint.run(format).await,
         }
     }
 }

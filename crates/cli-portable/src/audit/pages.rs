@@ -20,7 +20,7 @@ pub(super) struct Pages {
 }
 
 /// The server's maximum page size.
-pub(super) const PAGE_ENTRIES: usize = 1_000;
+pub const PAGE_ENTRIES: usize = 1_000;
 
 impl Pages {
     pub(super) fn new(client: Client, request: AuditSearchRequest) -> Self {
@@ -136,12 +136,12 @@ fn is_simple(selection: &AuditSelection) -> bool {
 }
 
 /// Whether a node lacks the route, because it runs an older version. It then responds in plain text.
-pub(super) fn is_unknown_route(error: &ClientError) -> bool {
+pub fn is_unknown_route(error: &ClientError) -> bool {
     matches!(error, ClientError::Other(message) if message.starts_with("the node returned 404"))
 }
 
 /// The error for filters that a node does not know.
-pub(super) fn older_node_error() -> CliError {
+pub fn older_node_error() -> CliError {
     CliError::Other(
         "this node runs an older version, which does not support these filters; upgrade it, or pass an \
          upgraded node in --addresses"

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 /// The `--format` option.
 #[derive(Args, Debug)]
-pub(crate) struct RowFormatArgs {
+pub struct RowFormatArgs {
     /// Print a table (the default), or CSV that is safe to open in a spreadsheet
     #[arg(long, value_enum)]
     format: Option<TextFormat>,
@@ -24,7 +24,7 @@ enum TextFormat {
 
 /// How rows are written to standard output.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum RowFormat {
+pub enum RowFormat {
     Table,
     Csv,
     Json,
@@ -32,7 +32,7 @@ pub(crate) enum RowFormat {
 
 impl RowFormatArgs {
     /// Combines `--format` with the global `--json`.
-    pub(crate) fn resolve(&self, global: Format) -> Result<RowFormat, CliError> {
+    pub fn resolve(&self, global: Format) -> Result<RowFormat, CliError> {
         match (global, self.format) {
             (Format::Json, None) => Ok(RowFormat::Json),
             (Format::Json, Some(_)) => Err(CliError::Usage(
@@ -48,7 +48,7 @@ impl RowFormatArgs {
 const TABLE_ROWS_MAX: usize = 1_000;
 
 /// Writes rows in bounded memory. An empty cell is shown as `-` in a table.
-pub(crate) struct RowWriter {
+pub struct RowWriter {
     format: RowFormat,
     headings: &'static [&'static str],
     pending: Vec<Vec<String>>,
@@ -57,7 +57,7 @@ pub(crate) struct RowWriter {
 
 impl RowWriter {
     /// Writes nothing yet, so that a failed request leaves standard output empty.
-    pub(crate) fn new(format: RowFormat, headings: &'static [&'static str]) -> Self {
+    pub fn new(format: RowFormat, headings: &'static [&'static str]) -> Self {
         Self {
             format,
             headings,
@@ -67,7 +67,7 @@ impl RowWriter {
     }
 
     /// Writes `json` or `cells`, depending on the format. Returns false if standard output is closed.
-    pub(crate) fn write(
+    pub fn write(
         &mut self,
         json: &impl Serialize,
         cells: impl FnOnce() -> Vec<String>,
@@ -85,7 +85,7 @@ impl RowWriter {
     }
 
     /// Writes the remaining rows, or only the headings if there were no rows.
-    pub(crate) fn finish(mut self) -> Result<(), CliError> {
+    pub fn finish(mut self) -> Result<(), CliError> {
         if self.format != RowFormat::Json && !(self.has_headings && self.pending.is_empty()) {
             self.flush()?;
         }

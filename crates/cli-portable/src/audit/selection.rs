@@ -7,7 +7,7 @@ use conclave_proto::audit_search::AuditSelection;
 
 /// All filters.
 #[derive(Args, Debug)]
-pub(crate) struct SelectionArgs {
+pub struct SelectionArgs {
     /// Only this secret, by its name in the mount; * matches anything. Without --mount, --namespace or
     /// --all-mounts, it is in the secret/ mount
     #[arg(long, value_name = "NAME")]
@@ -83,7 +83,7 @@ impl SelectionArgs {
     }
 
     /// One selection per `--secret`, or one without a secret. They differ in nothing else.
-    pub(crate) fn selections(&self) -> Result<Vec<AuditSelection>, CliError> {
+    pub fn selections(&self) -> Result<Vec<AuditSelection>, CliError> {
         if self.secret.is_empty() {
             return Ok(vec![self.selection_of(None)?]);
         }

@@ -1,6 +1,6 @@
 //! Fetches and describes the state of scheduled backups and of the audit archive, for `status` and `doctor`.
 
-use super::list::format_size;
+use super::format_size;
 use conclave_client::{Client, ClientError};
 use conclave_proto::{backups::BackupStatus, messages::Status};
 use conclave_types::time::format_time_ms;

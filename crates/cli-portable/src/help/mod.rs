@@ -3,6 +3,7 @@
 //! A new command needs an entry in `GROUPS` and a line in `examples.txt`. Tests of the whole command line check that
 //! it has both, and that every example parses.
 
+use crate::full_only::missing_command;
 use clap::{Command, builder::styling::Styles};
 
 /// The top-level commands by heading, in the order of the help.
@@ -93,7 +94,11 @@ impl Example {
 
 /// Adds the groups, examples and exit codes to the program's help.
 pub fn extend(program: Command) -> Command {
-    let (template, examples) = (overview_template(&program), examples());
+    let (template, mut examples) = (overview_template(&program), examples());
+    examples.retain(|example| {
+        let words: Vec<&str> = example.arguments.split(' ').collect();
+        missing_command(&program, &words).is_none()
+    });
     program
         .help_template(template)
         .after_help(footer(OVERVIEW_EXAMPLES))
@@ -152,8 +157,11 @@ fn overview_template(program: &Command) -> String {
     let width = lengths.max().unwrap_or(0);
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
     for (title, names) in GROUPS {
-        template += &format!("\n{}\n", heading(title));
-        for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
+        let commands = names.iter().filter_map(|name| program.find_subcommand(name));
+        for (position, command) in commands.enumerate() {
+            if position == 0 {
+                template += &format!("\n{}\n", heading(title));
+            }
             let description = command.get_about().map(ToString::to_string).unwrap_or_default();
             let (name, description) = (command.get_name(), wrap(&description, width + 4));
             template += &format!("  {literal}{name:width$}{literal:#}  {description}\n");
@@ -183,9 +191,8 @@ mod tests {
     use clap::Subcommand;
 
     fn program() -> Command {
-        extend(
-            crate::Command::augment_subcommands(Command::new("conclave")).subcommand(Command::new("server")),
-        )
+        let program = crate::Command::augment_subcommands(Command::new("conclave"));
+        extend(program.subcommands(crate::full_only::top_level_names().map(Command::new)))
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! `conclave audit show`: prints the entries of an export or an archive, offline.
 
 use super::{
-    coverage::{gap_sentence, print_notice, pruned_export_warning, pruned_until_ms},
+    coverage::{gap_sentence, print_notice},
     entry_row::{self, cells, headings, hidden_notice, is_hidden},
+    pruning::{pruned_export_warning, pruned_until_ms},
     rows::{RowFormat, RowFormatArgs, RowWriter},
 };
 use crate::{

@@ -10,6 +10,7 @@ use crate::{
 };
 use clap::Args;
 use conclave_backup::FoundBackup;
+use conclave_cli_portable::backup::format_size;
 use conclave_types::time::saturating_timestamp;
 use serde_json::json;
 use std::path::PathBuf;
@@ -71,11 +72,4 @@ fn row(backup: &FoundBackup) -> [String; 5] {
         format_size(backup.bytes),
         backup.file.address().to_string(),
     ]
-}
-
-pub(super) fn format_size(bytes: u64) -> String {
-    match bytes {
-        ..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        _ => format!("{:.1} MiB", bytes as f64 / f64::from(1 << 20)),
-    }
 }

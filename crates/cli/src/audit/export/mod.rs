@@ -20,9 +20,8 @@ mod secrets;
 use super::{
     NOTE_BYTES_MAX,
     checkpoint::warn_about_missing_signatures,
-    coverage::{
-        DEFAULT_MOUNT_NOTE, notice_and_gap_lines, print_notice, pruned_export_warning, pruned_until_ms,
-    },
+    coverage::{DEFAULT_MOUNT_NOTE, notice_and_gap_lines, print_notice},
+    pruning::{pruned_export_warning, pruned_until_ms},
     selection::SelectionArgs,
 };
 use crate::{CliError, connection::Connection, new_file::NewFile, output::Format};

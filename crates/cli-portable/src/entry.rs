@@ -1,0 +1,157 @@
+//! What both binaries do around a command: parsing, protection of memory, error messages and the exit code.
+
+use crate::{
+    CliError,
+    full_only::missing_command,
+    help,
+    output::{self, Format},
+};
+use clap::{Args, Parser, error::ErrorKind};
+use std::{ffi::OsString, process::ExitCode};
+
+/// A binary's command line.
+pub trait Program: Parser {
+    fn options(&self) -> &GlobalOptions;
+
+    /// Whether the command is `conclave run`.
+    fn starts_users_program(&self) -> bool;
+
+    fn run(self, format: Format) -> Result<(), CliError>;
+
+    /// The command line with its complete help.
+    fn definition() -> clap::Command {
+        help::extend(Self::command())
+    }
+
+    fn read(arguments: &[OsString]) -> Result<Self, clap::Error> {
+        Self::from_arg_matches(&Self::definition().try_get_matches_from(arguments)?)
+    }
+}
+
+// No doc comment: clap would make it the description of the whole program.
+#[derive(Args, Debug)]
+pub struct GlobalOptions {
+    /// Print JSON, one value per line. Errors go to standard error as {"error":{"code","message"}}
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+/// Parses this process's arguments and runs the command.
+pub fn run_process<P: Program>() -> ExitCode {
+    let arguments: Vec<OsString> = std::env::args_os().collect();
+    conclave_cli_run::exec_if_launcher(&arguments);
+    let line = match P::read(&arguments) {
+        Ok(line) => line,
+        Err(error) => return reject(&error, &arguments, P::command),
+    };
+    if line.starts_users_program() {
+        // The program would inherit a hard core dump limit of 0, and could never raise it.
+        let _ = conclave_platform::make_non_dumpable();
+    } else {
+        // A node repeats this and logs any failure.
+        let _ = conclave_platform::protect_memory();
+    }
+    let format = format_for(line.options().json);
+    match line.run(format) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(failure) => report(&failure, format),
+    }
+}
+
+/// Ends a command line that clap did not accept, which includes requests for the help and the version.
+fn reject(error: &clap::Error, arguments: &[OsString], definition: fn() -> clap::Command) -> ExitCode {
+    let format = format_for(wants_json(arguments));
+    let words = arguments.iter().skip(1).map_while(|argument| argument.to_str());
+    let words: Vec<&str> = words.filter(|word| !["--json", "help"].contains(word)).collect();
+    if is_usage_error(error) {
+        if let Some(command) = missing_command(&definition(), &words) {
+            let message = format!(
+                "`conclave {command}` needs the full build of Conclave; this is the client, which lacks the server's code"
+            );
+            return report(&CliError::Usage(message), format);
+        }
+        if format == Format::Json {
+            return report(&CliError::Usage(one_line_message(error)), format);
+        }
+    }
+    // clap prints help and version to standard output, and errors to standard error.
+    error.exit()
+}
+
+fn format_for(is_json: bool) -> Format {
+    if is_json { Format::Json } else { Format::Text }
+}
+
+/// Prints the error to standard error, and returns its exit code.
+fn report(failure: &CliError, format: Format) -> ExitCode {
+    match format {
+        Format::Text => output::print_error(failure),
+        Format::Json => {
+            let error = serde_json::json!({"code": failure.code(), "message": failure.to_string()});
+            format.print_stderr(&serde_json::json!({"error": error}).to_string());
+        }
+    }
+    failure.exit_code()
+}
+
+/// Looks for `--json` without clap, because it is needed when clap rejects the arguments.
+fn wants_json(arguments: &[OsString]) -> bool {
+    let mut options = arguments.iter().skip(1).take_while(|argument| *argument != "--");
+    options.any(|argument| argument == "--json")
+}
+
+fn is_usage_error(error: &clap::Error) -> bool {
+    !matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion)
+}
+
+/// clap's error message on one line, without the usage text.
+fn one_line_message(error: &clap::Error) -> String {
+    let without_command = [
+        ErrorKind::MissingSubcommand,
+        ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
+    ];
+    if without_command.contains(&error.kind()) {
+        return "a command is missing".to_owned();
+    }
+    let text = error.to_string();
+    let lines: Vec<&str> = text
+        .lines()
+        .map(str::trim)
+        .take_while(|line| !line.starts_with("Usage:") && !line.starts_with("For more information"))
+        .filter(|line| !line.is_empty())
+        .collect();
+    lines.join(" ").trim_start_matches("error: ").to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Parser, Debug)]
+    struct CommandLine {
+        #[command(flatten)]
+        options: GlobalOptions,
+        #[command(subcommand)]
+        command: crate::Command,
+    }
+
+    #[test]
+    fn usage_errors_fit_in_one_sentence() {
+        let arguments = |words: &[&str]| words.iter().map(OsString::from).collect::<Vec<_>>();
+        for (words, part) in [
+            (&["conclave", "--json", "get"][..], "<NAME>"),
+            (&["conclave", "--json", "status", "--nothing"], "--nothing"),
+            (&["conclave", "--json"], "a command is missing"),
+            (&["conclave", "seal", "--json"], "a command is missing"),
+        ] {
+            let line = arguments(words);
+            let error = CommandLine::try_parse_from(&line).expect_err("it is wrong");
+            assert!(wants_json(&line) && is_usage_error(&error));
+            let message = one_line_message(&error);
+            assert!(message.contains(part) && !message.contains("Usage"), "{message}");
+        }
+        assert!(!wants_json(&arguments(&["conclave", "get", "--", "--json"])));
+        let help = CommandLine::try_parse_from(arguments(&["conclave", "--json", "get", "--help"]));
+        assert!(!is_usage_error(&help.expect_err("help")));
+    }
+}
