@@ -5,9 +5,11 @@
 BUILT = $(or $(CARGO_TARGET_DIR),target)/release
 PROFILING = $(or $(CARGO_TARGET_DIR),target)/profiling
 DISTRIBUTION = $(or $(CARGO_TARGET_DIR),target)/distribution
+PACKAGES = $(or $(CARGO_TARGET_DIR),target)/debian
+ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout distribution package install deps needs
+.PHONY: help dev test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout release distribution package install deps needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -70,6 +72,7 @@ help:
 	@echo '  make bench-hour MINUTES=60  run a mixed load and report memory, files and latency over time'
 	@echo '  make bench-siem             measure the delivery of audit entries to a slow receiver'
 	@echo 'Release:'
+	@echo '  make release                build the archives, the Debian package, SBOMs and checksums in target/artifacts'
 	@echo '  make distribution           build the optimized binary, man pages, shell completions and licence file'
 	@echo '  make package                build a Debian package in target/debian'
 	@echo '  make install                install the optimized build and systemd units under PREFIX=/usr/local (needs root)'
@@ -188,17 +191,23 @@ lint: deps
 	cargo fmt --all --check
 	cargo clippy --release --workspace --all-targets -- -D warnings
 
+# The client is built alone, so that the server enables no feature in its dependencies. tests/release.sh tests the result.
+release: deps
+	@scripts/release-commit >/dev/null
+	@scripts/install-release-deps
+	scripts/build-distribution --no-benchmark --locked
+	cargo build --locked --profile distribution --package conclave-cli-standalone
+	rm -rf "$(ARTIFACTS)"
+	scripts/assemble-release "$(DISTRIBUTION)" "$(ARTIFACTS)"
+
 distribution: deps
-	scripts/build-distribution
+	scripts/build-distribution --no-benchmark
 	scripts/write-manual $(DISTRIBUTION)
 	scripts/write-licences $(DISTRIBUTION)/licences
 
 # Cargo.toml lists the package's contents. tests/package.sh tests it.
 package: distribution
-	@scripts/install-package-deps
-	rm -rf $(DISTRIBUTION)/docs
-	scripts/write-docs $(DISTRIBUTION)/docs
-	cargo deb --no-build
+	scripts/write-package $(DISTRIBUTION)/conclave $(PACKAGES)
 
 # Builds only if the output is missing, so root needs no toolchain: `make distribution && sudo make install`.
 install: $(DISTRIBUTION)/manual
