@@ -9,12 +9,15 @@ FROM rust:1.95-slim-bookworm AS compiled
 RUN apt-get update && apt-get install -y --no-install-recommends g++ libclang-dev nodejs npm
 WORKDIR /source
 COPY . .
+# The context has no Git repository. `conclave version` prints this commit, or else "unknown".
+ARG CONCLAVE_BUILD_COMMIT
 RUN CONCLAVE_REQUIRE_CONSOLE=1 cargo build --locked --profile distribution --bin conclave \
     && cp target/distribution/conclave /conclave && scripts/write-licences /licences
 
 FROM ${PROGRAM} AS program
 
 FROM debian:12-slim
+LABEL org.opencontainers.image.title="conclave" org.opencontainers.image.version="0.4.0"
 # CA roots, for identity providers with public certificates. A base image that has them needs no network here.
 RUN dpkg --status ca-certificates >/dev/null 2>&1 || { apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }

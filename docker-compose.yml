@@ -1,7 +1,11 @@
 # Three nodes and Prometheus on one host. See docs/install.md. Tested by tests/compose.sh.
 x-conclave: &conclave
   image: conclave
-  build: .
+  build:
+    context: .
+    # The commit that `conclave version` prints.
+    args:
+      CONCLAVE_BUILD_COMMIT: ${CONCLAVE_BUILD_COMMIT:-}
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

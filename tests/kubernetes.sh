@@ -35,9 +35,11 @@ make_images() {
   start_engine
   make_debian_image "$program"
   build_image "$program"
-  docker tag conclave conclave:0.1.0
+  local image
+  image=conclave:$(sed -n 's/^appVersion: "\(.*\)"$/\1/p' deployment/helm/conclave/Chart.yaml)
+  docker tag conclave "$image"
   printf 'FROM conclave\nUSER 0\nENTRYPOINT ["sleep", "infinity"]\n' | docker build --tag "$pause" -
-  docker save --output "$folder/images.tar" conclave:0.1.0 "$pause"
+  docker save --output "$folder/images.tar" "$image" "$pause"
   stop_engine
 }
 
