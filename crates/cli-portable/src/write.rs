@@ -4,8 +4,8 @@
 mod metadata;
 mod put;
 
-pub(crate) use metadata::Metadata;
-pub(crate) use put::Put;
+pub use metadata::Metadata;
+pub use put::Put;
 
 use super::{
     CliError,
