@@ -9,5 +9,6 @@ use std::process::ExitCode;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
+    conclave_cli_portable::version::set_commit(conclave_commit::commit!());
     CommandLine::run_process()
 }

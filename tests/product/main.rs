@@ -68,3 +68,4 @@ mod unrouted;
 mod usage;
 mod vault;
 mod vault_reference;
+mod version;

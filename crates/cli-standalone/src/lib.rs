@@ -1,6 +1,7 @@
 //! The command line of the client for laptops: `conclave` without the commands that need the server's crates.
 //!
-//! May depend on `conclave-cli-portable` and the crates below it; never on a server crate. It must compile for macOS.
+//! May depend on `conclave-commit`, `conclave-cli-portable` and the crates below it; never on a server crate. It must compile
+//! for macOS.
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
