@@ -6,7 +6,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-package=$(realpath "${1:-$(ls "${CARGO_TARGET_DIR:-target}"/debian/conclave_*.deb)}")
+version=$(dpkg-parsechangelog --file deployment/debian/changelog --show-field Version)
+package=$(realpath "${1:-$(ls "${CARGO_TARGET_DIR:-target}"/debian/conclave_"$version"_*.deb)}")
 folder=$(mktemp -d)
 patience_s=60
 source tests/support/steps.sh
@@ -16,8 +17,7 @@ main() {
 
   step "lintian"
   lintian --allow-root --fail-on error "$package"
-  expect "$(dpkg-parsechangelog --file deployment/debian/changelog --show-field Version)" \
-    "$(dpkg-deb --field "$package" Version)"
+  expect "$version" "$(dpkg-deb --field "$package" Version)"
 
   start_debian
   cp "$package" "$folder/debian/root/conclave.deb"

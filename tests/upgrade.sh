@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Tests a rolling upgrade under load from a released build to this one: no write is lost and no node halts. Before that,
-# one node is upgraded and rolled back. A release with the segment log (96c3294 and later) continues on the same data; one with
-# the RocksDB log (93c5e20) must reject it, and rejoins with an empty data directory. Afterwards the released CLI
+# one node is upgraded and rolled back. A release with the segment log (0.2 and later) continues on the same data; one with
+# the RocksDB log (0.1) must reject it, and rejoins with an empty data directory. Afterwards the released CLI
 # and the released verify_audit.py must still export and verify one secret's audit entries.
 #   tests/upgrade.sh RELEASED [PROGRAM]     by default the program that `make dev` builds
-# RELEASED_COMMIT is the commit of RELEASED, by default 21be7b9a. Needs curl, jq and Python's `cryptography`.
+# RELEASED_COMMIT is the commit of RELEASED, by default that of 0.3. Needs curl, jq and Python's `cryptography`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -38,6 +38,7 @@ main() {
   had_segments=$(find "$folder/cluster/node-1/data/log" -name '*.segment')
   run_with "$program" node-1
   [ "$released_commit" != 21be7b9a ] || write_what_version_13_extends
+  check_mixed_versions
   stop_node node-1
   if [ -z "$had_segments" ]; then
     if timeout "$patience_s" "$released" server --config "$folder/cluster/node-1/node.toml" >"$folder/refused" 2>&1; then
@@ -88,7 +89,18 @@ main() {
   expect "value $puts" "$("$program" get "load/$puts")"
   "$program" cluster verify
   "$program" status
+  "$program" doctor --json | jq --exit-status --slurp 'map(select(.check == "versions") | .result) == ["ok"]'
   step "passed: $puts puts"
+}
+
+# With one node upgraded, `status` shows each node's own version, and `doctor` warns without failing.
+check_mixed_versions() {
+  local old new
+  old=$("$released" version --json | jq -r .version) new=$("$program" version --json | jq -r .version)
+  expect "$new $old $old" "$("$program" status --json | jq -r --slurp 'map(.status) | sort_by(.node_name) | map(.version) | join(" ")')"
+  "$program" doctor >"$folder/doctor" || fail "$(cat "$folder/doctor")"
+  grep -F "node-1 runs $new, node-2 runs $old" "$folder/doctor"
+  "$released" status
 }
 
 # At the upgraded node of a mixed cluster: a mount that moves twice, a batch role with a secret ID, and aggregated denials.

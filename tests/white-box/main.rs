@@ -7,10 +7,12 @@
 mod architecture;
 mod background_tasks;
 mod blind_disk;
+mod build_commit;
 mod credential_parsing;
 mod documents;
 #[path = "../support/lone_node.rs"]
 mod lone_node;
+mod release_files;
 mod released;
 mod released_build_names;
 mod released_format_2;

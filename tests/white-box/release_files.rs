@@ -1,0 +1,93 @@
+//! The files that go into a release agree on its version, and the scripts that collect them work.
+
+use conclave_testkit::repository;
+use std::{fs, process::Command};
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+#[test]
+fn every_file_that_sets_the_version_has_the_workspaces() {
+    for (file, expected) in [
+        (
+            "deployment/helm/conclave/Chart.yaml",
+            format!("\nversion: {VERSION}\n"),
+        ),
+        (
+            "deployment/helm/conclave/Chart.yaml",
+            format!("\nappVersion: \"{VERSION}\"\n"),
+        ),
+        ("Dockerfile", format!("image.version=\"{VERSION}\"")),
+        ("docs/upgrade.md", format!("\n| {VERSION} |")),
+    ] {
+        assert!(read(file).contains(&expected), "{file} lacks {expected:?}");
+    }
+    let changelog = read("deployment/debian/changelog");
+    assert!(
+        changelog.starts_with(&format!("conclave ({VERSION}-1) ")),
+        "{changelog}"
+    );
+}
+
+#[test]
+fn file_names_and_image_tags_in_the_manual_have_the_workspaces_version() {
+    let pages = fs::read_dir(repository().join("docs")).expect("the manual");
+    let pages = pages.map(|page| format!("docs/{}", page.expect("a page").file_name().display()));
+    let others = ["README.md", "CONTRIBUTING.md", "docker-compose.yml"].map(str::to_owned);
+    let mut count = 0;
+    for file in pages.filter(|page| page.ends_with(".md")).chain(others) {
+        for version in named_versions(&read(&file)) {
+            assert_eq!(version, VERSION, "{file}");
+            count += 1;
+        }
+    }
+    assert!(count > 0, "no page names a version");
+}
+
+#[test]
+fn versions_are_found_in_names() {
+    let text =
+        "conclave_1.2.3-1_amd64.deb conclave-client-1.2.4-linux x/conclave:1.2.5. conclave-0 conclave:8200";
+    assert_eq!(named_versions(text), ["1.2.3", "1.2.4", "1.2.5"]);
+}
+
+/// A link that the script cannot follow would otherwise fail only at the end of a release's build.
+#[test]
+fn the_manual_can_be_packaged() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let mut script = Command::new(repository().join("scripts/write-docs"));
+    let output = script.arg(directory.path()).output().expect("the script runs");
+    assert!(output.status.success(), "{output:?}");
+    assert!(directory.path().join("upgrade.md").is_file());
+}
+
+/// A profile inherits the unoptimized crates, so a missing line would ship one.
+#[test]
+fn the_distribution_profile_optimizes_every_crate() {
+    let config = read(".cargo/config.toml");
+    let crates_at = |level: &str| -> Vec<&str> {
+        let suffix = format!(".opt-level = {level}");
+        config
+            .lines()
+            .filter_map(|line| line.strip_suffix(&suffix))
+            .collect()
+    };
+    let (mut unoptimized, optimized) = (crates_at("0"), crates_at("3"));
+    unoptimized.retain(|name| !optimized.contains(name));
+    assert!(!optimized.is_empty() && unoptimized.is_empty(), "{unoptimized:?}");
+}
+
+/// The versions in the names of packages, archives and images.
+fn named_versions(text: &str) -> Vec<&str> {
+    let prefixes = ["conclave_", "conclave-", "conclave-client-", "conclave:"];
+    let rests = prefixes.into_iter().flat_map(|prefix| text.split(prefix).skip(1));
+    let numbers = rests.filter_map(|rest| {
+        rest.split(|letter: char| !letter.is_ascii_digit() && letter != '.')
+            .next()
+    });
+    let numbers = numbers.map(|number| number.trim_end_matches('.'));
+    numbers.filter(|number| number.split('.').count() == 3).collect()
+}
+
+fn read(file: &str) -> String {
+    fs::read_to_string(repository().join(file)).expect(file)
+}
