@@ -5,6 +5,7 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod approval;
+pub mod audit_devices;
 pub mod audit_entry;
 pub mod audit_export;
 pub mod audit_gap;
