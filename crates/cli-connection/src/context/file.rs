@@ -99,6 +99,11 @@ impl ContextsFile {
         ))
     }
 
+    /// The directory that the file is in.
+    pub(crate) fn directory(&self) -> &Path {
+        self.0.parent().unwrap_or(Path::new(""))
+    }
+
     /// Reads this user's contexts. A user without a home directory has none.
     pub(crate) fn read_default() -> Result<Contexts, CliError> {
         Self::locate().map_or_else(|_| Ok(Contexts::default()), |file| file.read())
@@ -150,8 +155,7 @@ impl ContextsFile {
     /// Locks a file next to this one, which is itself replaced by every change.
     fn lock(&self) -> Result<File, CliError> {
         let lock = || -> io::Result<File> {
-            let directory = self.0.parent().unwrap_or(Path::new(""));
-            durable::create_directories(directory, 0o700)?;
+            durable::create_directories(self.directory(), 0o700)?;
             let mut path = self.0.clone().into_os_string();
             path.push(".lock");
             let file = File::options().create(true).append(true).mode(0o600).open(path)?;

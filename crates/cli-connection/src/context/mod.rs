@@ -1,7 +1,9 @@
 //! `conclave context`: lists, selects, changes and deletes named contexts. It sends no requests.
 
+mod certificate_context;
 mod file;
 
+pub use certificate_context::CertificateContext;
 pub use file::config_directory;
 pub(crate) use file::{CertificateFiles, Context, Contexts, ContextsFile, StoredToken};
 
