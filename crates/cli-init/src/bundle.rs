@@ -15,7 +15,7 @@ use conclave_cli_io::CliError;
 use conclave_files::{pem, text};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::path::Path;
+use std::{fs::File, io::Read, path::Path};
 use zeroize::Zeroizing;
 
 const MAGIC: &str = "conclave-bundle ";
@@ -63,12 +63,23 @@ pub struct BundleFile {
 }
 
 impl Bundle {
-    /// Reads a bundle from a file or a pipe, and verifies its checksum and its files' paths.
+    /// Reads a bundle from a file or a pipe.
     pub fn read(path: &Path) -> Result<Self, CliError> {
-        let text =
-            text::read(path, BUNDLE_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))?;
-        Self::parse(&Zeroizing::new(text))
-            .map_err(|reason| CliError::Invalid(format!("{}: {reason}", path.display())))
+        let source = path.display().to_string();
+        let file = File::open(path).map_err(|error| CliError::Invalid(format!("{source}: {error}")))?;
+        Self::from_reader(file, &source)
+    }
+
+    /// Verifies the checksum and the paths of the bundle in a stream. `source` names it in errors.
+    pub fn from_reader(reader: impl Read, source: &str) -> Result<Self, CliError> {
+        let invalid = |reason: String| CliError::Invalid(format!("{source}: {reason}"));
+        let mut bytes = Zeroizing::new(Vec::new());
+        reader
+            .take(BUNDLE_BYTES_MAX)
+            .read_to_end(&mut bytes)
+            .map_err(|error| invalid(error.to_string()))?;
+        let text = text::decode(&bytes).map_err(|error| invalid(error.to_string()))?;
+        Self::parse(&Zeroizing::new(text)).map_err(invalid)
     }
 
     /// The content of the file with this path.

@@ -11,11 +11,13 @@ const FORWARDED_PORT_STEP: usize = 10;
 #[serde(deny_unknown_fields)]
 pub struct ClusterRecord {
     pub name: String,
+    /// Random. It tells this cluster's files on a workstation from those of another cluster with the same name.
+    pub id: String,
     /// The name of the administrator's context.
     pub context: String,
     /// The URL of the load balancer or proxy that clients use.
     pub address: Option<String>,
-    /// Whether the cluster is known to have started. Its first bundles can then no longer be amended.
+    /// Whether the cluster is known to have started. `--amend` can then no longer change its name or its nodes.
     #[serde(default)]
     pub has_started: bool,
     /// The nodes that `conclave init apply` still has to make voters.

@@ -2,7 +2,7 @@
 
 use crate::{
     CliError, audit, backup, cluster, completions, connection, context, devices, doctor, events, grants,
-    health, join, keys, login, manual, output::Format, pki, read, report, seal, status, vault, version,
+    health, init, join, keys, login, manual, output::Format, pki, read, report, seal, status, vault, version,
     write,
 };
 use clap::Subcommand;
@@ -34,6 +34,7 @@ pub enum Command {
     DeleteVersion(write::DeleteVersion),
     Run(conclave_cli_run::Run),
     Undelete(write::Undelete),
+    Init(init::Init),
     Status(status::Status),
     Health(health::Health),
     Doctor(doctor::Doctor),
@@ -100,6 +101,7 @@ impl Command {
             Self::DeleteVersion(command) => command.run(format).await,
             Self::Run(command) => command.run(format).await,
             Self::Undelete(command) => command.run(format).await,
+            Self::Init(command) => command.run(format).await,
             Self::Status(command) => command.run(format).await,
             Self::Health(command) => command.run(format).await,
             Self::Audit(command) => command.action.run(format).await,

@@ -20,6 +20,7 @@ mod full_only;
 pub mod grants;
 pub mod health;
 pub mod help;
+pub mod init;
 pub mod keys;
 pub mod manual;
 pub mod pki;

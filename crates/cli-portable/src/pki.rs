@@ -10,14 +10,13 @@ use super::{
 };
 use base64::{Engine, prelude::BASE64_STANDARD};
 use clap::{Args, Subcommand};
+use conclave_cli_init::registry;
 use conclave_files as files;
 use conclave_files::durable;
-use conclave_files::fingerprint::Fingerprint;
 use conclave_pki::{CaKind, CertificateAuthority, ClientName, IssuedCertificate, NodeName, Validity};
 use conclave_proto::messages::{KnownCertificate, RevokeCertificate, RotateAuthority};
 use conclave_types::time::timestamp;
 use jiff::Timestamp;
-use rustls_pki_types::{CertificateDer, pem::PemObject};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
@@ -156,26 +155,14 @@ impl PkiDirectory {
     ) -> Result<(), CliError> {
         let (certificate, key) = (self.pem(file), self.key(file));
         issued_certificate.write(&certificate, &key)?;
-        let der = CertificateDer::from_pem_slice(issued_certificate.certificate_pem.as_bytes())
-            .map_err(|error| CliError::Other(error.to_string()))?;
-        let fingerprint = Fingerprint::of(&der);
-        let until = Timestamp::try_from(validity.until).map_or_else(|_| "?".to_owned(), format_date);
-        let line = format!(
-            "{fingerprint}  until {until}  {name}  {}\n",
-            certificate.display()
-        );
-        let path = self.path.join(ISSUED_LIST_FILE);
-        durable::append(&path, line.as_bytes())
-            .map_err(|error| CliError::Other(format!("{}: {error}", path.display())))?;
+        let fingerprint = registry::record(&self.path, issued_certificate, name, validity, &certificate)?;
         format.print(
-            &json!({"certificate": certificate, "key": key, "fingerprint": fingerprint.to_string()}),
+            &json!({"certificate": certificate, "key": key, "fingerprint": fingerprint}),
             || format!("{} with {}", certificate.display(), key.display()),
         )
     }
 }
 
-/// The file that lists each issued certificate on one line.
-const ISSUED_LIST_FILE: &str = "issued.txt";
 /// The maximum size of a certificate file.
 const CERTIFICATE_BYTES_MAX: u64 = 256 * 1024;
 

@@ -30,8 +30,8 @@ use clap::Subcommand;
 use conclave_cli_connection::{connection, context, join, location, login};
 use conclave_cli_io::{input, new_file, progress, units};
 use conclave_cli_portable::{
-    Command as Portable, block_on, completions, devices, doctor, events, grants, health, keys, manual, pki,
-    read, report, seal, status, vault, version, write,
+    Command as Portable, block_on, completions, devices, doctor, events, grants, health, init, keys, manual,
+    pki, read, report, seal, status, vault, version, write,
 };
 use conclave_cluster::apply::NEWEST_STATE_MACHINE_VERSION;
 use futures::FutureExt;
@@ -64,6 +64,7 @@ pub enum Command {
     DeleteVersion(write::DeleteVersion),
     Run(conclave_cli_run::Run),
     Undelete(write::Undelete),
+    Init(init::Init),
     Status(status::Status),
     Health(health::Health),
     Doctor(doctor::Doctor),
@@ -133,6 +134,7 @@ impl Command {
             Self::DeleteVersion(command) => Portable::DeleteVersion(command),
             Self::Run(command) => Portable::Run(command),
             Self::Undelete(command) => Portable::Undelete(command),
+            Self::Init(command) => Portable::Init(command),
             Self::Status(command) => Portable::Status(command),
             Self::Health(command) => Portable::Health(command),
             Self::Doctor(command) => Portable::Doctor(command),

@@ -42,7 +42,10 @@ const GROUPS: &[(&str, &[&str])] = &[
             "status", "health", "doctor", "cluster", "seal", "backup", "restore", "bench",
         ],
     ),
-    ("Running nodes", &["dev", "server", "config", "kubernetes"]),
+    (
+        "Running nodes",
+        &["init", "dev", "server", "config", "kubernetes"],
+    ),
     ("About the CLI", &["version", "completions", "manual"]),
 ];
 
