@@ -35,6 +35,7 @@ pub struct Audit {
 }
 
 #[derive(Subcommand, Debug)]
+#[allow(clippy::large_enum_variant, reason = "only one value exists per process")]
 enum Action {
     #[command(flatten)]
     Portable(portable::Action),
