@@ -1,5 +1,7 @@
 //! `conclave config check`, and the `--config` and `--set` options that other commands share.
 
+mod access;
+
 use super::{
     CliError,
     backup::StorageOptions,
@@ -26,6 +28,10 @@ enum Action {
     Check {
         #[command(flatten)]
         source: ConfigOptions,
+        /// Also wrap and unwrap a test value with each seal key, and write, read and delete a small file in backup.to and
+        /// audit.archive. Run it as the node's user, with the node's variables
+        #[arg(long)]
+        connect: bool,
     },
 }
 
@@ -63,8 +69,13 @@ pub fn overrides_with(flags: &[Override]) -> Vec<Override> {
 
 impl Config {
     pub fn run(self, format: Format) -> Result<(), CliError> {
-        let Action::Check { source } = self.action;
-        let findings = config_check::check_strictly(&source.file, &source.overrides());
+        let Action::Check { source, connect } = self.action;
+        let mut findings = config_check::check_strictly(&source.file, &source.overrides());
+        if connect && findings.iter().all(|finding| finding.severity != Severity::Error) {
+            let config = config::load(&source.file, &source.overrides());
+            let config = config.map_err(|error| CliError::Invalid(error.to_string()))?;
+            findings.extend(access::check(&source.file, &config)?);
+        }
         for finding in &findings {
             format.print(finding, || finding.to_string())?;
         }
