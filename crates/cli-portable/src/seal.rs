@@ -4,8 +4,9 @@ mod init;
 mod slots;
 mod unseal;
 
-pub(crate) use slots::{KEY_TIMEOUT, fetch_slots, summarize_slots, test_unseal_keys};
-pub(crate) use unseal::UnsealProgress;
+pub(crate) use init::{KEYS_LOST, request_first_keys};
+pub(crate) use slots::{KEY_TIMEOUT, fetch_slots, summarize_slots, test_unseal_keys, write_keys};
+pub(crate) use unseal::{UnsealProgress, query as query_seal, read_keys, unseal_with};
 
 use super::{
     CliError,

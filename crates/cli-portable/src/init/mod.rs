@@ -1,5 +1,7 @@
 //! `conclave init`: the commands that run on a workstation. `conclave-cli-init` has most of them.
 
+mod finish;
+
 use super::{CliError, output::Format};
 use clap::{Args, Subcommand};
 use conclave_cli_init::{Change, Create};
@@ -22,6 +24,7 @@ pub struct Init {
 // No doc comment: clap would make it the description of `conclave init`.
 #[derive(Subcommand, Debug)]
 pub enum Action {
+    Finish(finish::Finish),
     #[command(flatten)]
     Change(Change),
 }
@@ -38,6 +41,7 @@ impl Init {
 impl Action {
     pub fn run(self, format: Format) -> LocalBoxFuture<'static, Result<(), CliError>> {
         match self {
+            Self::Finish(finish) => finish.run(format).boxed_local(),
             Self::Change(change) => change.run(format).boxed_local(),
         }
     }

@@ -7,11 +7,11 @@ use crate::{
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use clap::{Args, value_parser};
-use conclave_client::{ClientError, KeyedClient};
+use conclave_client::{Client, ClientError, KeyedClient};
 use conclave_files::durable::PendingFile;
 use conclave_types::plaintext;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     fs::File,
     io::{self, Read, Write},
@@ -20,7 +20,7 @@ use std::{
 use zeroize::{Zeroize, Zeroizing};
 
 const PGP_KEY_BYTES_MAX: u64 = 1 << 20;
-const KEYS_LOST: &str = "If `conclave doctor` reports that the cluster is initialized, its unseal keys are lost. It holds no \
+pub(crate) const KEYS_LOST: &str = "If `conclave doctor` reports that the cluster is initialized, its unseal keys are lost. It holds no \
      secrets yet: stop all nodes, empty their data directories and start again";
 
 // No doc comment: the subcommand has the description.
@@ -50,9 +50,9 @@ pub(super) struct Init {
 
 /// The response of `sys/init`, and the command's JSON output.
 #[derive(Deserialize, Serialize)]
-struct FirstKeys {
+pub(crate) struct FirstKeys {
     #[serde(rename(deserialize = "keys_base64"))]
-    unseal_keys: Vec<String>,
+    pub unseal_keys: Vec<String>,
     root_token: String,
     /// Returned instead of `unseal_keys` if the cluster has an automatic seal.
     #[serde(default, skip_serializing)]
@@ -173,25 +173,31 @@ impl Init {
             }
         };
         request["root_token_pgp_key"] = token_holder.unwrap_or_default().into();
-        let vault = KeyedClient::of_cluster(&client);
-        let response = vault.post_once("/v1/sys/init", &request).await;
-        let keys = response.and_then(|response| response.expect::<FirstKeys>());
-        let keys = keys.map(|mut keys| {
-            let recovery = std::mem::take(&mut keys.recovery_keys_base64);
-            keys.unseal_keys.extend(recovery);
-            keys.is_automatic = is_automatic;
-            keys
-        });
-        keys.map_err(|error| match error {
-            ClientError::OutcomeUnknown(reason) => {
-                ClientError::OutcomeUnknown(format!("{reason}. {KEYS_LOST}")).into()
-            }
-            ClientError::Invalid(reason) => {
-                ClientError::Invalid(reason.replace("Vault is", "the cluster is")).into()
-            }
-            error => error.into(),
-        })
+        let mut keys = request_first_keys(&client, &request)
+            .await
+            .map_err(|error| match error {
+                ClientError::OutcomeUnknown(reason) => {
+                    ClientError::OutcomeUnknown(format!("{reason}. {KEYS_LOST}"))
+                }
+                error => error,
+            })?;
+        keys.is_automatic = is_automatic;
+        Ok(keys)
     }
+}
+
+/// Posts to `sys/init`, once.
+pub(crate) async fn request_first_keys(client: &Client, request: &Value) -> Result<FirstKeys, ClientError> {
+    let vault = KeyedClient::of_cluster(client);
+    let response = vault.post_once("/v1/sys/init", request).await;
+    let keys = response.and_then(|response| response.expect::<FirstKeys>());
+    let mut keys = keys.map_err(|error| match error {
+        ClientError::Invalid(reason) => ClientError::Invalid(reason.replace("Vault is", "the cluster is")),
+        error => error,
+    })?;
+    let recovery = std::mem::take(&mut keys.recovery_keys_base64);
+    keys.unseal_keys.extend(recovery);
+    Ok(keys)
 }
 
 /// Reads a public key, and returns it in base64.

@@ -233,10 +233,13 @@ fn deliver(keys: &[String], output: Option<&Path>, format: Format) -> Result<(),
             .and_then(|()| out.flush())
             .map_err(|error| to_error("standard output", error));
     };
+    write_keys(path, keys).map_err(|error| to_error(&path.display().to_string(), error))
+}
+
+/// Writes unseal keys to a new file, one per line.
+pub(crate) fn write_keys(path: &Path, keys: &[String]) -> io::Result<()> {
     let lines: Vec<&str> = keys.iter().map(String::as_str).chain([""]).collect();
-    let text = Zeroizing::new(lines.join("\n"));
-    durable::create_new(path, text.as_bytes(), 0o600)
-        .map_err(|error| to_error(&path.display().to_string(), error))
+    durable::create_new(path, Zeroizing::new(lines.join("\n")).as_bytes(), 0o600)
 }
 
 impl Remove {

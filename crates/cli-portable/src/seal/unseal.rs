@@ -72,6 +72,11 @@ impl UnsealProgress {
         self.kind == "shamir"
     }
 
+    /// Whether the cluster waits for an operator to create its first keys. With a key file alone, it does that itself.
+    pub(crate) fn awaits_init(&self) -> bool {
+        !self.initialized && (self.kind != "keyfile" || self.accepts_unseal_keys())
+    }
+
     /// Whether unseal keys unseal the node, alone or in addition to an automatic seal.
     pub(crate) fn accepts_unseal_keys(&self) -> bool {
         self.is_shamir() || self.recovery_seal_type.is_some()
@@ -103,10 +108,7 @@ impl Unseal {
         } else if file.is_none() && io::stdin().is_terminal() {
             prompt_for_keys(&mut nodes).await?;
         } else {
-            let keys = read_keys(file)?;
-            for key in keys.lines().map(credential::trim).filter(|key| !key.is_empty()) {
-                submit_key(&mut nodes, key).await;
-            }
+            submit_lines(&mut nodes, &read_keys(file)?).await;
         }
         show(&nodes, format)?;
         require_responses(&nodes)?;
@@ -220,10 +222,23 @@ impl Node {
     }
 }
 
-pub(super) async fn query(node: &Client) -> Result<UnsealProgress, ClientError> {
+pub(crate) async fn query(node: &Client) -> Result<UnsealProgress, ClientError> {
     let node = node.with_timeout(node.timeout().min(STATUS_TIMEOUT));
     let vault = KeyedClient::of_cluster(&node);
     vault.get("/v1/sys/seal-status").await?.expect()
+}
+
+/// Enters keys, one per line, at every sealed node.
+pub(crate) async fn unseal_with(client: &Client, keys: &str) -> Result<(), CliError> {
+    let mut nodes = Node::query_all(client).await;
+    submit_lines(&mut nodes, keys).await;
+    require_responses(&nodes)
+}
+
+async fn submit_lines(nodes: &mut [Node], keys: &str) {
+    for key in keys.lines().map(credential::trim).filter(|key| !key.is_empty()) {
+        submit_key(nodes, key).await;
+    }
 }
 
 async fn submit_key(nodes: &mut [Node], key: &str) {
@@ -263,7 +278,7 @@ async fn prompt_for_keys(nodes: &mut [Node]) -> Result<(), CliError> {
     Ok(())
 }
 
-pub(super) fn read_keys(file: Option<&Path>) -> Result<Zeroizing<String>, CliError> {
+pub(crate) fn read_keys(file: Option<&Path>) -> Result<Zeroizing<String>, CliError> {
     let keys = match file {
         Some(path) => text::read(path, KEYS_BYTES_MAX).map_err(|error| error.to_string()),
         None => {

@@ -1,0 +1,158 @@
+//! Waits for the nodes, and initializes the seal.
+
+use super::{Poll, Setup};
+use crate::{
+    CliError,
+    seal::{KEYS_LOST, query_seal, read_keys, request_first_keys, unseal_with},
+};
+use conclave_client::{Client, ClientError};
+use conclave_proto::messages::Status;
+use futures::future::join_all;
+use serde_json::json;
+
+const ABSENT: &str = "Run `conclave init install` on each missing host, and check its log and firewall. If a host name is wrong, \
+                      repeat `conclave init` with the right --hosts and --amend";
+const ISOLATED: &str = "Check that the nodes reach each other's cluster port";
+
+impl Setup {
+    /// Waits until every node is a member with a leader, and returns the leader's position.
+    pub(super) async fn wait_for_nodes(&self) -> Result<usize, CliError> {
+        let leader_position = self
+            .wait_for("the nodes", async || {
+                let statuses = match self.statuses().await? {
+                    Poll::Ready(statuses) => statuses,
+                    Poll::Pending(reason) => return Ok(Poll::Pending(reason)),
+                };
+                let problems: Vec<String> = statuses.iter().filter_map(membership_problem).collect();
+                if !problems.is_empty() {
+                    return Ok(Poll::Pending(format!("{}. {ISOLATED}", problems.join("; "))));
+                }
+                if statuses.iter().any(|status| status.cluster_id != statuses[0].cluster_id) {
+                    let message = "the nodes have the data of different clusters; `conclave status --json` shows each cluster_id";
+                    return Err(CliError::Invalid(message.to_owned()));
+                }
+                let position = statuses.iter().position(|status| status.node_id == status.leader_id);
+                Ok(position.map_or_else(|| Poll::Pending("no node is the leader".to_owned()), Poll::Ready))
+            })
+            .await?;
+        let nodes = self.directory.cluster.nodes.iter();
+        let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+        self.report("nodes", &format!("running: {}", names.join(", ")))?;
+        Ok(leader_position)
+    }
+
+    /// Initializes the seal if the cluster waits for that, and waits until every node is unsealed.
+    pub(super) async fn unseal(&self, leader: &Client) -> Result<(), CliError> {
+        self.wait_for("the seal", async || {
+            let seal = query_seal(leader).await?;
+            if seal.awaits_init() {
+                return self.initialize(leader, seal.is_shamir()).await;
+            }
+            let statuses = match self.statuses().await? {
+                Poll::Ready(statuses) => statuses,
+                Poll::Pending(reason) => return Ok(Poll::Pending(reason)),
+            };
+            let problems: Vec<String> = statuses.iter().filter_map(seal_problem).collect();
+            if problems.is_empty() {
+                return Ok(Poll::Ready(()));
+            }
+            if seal.is_shamir() {
+                self.enter_unseal_keys().await?;
+            }
+            Ok(Poll::Pending(problems.join("; ")))
+        })
+        .await?;
+        self.report("seal", "every node is unsealed")
+    }
+
+    /// An automatic seal is initialized without recovery keys, which would be lost with the response. A Shamir seal has no such
+    /// choice.
+    async fn initialize(&self, leader: &Client, is_shamir: bool) -> Result<Poll<()>, CliError> {
+        self.require_no_key_file()?;
+        self.expect_root_token()?;
+        let request = match is_shamir {
+            true => {
+                json!({"secret_shares": self.options.key_shares, "secret_threshold": self.options.key_threshold})
+            }
+            false => json!({"recovery_shares": 0}),
+        };
+        let keys = match request_first_keys(leader, &request).await {
+            Ok(keys) => keys,
+            Err(error @ ClientError::Denied(_)) => return Err(error.into()),
+            // The KMS may recover, and a node may not know yet that an earlier request succeeded.
+            Err(error) => return Ok(Poll::Pending(format!("it cannot be initialized: {error}"))),
+        };
+        if is_shamir {
+            let result = self.store_unconfirmed_keys(&keys.unseal_keys);
+            result.map_err(|error| CliError::Other(format!("{error}. {KEYS_LOST}")))?;
+        }
+        Ok(Poll::Pending("it was just initialized".to_owned()))
+    }
+
+    async fn enter_unseal_keys(&self) -> Result<(), CliError> {
+        let advice = match self.may_have_first_root_token() {
+            true => KEYS_LOST,
+            false => "The key holders run `conclave seal unseal`",
+        };
+        let directory = self.directory.path.display();
+        let mut error = CliError::Other(format!(
+            "a node is sealed, and {directory} has no unseal keys. {advice}"
+        ));
+        for file in self.key_files()? {
+            match unseal_with(&self.client, &read_keys(Some(&file))?).await {
+                Ok(()) => return Ok(()),
+                Err(cause) => error = cause,
+            }
+        }
+        Err(error)
+    }
+
+    /// Every node's status, or why some are missing.
+    async fn statuses(&self) -> Result<Poll<Vec<Status>>, CliError> {
+        let requests = self.node_clients().map(|node| async move { node.status().await });
+        let (mut statuses, mut problems) = (Vec::new(), Vec::new());
+        for (node, response) in self.directory.cluster.nodes.iter().zip(join_all(requests).await) {
+            let name = &node.name;
+            match response {
+                Ok(status) if status.node_name == *name => statuses.push(status),
+                Ok(status) => problems.push(format!(
+                    "{name} is missing: {} runs {}",
+                    node.host, status.node_name
+                )),
+                Err(ClientError::Denied(reason)) => {
+                    return Err(ClientError::Denied(format!("{name}: {reason}")).into());
+                }
+                Err(ClientError::Unavailable(reason)) => {
+                    problems.push(format!("{name} is missing: {reason}"))
+                }
+                Err(error) => problems.push(format!("{name} is missing: {error}")),
+            }
+        }
+        Ok(match problems.is_empty() {
+            true => Poll::Ready(statuses),
+            false => Poll::Pending(format!("{}. {ABSENT}", problems.join("; "))),
+        })
+    }
+}
+
+fn membership_problem(status: &Status) -> Option<String> {
+    let problem = if let Some(reason) = &status.halted {
+        format!("has halted: {reason}")
+    } else if status.removed {
+        "was removed from the cluster".to_owned()
+    } else if status.cluster_id.is_none() {
+        let reason = status.waits_for.as_deref().unwrap_or("it gave no reason");
+        format!("is no member yet: {reason}")
+    } else if status.leader_id.is_none() || status.quorum_lost {
+        "has no leader with a quorum".to_owned()
+    } else {
+        return None;
+    };
+    Some(format!("{} {problem}", status.node_name))
+}
+
+fn seal_problem(status: &Status) -> Option<String> {
+    let reason = status.sealed_reason.as_ref().or(status.waits_for.as_ref());
+    let reason = reason.map_or("it gave no reason", String::as_str);
+    (status.sealed).then(|| format!("{} is sealed: {reason}", status.node_name))
+}
