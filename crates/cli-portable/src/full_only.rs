@@ -16,6 +16,7 @@ const FULL_ONLY: &[&str] = &[
     "cluster repair",
     "config",
     "dev",
+    "init install",
     "kubernetes",
     "restore",
     "server",

@@ -17,6 +17,8 @@ mod bootstrap;
 mod cluster;
 pub mod config;
 mod dev;
+mod init;
+mod install;
 mod kubernetes;
 mod recover;
 mod repair;
@@ -30,8 +32,8 @@ use clap::Subcommand;
 use conclave_cli_connection::{connection, context, join, location, login};
 use conclave_cli_io::{input, new_file, progress, units};
 use conclave_cli_portable::{
-    Command as Portable, block_on, completions, devices, doctor, events, grants, health, init, keys, manual,
-    pki, read, report, seal, status, vault, version, write,
+    Command as Portable, block_on, completions, devices, doctor, events, grants, health, keys, manual, pki,
+    read, report, seal, status, vault, version, write,
 };
 use conclave_cluster::apply::NEWEST_STATE_MACHINE_VERSION;
 use futures::FutureExt;
@@ -111,6 +113,7 @@ impl Command {
             Self::Kubernetes(command) => return block_on(command.run(format).boxed_local(), format),
             // These build a runtime of their own, or need none.
             Self::Restore(command) => return command.run(format),
+            Self::Init(command) => return command.run(format),
             Self::Bench(command) => return command.run(format),
             Self::Config(command) => return command.run(format),
             Self::Login(command) => Portable::Login(command),
@@ -134,7 +137,6 @@ impl Command {
             Self::DeleteVersion(command) => Portable::DeleteVersion(command),
             Self::Run(command) => Portable::Run(command),
             Self::Undelete(command) => Portable::Undelete(command),
-            Self::Init(command) => Portable::Init(command),
             Self::Status(command) => Portable::Status(command),
             Self::Health(command) => Portable::Health(command),
             Self::Doctor(command) => Portable::Doctor(command),

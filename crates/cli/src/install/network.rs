@@ -1,0 +1,141 @@
+//! Checks host names and ports, and asks a running node for its certificate. It connects only to this host.
+
+use super::{
+    leaf_certificate,
+    plan::{is_issued_by, rejection},
+};
+use crate::CliError;
+use conclave_cli_init::Bundle;
+use conclave_config::Config;
+use conclave_outbound::ServerTrust;
+use rustls::{ClientConnection, pki_types::ServerName};
+use std::{
+    io,
+    net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
+
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
+const AMEND: &str =
+    "If the name is wrong, repeat `conclave init` on the workstation with the right --hosts and --amend";
+
+/// Fails unless the bundle's host name is one of this host.
+pub(super) fn check_host(bundle: &Bundle) -> Result<(), CliError> {
+    let (name, host) = (&bundle.node.name, &bundle.node.host);
+    let addresses = resolve(&bundle.node.cluster_address()).map_err(|error| {
+        rejection(format!(
+            "the bundle is for the host {host}, which does not resolve here: {error}. Add it to DNS or /etc/hosts. {AMEND}"
+        ))
+    })?;
+    if addresses.iter().any(is_local) {
+        return Ok(());
+    }
+    let addresses: Vec<String> = addresses.iter().map(|address| address.ip().to_string()).collect();
+    Err(rejection(format!(
+        "the bundle is for the node {name} on {host} ({}), which is not this host. Use this host's bundle. {AMEND}. If that address \
+         is forwarded to this host, as with NAT, add `--skip-check host`",
+        addresses.join(", ")
+    )))
+}
+
+/// Fails unless each other node's address resolves, and not to this node.
+pub(super) fn check_peers(config: &Config) -> Result<(), CliError> {
+    let listen = config.cluster.listen;
+    let is_own = |address: &SocketAddr| {
+        *address == listen
+            || listen.ip().is_unspecified() && address.port() == listen.port() && is_local(address)
+    };
+    let mut problems = Vec::new();
+    for node in &config.cluster.nodes {
+        let (name, address) = (&node.name, &node.address);
+        if *name == config.node_name {
+            continue;
+        }
+        match resolve(address) {
+            Err(error) => problems.push(format!(
+                "the address of {name}, {address}, does not resolve here: {error}"
+            )),
+            Ok(addresses) if addresses.iter().any(is_own) => {
+                problems.push(format!("the address of {name}, {address}, resolves to this host"));
+            }
+            Ok(_) => {}
+        }
+    }
+    match problems.is_empty() {
+        true => Ok(()),
+        false => Err(rejection(format!(
+            "{}. Correct DNS or /etc/hosts. {AMEND}. If that host does not exist yet, add `--skip-check peers`",
+            problems.join("; ")
+        ))),
+    }
+}
+
+/// Fails unless the node can listen on all its addresses.
+pub(super) fn check_ports(config: &Config) -> Result<(), CliError> {
+    let listeners = [
+        ("api.listen", Some(config.api.listen)),
+        ("cluster.listen", Some(config.cluster.listen)),
+        ("metrics.listen", Some(config.metrics.listen)),
+        ("proxy.listen", config.proxy.listen),
+    ];
+    for (key, address) in listeners {
+        if let Some(address) = address
+            && let Err(error) = TcpListener::bind(address)
+        {
+            return Err(rejection(format!(
+                "{key}: cannot listen on {address}: {error}. `ss -ltnp` shows which program has the port"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Whether a node of this cluster already listens on the API's address.
+pub(super) fn is_running(config: &Config) -> bool {
+    served_certificate(config.api.listen).is_ok_and(|certificate| {
+        is_issued_by(&certificate, &config.tls.node_authority)
+            || leaf_certificate(&config.tls.api_certificate) == Some(certificate)
+    })
+}
+
+/// Whether the listener presents the certificate in this file.
+pub(super) fn serves(listen: SocketAddr, file: &Path) -> bool {
+    served_certificate(listen).is_ok_and(|certificate| leaf_certificate(file) == Some(certificate))
+}
+
+fn served_certificate(listen: SocketAddr) -> io::Result<Vec<u8>> {
+    let mut address = listen;
+    match listen {
+        SocketAddr::V4(_) if listen.ip().is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+        SocketAddr::V6(_) if listen.ip().is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
+        _ if is_local(&listen) => {}
+        _ => return Err(io::ErrorKind::AddrNotAvailable.into()),
+    }
+    let mut stream = TcpStream::connect_timeout(&address, HANDSHAKE_TIMEOUT)?;
+    stream.set_read_timeout(Some(HANDSHAKE_TIMEOUT))?;
+    // The caller compares the certificate, and nothing is sent.
+    let tls = Arc::new(ServerTrust::unverified().tls());
+    let mut connection =
+        ClientConnection::new(tls, ServerName::from(address.ip())).map_err(io::Error::other)?;
+    // The cluster's listener presents its certificate, and then rejects a client that has none.
+    let handshake = connection.complete_io(&mut stream);
+    match connection.peer_certificates().and_then(<[_]>::first) {
+        Some(certificate) => Ok(certificate.to_vec()),
+        None => Err(handshake
+            .err()
+            .unwrap_or_else(|| io::ErrorKind::InvalidData.into())),
+    }
+}
+
+fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
+    Ok(address.to_socket_addrs()?.collect())
+}
+
+/// Whether this host has the IP address. Binding is no proof with `ip_nonlocal_bind`, but a route from the address is. No packet
+/// is sent.
+fn is_local(address: &SocketAddr) -> bool {
+    let socket = UdpSocket::bind((address.ip(), 0));
+    socket.and_then(|socket| socket.connect(address)).is_ok()
+}
