@@ -9,7 +9,7 @@ PACKAGES = $(or $(CARGO_TARGET_DIR),target)/debian
 ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions helm-rollout release distribution package install deps needs
+.PHONY: help dev test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -31,6 +31,8 @@ AFTER ?=
 MINUTES ?= 60
 # The OpenBao binary, as in: make openbao OPENBAO=/usr/bin/bao
 OPENBAO ?=
+# The Debian package of `make quick-start`. By default it is built.
+PACKAGE ?=
 # The number of seeds and the first one, as in: make simulate SEEDS=1000 FIRST=1. SEED=7 runs a single seed.
 SEEDS ?= 100
 FIRST ?= 1
@@ -57,6 +59,7 @@ help:
 	@echo '  make first-day              set up a team by CLI and in the console, with a real OIDC provider and Kubernetes'
 	@echo '  make openbao OPENBAO=PATH   test an import from OpenBao; PATH is its bao binary'
 	@echo '  make helm-rollout           test rolling updates of the Helm chart against a real Kubernetes API server'
+	@echo '  make quick-start            run docs/quick-start.md with the Debian package, in network namespaces (needs root)'
 	@echo 'Search for bugs:'
 	@echo '  make stress                 run the stress tests for a minute each, three times as long as make test-all does'
 	@echo '  make jepsen                 inject faults into real nodes for a few minutes and check the history (needs root)'
@@ -186,6 +189,9 @@ helm-rollout: deps
 regions: deps
 	cargo build --release --workspace --bin conclave
 	tests/regions.py
+
+quick-start: $(if $(PACKAGE),,package)
+	tests/quick-start.py $(PACKAGE)
 
 lint: deps
 	cargo fmt --all --check

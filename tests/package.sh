@@ -29,21 +29,26 @@ main() {
   expect inactive "$(inside systemctl is-active conclave || true)"
   inside ls /usr/share/doc/conclave/{troubleshooting.md,reference/cli.md,dev/decisions/keys.md,repository/README.md}
 
-  step "configure a cluster of one node"
-  echo '127.0.0.1 node-1' >>"$folder/debian/etc/hosts"
-  inside sed -i '/"node-[23]:8201"/d' /etc/conclave/node.toml
-  inside /usr/share/doc/conclave/examples/make-keys /root/keys
-  inside grep --count node-1-api.pem /root/keys/authority/issued.txt
-  inside cp -r /root/keys/node-1 /etc/conclave/keys
-  inside chown -R conclave:conclave /etc/conclave/keys
-  inside systemctl enable --now conclave
-  eventually client health
-  inside systemctl reload conclave
+  step "conclave init sets up a cluster of one node, with backups in a directory"
+  echo '127.0.1.1 node-1' >>"$folder/debian/etc/hosts"
+  inside conclave init --dir /root/cluster --name test --hosts node-1 --public-address none --seal file \
+    --backups /srv/backups --audit-archive /srv/audit
+  inside conclave init install - <"$folder/debian/root/cluster/bundles/node-1.bundle"
+  expect enabled "$(inside systemctl is-enabled conclave)"
+  # One node with a key file fails the checklist, but has its recovery keys and a backup.
+  expect 6 "$(inside conclave init finish --dir /root/cluster >&2; echo $?)"
+  client doctor --recovery --unseal-keys /root/cluster/recovery-keys
   printf 's3cret' | client put app/database-password
 
-  step "an upgrade restarts the node and keeps its configuration"
+  step "neither the same bundle nor a renewal restarts the node"
   process=$(inside systemctl show --property MainPID conclave)
-  inside dpkg --install /root/newer.deb
+  inside conclave init install /root/cluster/bundles/node-1.bundle
+  inside conclave init renew --dir /root/cluster
+  inside conclave init install /root/cluster/bundles/node-1.renewal.bundle | grep 'serves the installed certificates'
+  expect "$process" "$(inside systemctl show --property MainPID conclave)"
+
+  step "an upgrade restarts the node and keeps its configuration, without a question"
+  inside dpkg --install /root/newer.deb </dev/null
   [ "$process" != "$(inside systemctl show --property MainPID conclave)" ] || { echo "the node was not restarted"; exit 1; }
   eventually client health
   expect s3cret "$(client get app/database-password)"
@@ -72,8 +77,19 @@ main() {
 
   step "a purge leaves only keys and data"
   inside dpkg --purge conclave
-  expect keys "$(inside ls /etc/conclave)"
+  expect "installed.json keys" "$(inside ls /etc/conclave | xargs)"
   inside ls /etc/conclave/keys/seal.key /var/lib/conclave/log/CURRENT
+
+  step "after a purge, the package and the first bundle bring the node back"
+  inside rm /etc/systemd/system/conclave.service.d/seal-credential.conf
+  inside dpkg --install /root/conclave.deb
+  inside conclave init install /root/cluster/bundles/node-1.bundle
+  eventually client health
+  expect s3cret "$(client get app/database-password)"
+
+  step "the packaged make-keys works"
+  inside /usr/share/doc/conclave/examples/make-keys /root/keys
+  inside grep --count node-1-api.pem /root/keys/authority/issued.txt
 
   step "passed"
 }
@@ -112,11 +128,8 @@ make_newer_package() {
   dpkg-deb --root-owner-group --build "$folder/newer" "$1"
 }
 
-inside() { nsenter --all --target "$system" "$@"; }
+inside() { nsenter --all --target "$system" env --ignore-environment HOME=/root PATH=/usr/sbin:/usr/bin "$@"; }
 
-client() {
-  inside env CONCLAVE_ADDRESSES=https://node-1:8200 CONCLAVE_CA=/root/keys/client/node-ca.pem \
-    CONCLAVE_CLIENT_CERT=/root/keys/client/client.pem CONCLAVE_CLIENT_KEY=/root/keys/client/client.key conclave "$@"
-}
+client() { inside conclave "$@"; }
 
 main
