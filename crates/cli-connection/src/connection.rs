@@ -6,13 +6,19 @@
 //! 4. the context named by `CONCLAVE_CONTEXT`
 //! 5. the enrolled device
 //! 6. the current context
+//! 7. the system's CAs
 //!
-//! The current context is last, so that a login never changes the identity of a script that works without it.
+//! The current context is the last source of a credential, so that a login never changes the identity of a script that works without it.
 
+mod settings;
 mod source;
 mod sourced;
+mod trust;
 
+pub use settings::{ClusterSettings, use_proxy_by_default};
 pub use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
+pub use trust::{given_trust, store_trust};
+pub(crate) use trust::{stored_fingerprint, stored_trust};
 
 use super::{
     CliError,
@@ -25,19 +31,17 @@ use clap::{
     Args, FromArgMatches,
     builder::{PathBufValueParser, StringValueParser},
 };
-use conclave_client::{Client, ClientError, Settings};
-use conclave_files::pem;
+use conclave_client::{Client, ClientError, connector::Trust};
+use conclave_files::{fingerprint::Fingerprint, pem};
 use conclave_pki::CertificateSubject;
 use conclave_proto::messages::access_denied_message;
 use conclave_types::credential;
 use sourced::{Sourced, SourcedParser};
-use std::{env, path::PathBuf, time::Duration};
+use std::{env, path::PathBuf, str::FromStr, time::Duration};
 use zeroize::Zeroizing;
 
-const NO_ADDRESS: &str = "no address is given: run `conclave login --addresses URL --ca FILE`, set CONCLAVE_ADDRESSES or \
+const NO_ADDRESS: &str = "no address is given: run `conclave login --addresses URL`, set CONCLAVE_ADDRESSES or \
      --addresses (for a dev cluster: eval \"$(conclave dev env)\"), or enroll this host with `conclave join`";
-const NO_CA: &str =
-    "no CA is given: set CONCLAVE_CA or --ca to the PEM file that signs the nodes' API certificates";
 /// The variable that holds a Vault token. There is no option for it, because other users can see arguments.
 const TOKEN_VARIABLE: &str = "CONCLAVE_TOKEN";
 /// The variables that hold a credential or point to one. Programs that the CLI starts do not inherit them.
@@ -61,7 +65,7 @@ pub struct Connection {
     #[command(flatten)]
     context: ContextOption,
     /// The nodes' API addresses (https://host:port), separated by commas. If one is unavailable, the next is
-    /// tried
+    /// tried. CONCLAVE_USE_PROXY=true or false decides whether HTTPS_PROXY is used to reach them
     #[arg(
         long,
         env = "CONCLAVE_ADDRESSES",
@@ -70,9 +74,13 @@ pub struct Connection {
         value_parser = SourcedParser(StringValueParser::new())
     )]
     addresses: Vec<Sourced<String>>,
-    /// PEM file of the CA that signs the nodes' API certificates
+    /// PEM file of the CA that signs the nodes' API certificates. Default: that of the context or device, or the system's CAs
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE", value_parser = SourcedParser(PathBufValueParser::new()))]
     ca: Option<Sourced<PathBuf>>,
+    /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it. An operator gets
+    /// it with `conclave login --print-command`
+    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX", value_parser = SourcedParser(Fingerprint::from_str))]
+    ca_sha256: Option<Sourced<Fingerprint>>,
     /// PEM file of the client certificate. Not needed after a login, on a tailnet, in a development cluster, or with a
     /// Vault token in CONCLAVE_TOKEN. The token wins over CONCLAVE_CLIENT_CERT, and this option wins over the token
     #[arg(
@@ -91,7 +99,7 @@ pub struct Connection {
         requires = "client_cert"
     )]
     client_key: Option<PathBuf>,
-    /// The directory in which `conclave join` stored this device's credentials. Ignored if --ca or --context is set
+    /// The directory in which `conclave join` stored this device's credentials. Ignored if a CA or --context is given
     #[arg(long, env = "CONCLAVE_DEVICE_DIR", value_name = "DIR")]
     device_dir: Option<PathBuf>,
     #[command(flatten)]
@@ -125,7 +133,7 @@ pub(crate) struct TimeoutOption {
 /// The cluster and the credential that the order of precedence selects.
 pub struct ResolvedConnection {
     /// With a token they have no certificate, so that a node that ignores tokens cannot serve the request under it.
-    pub settings: Settings,
+    pub settings: ClusterSettings,
     pub token: Option<Zeroizing<String>>,
     pub source: CredentialSource,
     /// The name of the context in use.
@@ -138,7 +146,7 @@ pub struct ResolvedConnection {
 pub(crate) struct GivenCluster {
     pub addresses: Vec<String>,
     pub has_addresses_option: bool,
-    pub ca: Option<PathBuf>,
+    pub trust: Option<Trust>,
     pub has_ca_option: bool,
 }
 
@@ -168,7 +176,7 @@ impl TimeoutOption {
 }
 
 impl ResolvedConnection {
-    fn new(mut settings: Settings, credential: Credential) -> Self {
+    fn new(mut settings: ClusterSettings, credential: Credential) -> Self {
         let (identity, token, source) = match credential {
             Credential::Certificate(certificate, key) => {
                 let source = CredentialSource::Certificate(certificate.clone());
@@ -189,7 +197,7 @@ impl ResolvedConnection {
 
     /// Creates the client.
     pub fn client(&self) -> Result<Client, CliError> {
-        let client = Client::new(&self.settings)?;
+        let client = self.settings.client()?;
         Ok(match &self.token {
             Some(token) => client.with_token(token)?,
             None => client,
@@ -224,7 +232,7 @@ impl Connection {
     }
 
     /// The client's settings.
-    pub fn settings(&self) -> Result<Settings, CliError> {
+    pub fn settings(&self) -> Result<ClusterSettings, CliError> {
         Ok(self.resolve()?.settings)
     }
 
@@ -256,21 +264,18 @@ impl Connection {
     }
 
     /// The nodes and the CA in the options, and in the variables unless `--context` hides them.
-    pub(crate) fn given_cluster(&self) -> GivenCluster {
+    pub(crate) fn given_cluster(&self) -> Result<GivenCluster, CliError> {
         self.cluster_from(!self.context.hides_variables())
     }
 
     /// The nodes and the CA for a context that does not exist yet, and so hides nothing. An enrolled device supplies what
     /// the options and variables omit.
-    pub(crate) fn new_cluster(&self) -> Result<Settings, CliError> {
-        let given_cluster = self.cluster_from(true);
-        if let Some(settings) = self.complete_settings(&given_cluster) {
-            return Ok(settings);
+    pub(crate) fn new_cluster(&self) -> Result<ClusterSettings, CliError> {
+        let given_cluster = self.cluster_from(true)?;
+        match self.through_device(&given_cluster, &mut Some(Credential::None))? {
+            Some(device) => Ok(device.settings),
+            None => given_cluster.settings(self.timeout()),
         }
-        let device = self.through_device(&given_cluster, &mut Some(Credential::None))?;
-        device
-            .map(|device| device.settings)
-            .ok_or_else(|| given_cluster.incomplete_error())
     }
 
     /// The client certificate and its key in the options or variables.
@@ -287,18 +292,27 @@ impl Connection {
         self.client_cert.as_ref().is_some_and(|file| file.is_from_option)
     }
 
-    fn cluster_from(&self, uses_variables: bool) -> GivenCluster {
+    fn cluster_from(&self, uses_variables: bool) -> Result<GivenCluster, CliError> {
         let addresses = self
             .addresses
             .iter()
             .filter(|address| (uses_variables || address.is_from_option) && !address.value.trim().is_empty());
-        let ca = self.ca.as_ref().filter(|ca| uses_variables || ca.is_from_option);
-        GivenCluster {
+        // Either option hides both variables, which may be meant for another cluster.
+        let (ca, fingerprint) = (self.ca.as_ref(), self.ca_sha256.as_ref());
+        let has_ca_option = ca.is_some_and(|ca| ca.is_from_option)
+            || fingerprint.is_some_and(|fingerprint| fingerprint.is_from_option);
+        let uses_ca_variables = uses_variables && !has_ca_option;
+        let ca = ca.filter(|ca| uses_ca_variables || ca.is_from_option);
+        let fingerprint = fingerprint.filter(|fingerprint| uses_ca_variables || fingerprint.is_from_option);
+        Ok(GivenCluster {
             has_addresses_option: addresses.clone().any(|address| address.is_from_option),
             addresses: addresses.map(|address| address.value.clone()).collect(),
-            has_ca_option: ca.is_some_and(|ca| ca.is_from_option),
-            ca: ca.map(|ca| ca.value.clone()),
-        }
+            has_ca_option,
+            trust: given_trust(
+                ca.map(|ca| ca.value.as_path()),
+                fingerprint.map(|fingerprint| fingerprint.value),
+            )?,
+        })
     }
 
     /// The credential in the options or variables.
@@ -322,12 +336,12 @@ impl Connection {
 
     /// Selects the cluster, and also the credential if `credential` is `None`.
     fn resolve_with(&self, mut credential: Option<Credential>) -> Result<ResolvedConnection, CliError> {
-        let given_cluster = self.given_cluster();
+        let given_cluster = self.given_cluster()?;
         if let Some(name) = self.context.name() {
             let contexts = ContextsFile::read_default()?;
             return self.through_context(name, contexts.get(name)?, given_cluster, credential);
         }
-        if let Some(settings) = self.complete_settings(&given_cluster) {
+        if given_cluster.trust.is_some() && !given_cluster.addresses.is_empty() {
             // This is a complete configuration on a tailnet and in a development cluster. So the token applies only where
             // neither exists, and an unreadable contexts file is no error.
             if credential.is_none()
@@ -338,10 +352,7 @@ impl Connection {
             {
                 return self.through_context(name, context, given_cluster, None);
             }
-            return Ok(ResolvedConnection::new(
-                settings,
-                credential.unwrap_or(Credential::None),
-            ));
+            return self.without_context(&given_cluster, credential);
         }
         if let Some(device) = self.through_device(&given_cluster, &mut credential)? {
             return Ok(device);
@@ -352,22 +363,20 @@ impl Connection {
             {
                 self.through_context(name, context, given_cluster, credential)
             }
-            _ => Err(given_cluster.incomplete_error()),
+            _ => self.without_context(&given_cluster, credential),
         }
     }
 
-    /// The settings without a certificate, if both the addresses and the CA are given.
-    fn complete_settings(&self, given_cluster: &GivenCluster) -> Option<Settings> {
-        let ca_path = given_cluster
-            .ca
-            .clone()
-            .filter(|_| !given_cluster.addresses.is_empty())?;
-        Some(Settings {
-            addresses: given_cluster.addresses.clone(),
-            authority: ca_path,
-            identity: None,
-            timeout: self.timeout(),
-        })
+    fn without_context(
+        &self,
+        given_cluster: &GivenCluster,
+        credential: Option<Credential>,
+    ) -> Result<ResolvedConnection, CliError> {
+        let settings = given_cluster.settings(self.timeout())?;
+        Ok(ResolvedConnection::new(
+            settings,
+            credential.unwrap_or(Credential::None),
+        ))
     }
 
     fn device_directory(&self) -> Option<DeviceDirectory> {
@@ -381,7 +390,7 @@ impl Connection {
         given_cluster: &GivenCluster,
         credential: &mut Option<Credential>,
     ) -> Result<Option<ResolvedConnection>, CliError> {
-        let Some(directory) = self.device_directory().filter(|_| given_cluster.ca.is_none()) else {
+        let Some(directory) = self.device_directory().filter(|_| given_cluster.trust.is_none()) else {
             return Ok(None);
         };
         let Some((enrollment, certificate)) = directory.read_enrollment()? else {
@@ -418,8 +427,8 @@ impl Connection {
             }
             settings.addresses = given_cluster.addresses;
         }
-        if let Some(ca) = given_cluster.ca {
-            settings.authority = ca;
+        if let Some(trust) = given_cluster.trust {
+            settings.trust = trust;
         }
         let credential = match (credential, &context.token, &context.certificate) {
             (Some(credential), _, _) => credential,
@@ -477,15 +486,13 @@ impl GivenCluster {
         ))
     }
 
-    fn incomplete_error(&self) -> CliError {
-        CliError::Usage(
-            if self.addresses.is_empty() {
-                NO_ADDRESS
-            } else {
-                NO_CA
-            }
-            .into(),
-        )
+    /// The settings without a certificate. If no CA is given, they trust the system's.
+    fn settings(&self, timeout: Duration) -> Result<ClusterSettings, CliError> {
+        if self.addresses.is_empty() {
+            return Err(CliError::Usage(NO_ADDRESS.into()));
+        }
+        let trust = self.trust.clone().unwrap_or(Trust::System);
+        Ok(ClusterSettings::new(self.addresses.clone(), trust, timeout))
     }
 }
 
@@ -517,7 +524,7 @@ pub(crate) fn warn_if_overridden(name: &str, format: Format) {
 }
 
 /// The principal that the client certificate names. Without one, only the node knows who the caller is.
-fn certificate_principal(settings: &Settings) -> Option<String> {
+fn certificate_principal(settings: &ClusterSettings) -> Option<String> {
     let (certificate, _) = settings.identity.as_ref()?;
     let chain = pem::certificates(certificate).ok()?;
     let subject = CertificateSubject::from_der(chain.first()?).ok()?;

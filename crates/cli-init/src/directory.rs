@@ -10,6 +10,7 @@
 
 use crate::ClusterRecord;
 use clap::Args;
+use conclave_cli_connection::connection::ClusterSettings;
 use conclave_cli_connection::context::CertificateContext;
 use conclave_cli_io::CliError;
 use conclave_client::{Client, Settings};
@@ -118,7 +119,7 @@ impl ClusterDirectory {
 
     /// A client of every node, with the administrator's certificate.
     pub fn client(&self) -> Result<Client, CliError> {
-        Ok(Client::new(&self.settings()?)?)
+        ClusterSettings::from(self.settings()?).client()
     }
 
     /// That client's settings. They trust only this directory's CA, so they cannot reach another cluster.

@@ -7,7 +7,13 @@ use std::{
 };
 
 /// The `CONCLAVE_` variables that give no access. Listing these instead of the credentials keeps a future one from leaking.
-const HARMLESS: [&str; 3] = ["CONCLAVE_ADDRESSES", "CONCLAVE_CA", "CONCLAVE_TIMEOUT_S"];
+const HARMLESS: [&str; 5] = [
+    "CONCLAVE_ADDRESSES",
+    "CONCLAVE_CA",
+    "CONCLAVE_CA_SHA256",
+    "CONCLAVE_TIMEOUT_S",
+    "CONCLAVE_USE_PROXY",
+];
 /// These are removed whatever VAULT_ADDR says, because it may name a load balancer in front of the cluster.
 const VAULT_CREDENTIALS: [&str; 6] = [
     "VAULT_TOKEN",

@@ -25,6 +25,7 @@ struct CommandLine {
 
 /// Parses this process's arguments and runs the command.
 pub fn run_process() -> ExitCode {
+    conclave_cli_connection::connection::use_proxy_by_default();
     entry::run_process::<CommandLine>()
 }
 

@@ -3,7 +3,7 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{Args, Command, FromArgMatches, Subcommand, builder::NonEmptyStringValueParser};
 use conclave_cli_connection::{
-    connection::Connection,
+    connection::{ClusterSettings, Connection, given_trust},
     login::read_credential,
     vault::{NamespaceArgs, VaultSession},
 };
@@ -13,7 +13,8 @@ use conclave_cli_io::{
     output::{Format, write_bytes},
     units::seconds,
 };
-use conclave_client::{ClientError, KeyedAnswer, KeyedClient, Repetition, Settings};
+use conclave_client::{ClientError, KeyedAnswer, KeyedClient, Repetition, Settings, connector::Trust};
+use conclave_files::fingerprint::Fingerprint;
 use conclave_proto::{
     reports::time_cell,
     tasks::{
@@ -83,6 +84,9 @@ struct Open {
     /// this address, or the system's CAs
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it
+    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX")]
+    ca_sha256: Option<Fingerprint>,
 }
 
 #[derive(Deserialize, serde::Serialize)]
@@ -150,6 +154,20 @@ impl Share {
 }
 
 impl Open {
+    fn client(&self, origin: &str) -> Result<KeyedClient, CliError> {
+        let trust = given_trust(self.ca.as_deref(), self.ca_sha256)?.or_else(|| ca_of_context(origin));
+        let timeout = Settings::DEFAULT_TIMEOUT;
+        let ca = match trust {
+            Some(trust @ Trust::Fingerprint(_)) => {
+                let settings = ClusterSettings::new(vec![origin.to_owned()], trust, timeout);
+                return Ok(KeyedClient::of_cluster(&settings.client()?));
+            }
+            Some(Trust::File(path)) => Some(path),
+            Some(Trust::System) | None => None,
+        };
+        Ok(KeyedClient::of_server(origin, ca.as_deref(), false, timeout)?)
+    }
+
     async fn run(&self, format: Format) -> Result<(), CliError> {
         let text = read_credential(self.file.as_deref(), "Link")?;
         let link = text
@@ -158,8 +176,7 @@ impl Open {
             .filter(|(_, token)| !token.is_empty());
         let not_a_link = || CliError::Invalid(format!("a link has the form https://HOST{LINK_PATH}TOKEN"));
         let (origin, token) = link.ok_or_else(not_a_link)?;
-        let ca = self.ca.clone().or_else(|| ca_of_context(origin));
-        let client = KeyedClient::of_server(origin, ca.as_deref(), false, Settings::DEFAULT_TIMEOUT)?;
+        let client = self.client(origin)?;
         let body = BTreeMap::from([("token", token)]);
         let description: LinkDescription = data(&client.post("/v1/sys/wrapping/lookup", &body).await?)?;
         if description.creation_path != CREATION_PATH {
@@ -218,7 +235,7 @@ fn data<T: DeserializeOwned>(response: &KeyedAnswer) -> Result<T, CliError> {
 }
 
 /// The CA of the cluster that other commands would use, if that has this address.
-fn ca_of_context(origin: &str) -> Option<PathBuf> {
+fn ca_of_context(origin: &str) -> Option<Trust> {
     let matches = Connection::augment_args(Command::new("conclave")).try_get_matches_from(["conclave"]);
     let settings = Connection::from_arg_matches(&matches.ok()?)
         .ok()?
@@ -229,5 +246,5 @@ fn ca_of_context(origin: &str) -> Option<PathBuf> {
         .ok()?
         .iter()
         .any(|url| url.origin().ascii_serialization() == origin);
-    has_address.then_some(settings.authority)
+    has_address.then_some(settings.trust)
 }

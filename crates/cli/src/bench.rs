@@ -8,6 +8,7 @@ use super::{
     units,
 };
 use clap::Args;
+use conclave_client::connector::Trust;
 use conclave_load::{
     Driver, Measurement, Pace, Plan, Progress, RandomSampler, Secrets, Target, Workload, WorkloadClient, run,
 };
@@ -67,8 +68,24 @@ impl Bench {
             .block_on(self.measure(format))
     }
 
+    async fn targets(&self) -> Result<Vec<Target>, CliError> {
+        let settings = self.connection.settings()?;
+        let connector = settings.connector()?;
+        let urls = connector.addresses().to_vec();
+        if let Some(proxy) = urls.iter().find_map(|url| connector.proxy(url)) {
+            return Err(CliError::Usage(format!(
+                "`bench` cannot measure through {proxy}; to connect directly, set CONCLAVE_USE_PROXY=false"
+            )));
+        }
+        // The load's own connections neither download a CA nor explain why one is not trusted.
+        if !matches!(settings.trust, Trust::File(_)) {
+            settings.client()?.authorities().await?;
+        }
+        Ok(Target::with_tls(urls, connector.tls(), Target::HTTP_1)?)
+    }
+
     async fn measure(self, format: Format) -> Result<(), CliError> {
-        let mut targets = Target::all(&self.connection.settings()?, Target::HTTP_1)?;
+        let mut targets = self.targets().await?;
         if let Some(token) = self.connection.token()? {
             targets = targets
                 .into_iter()

@@ -1,8 +1,10 @@
 //! `conclave login`, `logout`, `whoami` and `context`.
 
+mod https_proxy;
 mod methods;
 mod oidc;
 mod precedence;
+mod trust;
 
 use conclave_testkit::{BINARY, TestCluster, vault::Vault};
 use serde_json::{Value, json};

@@ -68,12 +68,18 @@ async fn a_script_without_a_credential_keeps_its_identity() {
 #[tokio::test]
 async fn a_stored_token_goes_only_to_its_contexts_addresses() {
     let (cluster, _) = start().await;
-    let user = User::new(&cluster);
+    let mut user = User::new(&cluster);
     user.log_in_as_ada().await;
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let other = listener.local_addr().expect("an address");
-    user.fail(&format!("whoami --addresses {other}"), "", 2, "no CA")
-        .await;
+    // Another address of the same node gets neither the context's CA nor its token.
+    let alias = format!(
+        "whoami --addresses {}",
+        user.addresses.replace("127.0.0.1", "localhost")
+    );
+    user.fail(&alias, "", 6, "the system's CAs").await;
+    user.export("SSL_CERT_FILE", cluster.layout().ca_certificate());
+    user.fail(&alias, "", 4, "could not be identified").await;
     let both = format!("{},{other}", user.addresses);
     user.fail(
         &format!("whoami --context default --addresses {both}"),

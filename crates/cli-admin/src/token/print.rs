@@ -2,10 +2,12 @@
 
 use clap::Args;
 use conclave_cli_connection::{
+    connection::store_trust,
     location::shell_word,
     vault::{NamespaceArgs, VaultSession},
 };
 use conclave_cli_io::{CliError, output::Format};
+use conclave_client::connector::Trust;
 use std::{collections::BTreeMap, path};
 
 /// Print the token of your login, for other clients of Vault's API
@@ -36,10 +38,12 @@ impl Print {
                 token.as_str().to_owned()
             });
         }
-        let (address, ca_path) = (
-            serving_address(session).await?,
-            path::absolute(&connection.settings.authority)?,
-        );
+        let address = serving_address(session).await?;
+        // Vault's clients need a file for a fingerprint, and take an empty path for the system's CAs.
+        let ca_path = match &connection.settings.trust {
+            Trust::File(file) => path::absolute(file)?,
+            trust => store_trust(trust)?,
+        };
         let ca_path = ca_path.to_string_lossy();
         let variables = BTreeMap::from([
             ("VAULT_ADDR", address.as_str()),

@@ -13,8 +13,13 @@
 //! expires_at_ms = 1798300800000
 //! ```
 
-use crate::{CliError, login::LoginOptions, new_file::NewFile};
-use conclave_client::Settings;
+use crate::{
+    CliError,
+    connection::{ClusterSettings, stored_trust},
+    login::LoginOptions,
+    new_file::NewFile,
+};
+use conclave_client::connector;
 use conclave_files::{durable, text};
 use serde::{Deserialize, Serialize};
 use std::{
@@ -47,6 +52,7 @@ pub(crate) struct Contexts {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Context {
     pub addresses: Vec<String>,
+    /// A file, a fingerprint or the system's CAs; see [`stored_trust`].
     pub ca: PathBuf,
     pub namespace: Option<String>,
     /// Whether a login found that the cluster denies this host without a credential. A command that gives only addresses
@@ -198,13 +204,8 @@ impl Contexts {
 
 impl Context {
     /// The settings of a client without a certificate.
-    pub(crate) fn settings(&self, timeout: Duration) -> Settings {
-        Settings {
-            addresses: self.addresses.clone(),
-            authority: self.ca.clone(),
-            identity: None,
-            timeout,
-        }
+    pub(crate) fn settings(&self, timeout: Duration) -> ClusterSettings {
+        ClusterSettings::new(self.addresses.clone(), stored_trust(&self.ca), timeout)
     }
 
     /// Whether each of these addresses is one of the context's. Only those may receive its credential.
@@ -241,13 +242,7 @@ pub fn config_directory() -> Option<PathBuf> {
 
 /// Writes each address as `https://host:port`, so that addresses can be compared.
 fn normalize_addresses(addresses: &[String]) -> Result<Vec<String>, CliError> {
-    let settings = Settings {
-        addresses: addresses.to_vec(),
-        authority: PathBuf::new(),
-        identity: None,
-        timeout: Duration::ZERO,
-    };
-    let urls = settings.base_urls()?;
+    let urls = connector::base_urls(addresses)?;
     Ok(urls
         .iter()
         .map(|url| url.origin().ascii_serialization())

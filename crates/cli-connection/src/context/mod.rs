@@ -9,12 +9,13 @@ pub(crate) use file::{CertificateFiles, Context, Contexts, ContextsFile, StoredT
 
 use super::{
     CliError,
-    connection::{now_ms, warn_if_overridden},
+    connection::{given_trust, now_ms, store_trust, stored_fingerprint, warn_if_overridden},
     input::Confirmation,
     output::{Format, print_stderr, table},
 };
 use clap::{Args, Subcommand};
 use conclave_client::Settings;
+use conclave_files::fingerprint::Fingerprint;
 use conclave_types::time::format_time_ms;
 use serde::Serialize;
 use serde_json::json;
@@ -69,6 +70,12 @@ struct Changes {
     /// PEM file of the CA that signs the nodes' API certificates. The context stores its path
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it
+    #[arg(long, value_name = "HEX")]
+    ca_sha256: Option<Fingerprint>,
+    /// Trust the system's CAs, as a new context does by default
+    #[arg(long, conflicts_with_all = ["ca", "ca_sha256"])]
+    system_ca: bool,
     /// The default namespace of commands that name a secret ("/" is the root namespace)
     #[arg(long, value_name = "PATH")]
     namespace: Option<String>,
@@ -86,7 +93,9 @@ struct ContextView {
     name: String,
     current: bool,
     addresses: Vec<String>,
+    /// Empty for the system's CAs.
     ca: String,
+    ca_sha256: Option<String>,
     namespace: Option<String>,
     credential: &'static str,
     expires_at: Option<String>,
@@ -123,7 +132,7 @@ fn list(contexts: &Contexts, format: Format) -> Result<(), CliError> {
     let view = |(name, context): (&String, &Context)| ContextView::new(name, context, contexts);
     let views: Vec<ContextView> = contexts.contexts.iter().map(view).collect();
     if views.is_empty() && format == Format::Text {
-        print_stderr("There are no contexts. Create one with `conclave login --addresses URL --ca FILE`.");
+        print_stderr("There are no contexts. Create one with `conclave login --addresses URL`.");
         return Ok(());
     }
     format.print(&views, || {
@@ -157,9 +166,9 @@ impl Changes {
     fn run(self, file: &ContextsFile, format: Format) -> Result<(), CliError> {
         let name = &self.context_name;
         let (view, removed_token) = file.update(|contexts| {
-            if !contexts.contexts.contains_key(name) && (self.addresses.is_empty() || self.ca.is_none()) {
+            if !contexts.contexts.contains_key(name) && self.addresses.is_empty() {
                 return Err(CliError::Usage(format!(
-                    "there is no context {name:?}; to create it, give --addresses and --ca"
+                    "there is no context {name:?}; to create it, give --addresses"
                 )));
             }
             if contexts.contexts.is_empty() {
@@ -185,8 +194,10 @@ impl Changes {
         if !self.addresses.is_empty() {
             removed_token = context.set_addresses(&self.addresses)?;
         }
-        if let Some(ca) = &self.ca {
-            context.ca = lasting_path(ca)?;
+        if let Some(trust) = given_trust(self.ca.as_deref(), self.ca_sha256)? {
+            context.ca = store_trust(&trust)?;
+        } else if self.system_ca {
+            context.ca = PathBuf::new();
         }
         if let Some(namespace) = &self.namespace {
             context.namespace = normalize_namespace(namespace);
@@ -199,7 +210,7 @@ impl Changes {
             removed_token = removed_token.or(context.token.take());
         }
         // Reject unusable files now instead of in every later command.
-        settings.tls()?;
+        settings.connector()?;
         Ok(removed_token)
     }
 }
@@ -212,6 +223,7 @@ impl ContextView {
             current: contexts.current.as_deref() == Some(name),
             addresses: context.addresses.clone(),
             ca: context.ca.display().to_string(),
+            ca_sha256: stored_fingerprint(&context.ca).map(|fingerprint| fingerprint.to_string()),
             namespace: context.namespace.clone(),
             credential: match (token, &context.certificate) {
                 (Some(_), _) => "token",

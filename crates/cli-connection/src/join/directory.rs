@@ -9,8 +9,8 @@
 //! | `joining.key`, `renewing.key` | the key of a pending certificate request, reused across retries |
 
 use super::certificate::{Certificate, format_time};
-use crate::{CliError, new_file::NewFile};
-use conclave_client::Settings;
+use crate::{CliError, connection::ClusterSettings, new_file::NewFile};
+use conclave_client::connector::Trust;
 use conclave_files::{durable, text};
 use conclave_pki::NewKeyPair;
 use rustix::process::geteuid;
@@ -39,6 +39,9 @@ pub(crate) struct Enrollment {
     pub addresses: Vec<String>,
     /// The ID of the auth key that the device joined with.
     pub key: String,
+    /// Whether it joined with the system's CAs, and so uses those instead of `ca.pem`.
+    #[serde(default)]
+    pub trusts_system_cas: bool,
 }
 
 /// The purpose of a certificate request.
@@ -114,10 +117,13 @@ impl DeviceDirectory {
     }
 
     /// The settings of a client that authenticates as this device.
-    pub(crate) fn settings(&self, enrollment: &Enrollment, timeout: Duration) -> Settings {
-        Settings {
+    pub(crate) fn settings(&self, enrollment: &Enrollment, timeout: Duration) -> ClusterSettings {
+        ClusterSettings {
             addresses: enrollment.addresses.clone(),
-            authority: self.ca_path(),
+            trust: match enrollment.trusts_system_cas {
+                true => Trust::System,
+                false => Trust::File(self.ca_path()),
+            },
             identity: Some((self.identity_path(), self.identity_path())),
             timeout,
         }
@@ -300,6 +306,7 @@ mod tests {
             name: "build-7".to_owned(),
             addresses: vec!["https://node-1:8200".to_owned()],
             key: "k1".to_owned(),
+            trusts_system_cas: false,
         }
     }
 

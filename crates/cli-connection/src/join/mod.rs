@@ -18,10 +18,14 @@ pub(crate) use directory::{DeviceDirectory, Enrollment};
 pub use renewal::run_and_renew;
 pub(crate) use renewal::use_device_certificate;
 
-use super::{CliError, connection::TimeoutOption, output::Format};
+use super::{
+    CliError,
+    connection::{ClusterSettings, TimeoutOption},
+    output::Format,
+};
 use certificate::{Certificate, format_time};
 use clap::Args;
-use conclave_client::{Client, ClientError, Settings};
+use conclave_client::{Client, ClientError, connector::Trust};
 use conclave_files::text;
 use conclave_proto::messages::{self, IssuedDeviceCertificate, JoinResponse};
 use directory::{DirectoryLock, RequestKind};
@@ -202,23 +206,31 @@ impl Join {
         };
         let mut settings = directory.settings(&enrollment, self.timeout());
         settings.addresses.clone_from(&addresses);
-        let device = match Client::new(&settings)?.own_device().await {
+        let trusts_system_cas = enrollment.trusts_system_cas && !self.trust.is_given();
+        let stored_result = match trusts_system_cas == enrollment.trusts_system_cas {
+            true => Some(settings.client()?.own_device().await),
+            false => None,
+        };
+        let device = match stored_result {
             // The nodes' CA may have been rotated while the device was offline. The stored bundle is tried
             // first, because the given file may be older.
-            Err(ClientError::Unavailable(_)) if self.trust.is_given() => {
+            Some(Err(ClientError::Unavailable(_))) if self.trust.is_given() => None,
+            stored_result => stored_result.transpose()?,
+        };
+        let device = match device {
+            Some(device) => device,
+            None => {
                 let ca_bundle = self.trust.ca_certificates(&addresses, self.timeout()).await?;
-                settings.authority = lock.write(TEMPORARY_CA_FILE, &ca_bundle)?;
-                let client = Client::new(&settings);
-                lock.remove(TEMPORARY_CA_FILE);
-                let device = client?.own_device().await?;
-                lock.store_ca_bundle(Some(&ca_bundle))?;
+                let client = client_trusting(lock, settings, ca_bundle.as_deref())?;
+                let device = client.own_device().await?;
+                lock.store_ca_bundle(ca_bundle.as_deref())?;
                 device
             }
-            device => device?,
         };
         lock.store_ca_bundle(device.authorities.as_deref())?;
         let now = Enrollment {
             addresses,
+            trusts_system_cas,
             ..enrollment
         };
         lock.write_enrollment(&now)?;
@@ -238,15 +250,8 @@ impl Join {
             return Err(CliError::Usage(message.into()));
         }
         let ca_bundle = self.trust.ca_certificates(&addresses, self.timeout()).await?;
-        let settings = Settings {
-            addresses: addresses.clone(),
-            authority: lock.write(TEMPORARY_CA_FILE, &ca_bundle)?,
-            identity: None,
-            timeout: self.timeout(),
-        };
-        let client = Client::new(&settings);
-        lock.remove(TEMPORARY_CA_FILE);
-        let client = client?;
+        let settings = ClusterSettings::new(addresses.clone(), Trust::System, self.timeout());
+        let client = client_trusting(lock, settings, ca_bundle.as_deref())?;
         let pair = lock.key_pair(RequestKind::Joining)?;
         let csr = pair.request_pem();
         let request = messages::Join {
@@ -261,6 +266,7 @@ impl Join {
             name: response.name,
             addresses,
             key: key.id().to_owned(),
+            trusts_system_cas: ca_bundle.is_none(),
         };
         let certificate = lock.install(
             RequestKind::Joining,
@@ -268,7 +274,7 @@ impl Join {
             &response.certificate,
             &enrollment,
             // The nodes' bundle may have more than the given one, such as the next CA.
-            Some(response.authorities.as_deref().unwrap_or(&ca_bundle)),
+            response.authorities.as_deref().or(ca_bundle.as_deref()),
         )?;
         report(&enrollment, &certificate, format)
     }
@@ -283,9 +289,23 @@ impl Join {
     }
 }
 
-const HOW_TO_JOIN: &str = "join with a key: conclave join --addresses URL --ca FILE --key-file FILE";
+const HOW_TO_JOIN: &str = "join with a key: conclave join --addresses URL [--ca FILE] --key-file FILE";
 /// The temporary file for the CA bundle while the device joins.
 const TEMPORARY_CA_FILE: &str = "joining-ca.pem";
+
+/// A client with these settings, which trusts only `ca_bundle` if there is one.
+fn client_trusting(
+    lock: &DirectoryLock<'_>,
+    mut settings: ClusterSettings,
+    ca_bundle: Option<&str>,
+) -> Result<Client, CliError> {
+    if let Some(ca_bundle) = ca_bundle {
+        settings.trust = Trust::File(lock.write(TEMPORARY_CA_FILE, ca_bundle)?);
+    }
+    let client = settings.client();
+    lock.remove(TEMPORARY_CA_FILE);
+    client
+}
 
 /// Repeats the same request until the device is approved.
 async fn join_when_approved(

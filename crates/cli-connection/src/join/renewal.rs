@@ -9,7 +9,7 @@ use crate::{
     CliError,
     output::{Format, print_stderr},
 };
-use conclave_client::{Client, ClientError};
+use conclave_client::ClientError;
 use conclave_proto::messages::Renew;
 use std::{sync::OnceLock, time::Duration};
 use tokio::time::{sleep, timeout};
@@ -106,7 +106,7 @@ pub(super) async fn renew_if_due(
     if !certificate.is_due() {
         return Ok(None);
     }
-    let client = Client::new(&directory.settings(&enrollment, request_timeout))?;
+    let client = directory.settings(&enrollment, request_timeout).client()?;
     let pair = lock.key_pair(RequestKind::Renewing)?;
     lock.record_request(RequestKind::Renewing);
     let csr = pair

@@ -2,7 +2,7 @@
 
 use super::{HOW_TO_JOIN, certificate::format_time, directory::DeviceDirectory, renewal::renew_if_due};
 use crate::{CliError, output::Format};
-use conclave_client::{Client, ClientError};
+use conclave_client::ClientError;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -48,7 +48,7 @@ async fn renew_or_send_keepalive(
         let reason = format!("{}: the device's credentials are missing", directory.display());
         return Err(ClientError::Denied(reason).into());
     };
-    let client = Client::new(&directory.settings(&enrollment, timeout))?;
+    let client = directory.settings(&enrollment, timeout).client()?;
     let device = client.own_device().await?;
     let lock = directory.lock().await?;
     lock.store_ca_bundle(device.authorities.as_deref())

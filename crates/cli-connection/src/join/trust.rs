@@ -1,10 +1,15 @@
-//! Authenticates the nodes before a device sends its auth key, by a CA file or a CA fingerprint.
+//! Authenticates the nodes before a device sends its auth key: by a CA file, a CA fingerprint or the system's CAs.
 
-use crate::CliError;
+use crate::{
+    CliError,
+    connection::{ClusterSettings, given_trust},
+};
 use clap::Args;
-use conclave_client::{Client, ClientError};
-use conclave_files::fingerprint::Fingerprint;
-use conclave_files::pem;
+use conclave_client::{
+    ClientError,
+    connector::{Trust, is_untrusted},
+};
+use conclave_files::{fingerprint::Fingerprint, pem};
 use conclave_pki::certificate_pem;
 use std::{path::PathBuf, time::Duration};
 
@@ -12,12 +17,12 @@ use std::{path::PathBuf, time::Duration};
 #[derive(Args, Debug)]
 pub(super) struct TrustOptions {
     /// PEM file of the CA that signs the nodes' API certificates. The auth key is sent only to a server that
-    /// it verifies
+    /// it verifies. Default: the system's CAs
     #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
     ca: Option<PathBuf>,
     /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it.
-    /// To get it: `openssl x509 -in ca.pem -noout -fingerprint -sha256`
-    #[arg(long, value_name = "HEX")]
+    /// An operator gets it with `conclave login --print-command`
+    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX")]
     ca_sha256: Option<Fingerprint>,
 }
 
@@ -27,49 +32,46 @@ impl TrustOptions {
         self.ca.is_some() || self.ca_sha256.is_some()
     }
 
-    /// Returns the trusted certificates as PEM. With only a fingerprint, they are fetched from a server
-    /// without sending any credential.
+    /// Returns the trusted certificates as PEM, or `None` for the system's CAs. Without a file, it first verifies a
+    /// server, so that a wrong CA stops the device's service instead of counting as an outage.
     pub(super) async fn ca_certificates(
         &self,
         servers: &[String],
         timeout: Duration,
-    ) -> Result<String, CliError> {
-        let certificates = match (&self.ca, &self.ca_sha256) {
-            (Some(path), _) => {
+    ) -> Result<Option<String>, CliError> {
+        let trust = given_trust(self.ca.as_deref(), self.ca_sha256);
+        let trust = trust.map_err(|error| CliError::Invalid(error.to_string()))?;
+        let settings = ClusterSettings::new(servers.to_vec(), trust.unwrap_or(Trust::System), timeout);
+        if self.ca.is_none() {
+            // A fingerprint becomes the device's CA file.
+            let client = settings.client_routed_as(self.is_given())?;
+            client.authorities().await.map_err(|error| self.explain(error))?;
+        }
+        let certificates = match &settings.trust {
+            Trust::System => return Ok(None),
+            Trust::File(path) => {
                 pem::certificates(path).map_err(|error| CliError::Invalid(error.to_string()))?
             }
-            (None, Some(_)) => {
-                let response = Client::of_anybody(servers, timeout)?.authorities().await?;
-                let ca_bundle = response.authorities.unwrap_or_default();
-                pem::parse_certificates(&ca_bundle).unwrap_or_default()
-            }
-            (None, None) => {
-                let message = "cannot verify the nodes: pass --ca (their CA's PEM file) or --ca-sha256 (its \
-                     fingerprint); nothing was sent";
-                return Err(CliError::Usage(message.into()));
-            }
+            Trust::Fingerprint(ca) => ca.certificate().cloned().into_iter().collect(),
         };
-        let trusted_bundle: String = certificates
-            .iter()
-            .filter(|certificate| {
-                self.ca_sha256
-                    .is_none_or(|fingerprint| fingerprint == Fingerprint::of(certificate))
-            })
-            .map(|certificate| certificate_pem(certificate))
-            .collect();
-        match (&self.ca, trusted_bundle.is_empty()) {
-            (_, false) => Ok(trusted_bundle),
-            (Some(path), true) => {
-                let path = path.display();
-                let message = format!("{path}: no certificate in it has the fingerprint of --ca-sha256");
-                Err(CliError::Invalid(message))
+        let certificates = certificates.iter();
+        Ok(Some(
+            certificates
+                .map(|certificate| certificate_pem(certificate))
+                .collect(),
+        ))
+    }
+
+    fn explain(&self, error: ClientError) -> CliError {
+        let message = match &error {
+            ClientError::Unavailable(reason) if is_untrusted(&error) => {
+                format!("the key was not sent: {reason}")
             }
-            (None, true) => {
-                let message = "the server has no CA with the fingerprint of --ca-sha256, so it belongs to another \
-                     cluster or the connection is intercepted; the key was not sent. If an external CA \
-                     signs the API certificate, pass its file with --ca";
-                Err(ClientError::Denied(message.into()).into())
-            }
+            _ => return error.into(),
+        };
+        match self.is_given() {
+            true => ClientError::Denied(message).into(),
+            false => CliError::Usage(message),
         }
     }
 }

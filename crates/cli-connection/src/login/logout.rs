@@ -47,7 +47,7 @@ impl Logout {
         let outcome = if self.no_revoke {
             Outcome::StillValid
         } else {
-            let client = Client::new(&context.settings(self.timeout.duration()))?;
+            let client = context.settings(self.timeout.duration()).client()?;
             revoke(&client.with_token(&token.value)?)
                 .await
                 .map_err(explain_failure)?

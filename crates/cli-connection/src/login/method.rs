@@ -178,6 +178,20 @@ impl LoginOptions {
         reject_unused(Some(self.method()), &options)
     }
 
+    /// The options that were given, with their values.
+    pub(super) fn arguments(&self) -> Vec<(&'static str, &str)> {
+        let options = [
+            ("--method", self.method.map(Method::name)),
+            ("--path", self.path.as_deref()),
+            ("--role", self.role.as_deref()),
+            ("--username", self.username.as_deref()),
+        ];
+        let options = options.into_iter();
+        options
+            .filter_map(|(option, value)| Some((option, value?)))
+            .collect()
+    }
+
     /// The auth method's path below `auth/`.
     pub(crate) fn mount_path(&self) -> &str {
         let path = self

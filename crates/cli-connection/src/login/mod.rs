@@ -6,6 +6,7 @@
 //! | `oidc` | the browser and device flows |
 //! | `github` | the ID token of a GitHub Actions job |
 //! | `automatic` | the login that `run` and `export` do themselves, whose token is not stored |
+//! | `team_command` | the first login of other users, for `--print-command` |
 //! | `test_login` | a browser login whose token is not stored |
 //! | `api` | the requests to the Vault API |
 //! | `logout`, `whoami` | those commands |
@@ -16,6 +17,7 @@ mod github;
 mod logout;
 mod method;
 mod oidc;
+mod team_command;
 mod test_login;
 mod whoami;
 
@@ -28,13 +30,13 @@ pub use whoami::Whoami;
 
 use super::{
     CliError,
-    connection::{Connection, is_invalid_token, now_ms, warn_if_overridden},
-    context::{Context, Contexts, ContextsFile, StoredToken, lasting_path, normalize_namespace},
+    connection::{ClusterSettings, Connection, is_invalid_token, now_ms, store_trust, warn_if_overridden},
+    context::{Context, Contexts, ContextsFile, StoredToken, normalize_namespace},
     output::{Format, print_stderr},
 };
 use api::{AuthMount, IssuedToken};
 use clap::Args;
-use conclave_client::{Client, ClientError, Settings};
+use conclave_client::{Client, ClientError, connector::Trust};
 use conclave_types::time::format_time_ms;
 use futures::future::BoxFuture;
 use method::{LoginInput, Method};
@@ -45,8 +47,8 @@ const DEFAULT_CONTEXT: &str = "default";
 
 /// Log in, and store the token for later commands
 ///
-/// The first login needs the cluster's addresses and CA. They are stored in a context, which becomes the current one,
-/// along with the token. Later logins default to the same --method, --path, --namespace, --role and --username.
+/// The first login needs the cluster's addresses, and --ca-sha256 or --ca unless the system trusts its CA. They are stored
+/// in a context, which becomes the current one, along with the token. Later logins default to the same --method, --path, --namespace, --role and --username.
 ///
 /// Passwords and tokens are read from a hidden prompt, standard input or a file, and never from an argument.
 #[derive(Args, Debug)]
@@ -56,6 +58,9 @@ pub struct Login {
     /// The namespace of the auth method ("/" is the root namespace). It also becomes the context's default namespace
     #[arg(long, value_name = "PATH")]
     namespace: Option<String>,
+    /// Do not log in, but print the command with which your team does, including the CA's fingerprint
+    #[arg(long, conflicts_with_all = ["role_id", "role_id_file", "file", "github_audience", "use_vault_token", "no_browser", "callback_port"])]
+    print_command: bool,
     #[command(flatten)]
     input: LoginInput,
     #[command(flatten)]
@@ -76,7 +81,22 @@ struct Session {
 impl Login {
     /// The future is boxed, so that it is compiled in this crate.
     pub fn run(self, format: Format) -> BoxFuture<'static, Result<(), CliError>> {
+        if self.print_command {
+            return Box::pin(self.print_team_command(format));
+        }
         Box::pin(self.log_in_and_store(format))
+    }
+
+    async fn print_team_command(self, format: Format) -> Result<(), CliError> {
+        // Reject options that do not fit the method now, instead of in everyone's login.
+        self.options.clone().complete(None, &self.input)?;
+        let mut options = self.options.arguments();
+        options.extend(
+            self.namespace
+                .as_deref()
+                .map(|namespace| ("--namespace", namespace)),
+        );
+        team_command::print(&self.connection, options, format).await
     }
 
     async fn log_in_and_store(self, format: Format) -> Result<(), CliError> {
@@ -92,7 +112,7 @@ impl Login {
         if self.namespace.is_some() || context.login.is_none() {
             context.login_namespace.clone_from(&context.namespace);
         }
-        let anonymous = Client::new(&self.settings(&context))?;
+        let anonymous = self.settings(&context)?.client()?;
         let client = self.login_client(options.method(), &context, &anonymous)?;
         let mount = AuthMount::new(&client, context.login_namespace.as_deref(), options.mount_path())?;
         file.check_writable()?;
@@ -102,7 +122,7 @@ impl Login {
             .await?;
         let session = Session::describe(&anonymous, &issued_token, format).await?;
         // The probe is audited as a denial, so it is left out when its result is unlikely to be needed.
-        if context.login.is_none() || !self.connection.given_cluster().addresses.is_empty() {
+        if context.login.is_none() || !self.connection.given_cluster()?.addresses.is_empty() {
             context.denies_anonymous = matches!(anonymous.whoami().await, Err(ClientError::Denied(_)));
         }
         context.namespace = context.namespace.or_else(|| session.namespace.clone());
@@ -113,6 +133,9 @@ impl Login {
             print_stderr(&format!(
                 "Warning: the token replaces the client certificate of context {name}."
             ));
+        }
+        if let trust @ Trust::Fingerprint(_) = context.settings(anonymous.timeout()).trust {
+            context.ca = store_trust(&trust)?;
         }
         context.login = Some(options);
         context.token = Some(StoredToken {
@@ -132,7 +155,8 @@ impl Login {
     /// The context to log in to, with the given addresses and CA. Another cluster replaces a context only if both
     /// `--context` and `--addresses` ask for that.
     fn target(&self, contexts: &Contexts) -> Result<(String, Context), CliError> {
-        let (context_name, given_cluster) = (self.connection.context_name(), self.connection.given_cluster());
+        let (context_name, given_cluster) =
+            (self.connection.context_name(), self.connection.given_cluster()?);
         let existing = match context_name {
             Some(name) => contexts.contexts.get_key_value(name),
             None if given_cluster.addresses.is_empty() => contexts.current_context(),
@@ -146,7 +170,7 @@ impl Login {
         let Some((name, context)) = existing else {
             let settings = self.connection.new_cluster()?;
             let mut context = Context {
-                ca: lasting_path(&settings.authority)?,
+                ca: store_trust(&settings.trust)?,
                 ..Context::default()
             };
             context.set_addresses(&settings.addresses)?;
@@ -162,8 +186,12 @@ impl Login {
             }
             context.set_addresses(&given_cluster.addresses)?;
         }
-        if let Some(ca) = given_cluster.ca.as_ref().filter(|_| given_cluster.has_ca_option) {
-            context.ca = lasting_path(ca)?;
+        if let Some(trust) = given_cluster
+            .trust
+            .as_ref()
+            .filter(|_| given_cluster.has_ca_option)
+        {
+            context.ca = store_trust(trust)?;
         }
         // A certificate is what works during an outage, so it is replaced only in a context that the user names.
         if context_name.is_none() && context.certificate.is_some() {
@@ -172,13 +200,13 @@ impl Login {
         Ok((name.clone(), context))
     }
 
-    /// The settings without a certificate. `CONCLAVE_CA` applies to this command, but does not change a context.
-    fn settings(&self, context: &Context) -> Settings {
+    /// The settings without a certificate. A CA in a variable applies to this command, but does not change a context.
+    fn settings(&self, context: &Context) -> Result<ClusterSettings, CliError> {
         let mut settings = context.settings(self.connection.timeout());
-        if let Some(ca) = self.connection.given_cluster().ca {
-            settings.authority = ca;
+        if let Some(trust) = self.connection.given_cluster()?.trust {
+            settings.trust = trust;
         }
-        settings
+        Ok(settings)
     }
 
     /// The client for the login request. Only the cert method presents a certificate.
@@ -198,7 +226,7 @@ impl Login {
             }
             return Ok(anonymous.clone());
         }
-        let mut settings = self.settings(context);
+        let mut settings = self.settings(context)?;
         let stored_identity = context.certificate.clone().map(|files| (files.cert, files.key));
         settings.identity = self.connection.given_certificate().or(stored_identity);
         if settings.identity.is_none() {
@@ -206,7 +234,7 @@ impl Login {
                 "--method cert needs --client-cert and --client-key".into(),
             ));
         }
-        Ok(Client::new(&settings)?)
+        settings.client()
     }
 }
 

@@ -85,7 +85,7 @@ impl VaultSession {
     /// A session that presents no token, for the routes that need none.
     pub fn without_token(scope: &NamespaceArgs, format: Format) -> Result<Self, CliError> {
         Ok(Self {
-            client: Client::new(&scope.connection.settings()?)?,
+            client: scope.connection.settings()?.client()?,
             source: CredentialSource::None,
             namespace: scope.namespace()?,
             temporary_token: None,

@@ -3,8 +3,13 @@
 //! It exists only in memory, and is revoked when the command ends or is interrupted. If that fails, it expires after ten
 //! minutes.
 
-use crate::{CliError, connection::CredentialSource, interruption::clean_up_on_signal, output::Format};
-use conclave_client::{Client, ClientError, KeyedClient, Settings};
+use crate::{
+    CliError,
+    connection::{ClusterSettings, CredentialSource},
+    interruption::clean_up_on_signal,
+    output::Format,
+};
+use conclave_client::{Client, ClientError, KeyedClient};
 use conclave_proto::messages::RootToken;
 use serde_json::json;
 use std::{
@@ -36,7 +41,7 @@ const LOGIN_COMMAND: &str = "conclave vault root-token | conclave login --method
 pub(super) struct TemporaryToken {
     state: Arc<Mutex<TokenState>>,
     is_interrupted: Arc<AtomicBool>,
-    settings: Settings,
+    settings: ClusterSettings,
     format: Format,
 }
 
@@ -53,7 +58,7 @@ struct IssuedRootToken {
 }
 
 impl TemporaryToken {
-    pub(super) fn new(settings: Settings, format: Format) -> Self {
+    pub(super) fn new(settings: ClusterSettings, format: Format) -> Self {
         Self {
             state: Arc::default(),
             is_interrupted: Arc::default(),
@@ -127,7 +132,7 @@ impl TemporaryToken {
                 return Err(CliError::Other("no node responded".to_owned()));
             };
             match &state.current {
-                Some(token) => token.revoke(&Client::new(&self.settings)?).await,
+                Some(token) => token.revoke(&self.settings.client()?).await,
                 None => Ok(()),
             }
         };

@@ -20,9 +20,13 @@ mod probe;
 mod recovery;
 mod report;
 
-use super::{CliError, connection::Connection, output::Format, progress::Progress};
+use super::{
+    CliError,
+    connection::{ClusterSettings, Connection},
+    output::Format,
+    progress::Progress,
+};
 use clap::Args;
-use conclave_client::Settings;
 use facts::ClusterFacts;
 use futures::future::join_all;
 use probe::Prober;
@@ -92,11 +96,12 @@ impl Doctor {
     async fn examine(&self, report: &mut Report) -> Result<Option<ClusterFacts>, CliError> {
         let mut connection = self.connection.resolve()?;
         connection.settings.timeout = connection.settings.timeout.min(NODE_TIMEOUT);
-        let anonymous = Settings {
+        let anonymous = ClusterSettings {
             identity: None,
             ..connection.settings.clone()
         };
         let (urls, prober) = (anonymous.base_urls()?, Prober::new(&anonymous)?);
+        let proxy = urls.iter().find_map(|url| prober.connector.proxy(url));
         let context = connection
             .context
             .as_ref()
@@ -104,13 +109,19 @@ impl Doctor {
         report.add(Finding::ok(
             Check::Config,
             format!(
-                "{}{}, CA {}",
+                "{}{}, {}{}",
                 context.unwrap_or_default(),
                 report::count(urls.len(), "node"),
-                anonymous.authority.display()
+                anonymous.trust,
+                proxy
+                    .map(|proxy| format!(", through {proxy}"))
+                    .unwrap_or_default()
             ),
         ));
         let probes = join_all(urls.iter().map(|url| prober.probe(url))).await;
+        if urls.iter().all(|url| prober.connector.proxy(url).is_some()) {
+            report.add(Finding::skip(Check::Dns, "the proxy resolves the names"));
+        }
         nodes::check(&probes, report);
         let facts = match credential::check(&connection, &probes, report).await {
             Some(client) => operator::check(&client, &probes, report).await,

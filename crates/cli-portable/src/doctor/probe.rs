@@ -4,8 +4,12 @@ use super::{
     certificate_expiry,
     report::{Check, Finding},
 };
-use crate::{CliError, connection::now_ms, seal::UnsealProgress};
-use conclave_client::Settings;
+use crate::{
+    CliError,
+    connection::{ClusterSettings, now_ms},
+    seal::UnsealProgress,
+};
+use conclave_client::connector::{CaDownloadError, Connector};
 use conclave_outbound as outbound;
 use conclave_proto::messages::{Health, HealthState};
 use reqwest::{Response, StatusCode, Url, tls::TlsInfo};
@@ -17,6 +21,7 @@ const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 /// The HTTP client for probes.
 pub(super) struct Prober {
+    pub connector: Connector,
     http: reqwest::Client,
     timeout: Duration,
 }
@@ -49,10 +54,11 @@ impl Probe {
 }
 
 impl Prober {
-    pub(super) fn new(settings: &Settings) -> Result<Self, CliError> {
-        let builder = outbound::node_client_builder(settings.tls()?);
-        let http = builder.timeout(settings.timeout).tls_info(true).build();
+    pub(super) fn new(settings: &ClusterSettings) -> Result<Self, CliError> {
+        let connector = settings.connector()?;
+        let http = connector.http().timeout(settings.timeout).tls_info(true).build();
         Ok(Self {
+            connector,
             http: http.map_err(|error| CliError::Other(outbound::describe(error)))?,
             timeout: settings.timeout,
         })
@@ -61,7 +67,7 @@ impl Prober {
     pub(super) async fn probe(&self, url: &Url) -> Probe {
         let address = url.as_str().trim_end_matches('/').to_owned();
         let result = match self.resolve(url).await {
-            Ok(()) => self.observe(&address).await,
+            Ok(()) => self.observe(url).await,
             Err(finding) => Err(finding),
         };
         let result = result.map_err(|finding| finding.at(&address));
@@ -69,7 +75,9 @@ impl Prober {
     }
 
     async fn resolve(&self, url: &Url) -> Result<(), Finding> {
-        let Some(name) = url.domain() else { return Ok(()) };
+        let Some(name) = url.domain().filter(|_| self.connector.proxy(url).is_none()) else {
+            return Ok(());
+        };
         let reason = match timeout(self.timeout, lookup_host((name, 0))).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
@@ -77,17 +85,33 @@ impl Prober {
         };
         Err(Finding::fail(
             Check::Dns,
-            format!("cannot resolve {name}: {reason}"),
+            self.mention_unused_proxy(url, &format!("cannot resolve {name}: {reason}")),
             "Check the spelling of the address, and whether this host needs a VPN or another resolver.",
         ))
     }
 
-    async fn observe(&self, address: &str) -> Result<Observation, Finding> {
+    async fn observe(&self, address: &Url) -> Result<Observation, Finding> {
+        let download = self.connector.download_ca(address, self.timeout).await;
+        download.map_err(|error| match error {
+            CaDownloadError::Request(error) => self.explain(address, error),
+            CaDownloadError::Response(failure) => Finding::fail(
+                Check::Tls,
+                failure.reason,
+                "An operator prints the address and the fingerprint with `conclave login --print-command`.",
+            ),
+        })?;
         let response = self.get(address, "/conclave/v1/health").await?;
         let tls = response.extensions().get::<TlsInfo>();
-        let certificate_expiry = tls
-            .and_then(TlsInfo::peer_certificate)
-            .and_then(certificate_expiry);
+        let certificate_expiry = match tls.and_then(TlsInfo::peer_certificate) {
+            Some(certificate) => certificate_expiry(certificate),
+            None => {
+                let certificate = timeout(self.timeout, self.connector.server_certificate(address)).await;
+                certificate
+                    .ok()
+                    .flatten()
+                    .and_then(|certificate| certificate_expiry(&certificate))
+            }
+        };
         let status = response.status();
         let Some(health) = parse::<Health>(response).await else {
             return Err(Finding::fail(
@@ -113,7 +137,7 @@ impl Prober {
         })
     }
 
-    async fn clock_offset_ms(&self, address: &str) -> Option<i64> {
+    async fn clock_offset_ms(&self, address: &Url) -> Option<i64> {
         #[derive(Deserialize)]
         struct VaultHealth {
             server_time_utc: i64,
@@ -125,9 +149,44 @@ impl Prober {
         Some(least_offset_ms(health.server_time_utc, sent_ms, received_ms))
     }
 
-    async fn get(&self, address: &str, path: &str) -> Result<Response, Finding> {
-        let response = self.http.get(format!("{address}{path}")).send().await;
-        response.map_err(explain)
+    async fn get(&self, address: &Url, path: &str) -> Result<Response, Finding> {
+        let url = format!("{}{path}", address.origin().ascii_serialization());
+        let response = self.http.get(url).send().await;
+        response.map_err(|error| self.explain(address, error))
+    }
+
+    fn explain(&self, address: &Url, error: reqwest::Error) -> Finding {
+        if let Some(tls_error) = outbound::tls_error(&error) {
+            return explain_tls(&tls_error);
+        }
+        if self.connector.proxy(address).is_some() {
+            let advice = "Check the proxy's URL and its log, and whether the node is running.";
+            return Finding::fail(
+                Check::Connection,
+                self.connector.explain(address, error).reason,
+                advice,
+            );
+        }
+        if error.is_timeout() {
+            let message = self.mention_unused_proxy(address, "no response within the timeout");
+            let advice = "Check firewalls and routes to this port, and whether the node's host is running.";
+            return Finding::fail(Check::Connection, message, advice);
+        }
+        let causes = outbound::describe(error);
+        let cause = causes.rsplit(": ").next().unwrap_or_default();
+        let advice = "Start the node, or correct the address. If the node exited, its log says why.";
+        Finding::fail(
+            Check::Connection,
+            self.mention_unused_proxy(address, cause),
+            advice,
+        )
+    }
+
+    fn mention_unused_proxy(&self, address: &Url, message: &str) -> String {
+        match self.connector.unused_proxy_advice(address) {
+            Some(advice) => format!("{message} ({advice})"),
+            None => message.to_owned(),
+        }
     }
 }
 
@@ -145,19 +204,9 @@ fn least_offset_ms(node_time_s: i64, sent_ms: i64, received_ms: i64) -> i64 {
     ahead_ms.saturating_add(behind_ms)
 }
 
-fn explain(error: reqwest::Error) -> Finding {
+fn explain_tls(tls_error: &rustls::Error) -> Finding {
     use rustls::{CertificateError as Problem, Error as TlsError};
-    let Some(tls_error) = outbound::tls_error(&error) else {
-        if error.is_timeout() {
-            let advice = "Check firewalls and routes to this port, and whether the node's host is running.";
-            return Finding::fail(Check::Connection, "no response within the timeout", advice);
-        }
-        let causes = outbound::describe(error);
-        let cause = causes.rsplit(": ").next().unwrap_or_default();
-        let advice = "Start the node, or correct the address. If the node exited, its log says why.";
-        return Finding::fail(Check::Connection, cause, advice);
-    };
-    let TlsError::InvalidCertificate(problem) = &tls_error else {
+    let TlsError::InvalidCertificate(problem) = tls_error else {
         return Finding::fail(
             Check::Tls,
             format!("the TLS handshake failed: {tls_error}"),
@@ -165,8 +214,8 @@ fn explain(error: reqwest::Error) -> Finding {
         );
     };
     let advice = match problem {
-        Problem::UnknownIssuer | Problem::BadSignature => {
-            "Set --ca, CONCLAVE_CA or the context's CA to the CA that signs the nodes' API certificates."
+        _ if outbound::is_unknown_issuer(problem) => {
+            "Ask the cluster's operator for the CA of the nodes' API certificates, and pass it with --ca-sha256 or --ca."
         }
         Problem::NotValidForName | Problem::NotValidForNameContext { .. } => {
             "Use a name that the certificate has, or reissue the certificate with this name."
@@ -179,11 +228,17 @@ fn explain(error: reqwest::Error) -> Finding {
         }
         _ => "Reissue the node's API certificate, and reload the node.",
     };
-    let message = format!(
-        "the node's certificate {}",
-        outbound::certificate_problem(problem)
-    );
-    Finding::fail(Check::Tls, message, advice)
+    let description = outbound::certificate_problem(problem);
+    // What follows a semicolon is advice for a node's configuration.
+    let description = match outbound::is_unknown_issuer(problem) {
+        true => description.split(';').next().unwrap_or_default(),
+        false => description.as_str(),
+    };
+    Finding::fail(
+        Check::Tls,
+        format!("the node's certificate {description}"),
+        advice,
+    )
 }
 
 #[cfg(test)]

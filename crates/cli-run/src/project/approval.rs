@@ -3,7 +3,7 @@
 use super::{FILE_NAME, Project};
 use crate::{CliError, connection::ResolvedConnection, reference::Assignment};
 use conclave_cli_connection::context::config_directory;
-use conclave_client::store::Location;
+use conclave_client::{connector::Trust, store::Location};
 use conclave_env::names;
 use conclave_files::{durable, pem, text};
 use serde::{Deserialize, Serialize};
@@ -59,11 +59,6 @@ impl Approval {
             ))
         })?;
         let urls = connection.settings.base_urls()?;
-        let certificates = pem::certificates(&connection.settings.authority);
-        let mut ca_digest = Sha256::new();
-        for certificate in certificates.map_err(|error| CliError::Usage(error.to_string()))? {
-            ca_digest.update(&certificate);
-        }
         Ok(Self {
             directory: directory.to_owned(),
             directory_created_us: created.and_then(|age| age.as_micros().try_into().ok()),
@@ -71,7 +66,7 @@ impl Approval {
                 .iter()
                 .map(|url| url.origin().ascii_serialization())
                 .collect(),
-            ca_sha256: hex::encode(ca_digest.finalize()),
+            ca_sha256: ca_digest(&connection.settings.trust)?,
             namespace: location.namespace.clone(),
             mount: location.mount.clone(),
             stage: project.stage.name.clone(),
@@ -121,6 +116,20 @@ impl Approval {
         ]);
         format!("{}.json", hex::encode(Sha256::digest(key.to_string())))
     }
+}
+
+/// A CA has the same digest as a file and as a fingerprint. The system's CAs change with every update, so they have none.
+fn ca_digest(trust: &Trust) -> Result<String, CliError> {
+    let path = match trust {
+        Trust::System => return Ok("system".to_owned()),
+        Trust::Fingerprint(ca) => return Ok(ca.to_string()),
+        Trust::File(path) => path,
+    };
+    let mut digest = Sha256::new();
+    for certificate in pem::certificates(path).map_err(|error| CliError::Usage(error.to_string()))? {
+        digest.update(&certificate);
+    }
+    Ok(hex::encode(digest.finalize()))
 }
 
 /// What selects secrets comes last, so that a long list of values cannot push it off the screen.
