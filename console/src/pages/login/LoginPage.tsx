@@ -133,13 +133,22 @@ function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
     remember();
   });
   const error = login.error ?? originError ?? earlierError;
-  const cli = command("conclave", "login", option("--method", method), [
+  const cli = command("conclave", "login", ["--addresses", location.origin], option("--method", method), [
     method === "userpass" && option("--username", user.trim()),
     method === "oidc" && option("--role", role.trim()),
     method !== "token" && [option("--namespace", mount.namespace), mount.path !== method && ["--path", mount.path]],
   ]);
+  // The page shows no fingerprint, because a user who accepted a certificate warning could get an attacker's.
+  const footer = (
+    <>
+      <Cli command={cli} />
+      <span class="login-cli-note">
+        With a private CA, the first login also needs <code>--ca-sha256</code>. Ask your operator.
+      </span>
+    </>
+  );
   return (
-    <Card footer={<Cli command={cli} />}>
+    <Card footer={footer}>
       <form
         class="stack login"
         onSubmit={(event) => {

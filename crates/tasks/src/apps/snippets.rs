@@ -54,6 +54,8 @@ impl SnippetContext {
                 access[0].mount
             ));
         }
+        let title = &mut snippets[0].title;
+        title.push_str(". Omit the CA if the system trusts it");
         AppDetails {
             app,
             role_id,
