@@ -6,7 +6,7 @@ use super::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
-use conclave_testkit::TestCluster;
+use conclave_testkit::{BINARY, TestCluster};
 use std::{
     fs,
     net::SocketAddr,
@@ -19,6 +19,7 @@ use std::{
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, copy_bidirectional},
     net::{TcpListener, TcpStream},
+    process::Command,
     sync::Notify,
     time::timeout,
 };
@@ -219,6 +220,14 @@ async fn with_a_ca_file_the_proxy_is_used_only_on_request() {
     user.export("CONCLAVE_USE_PROXY", "");
     user.succeed("whoami", "").await;
     assert_eq!(proxy.take_count(), 0);
+
+    // The laptop client needs no request.
+    let mut laptop = Command::new(BINARY.with_file_name("conclave-client"));
+    laptop.env_clear().env("HOME", user.home.path());
+    laptop.env("HTTPS_PROXY", proxy.url(PROXY_PASSWORD));
+    let output = laptop.args(["whoami", "--context", "default"]).output().await;
+    assert!(output.expect("it runs").status.success());
+    assert_ne!(proxy.take_count(), 0);
 
     cluster.kill(0).await;
     let advice = "HTTPS_PROXY is set but was not used; to use it, set CONCLAVE_USE_PROXY=true";
