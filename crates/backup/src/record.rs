@@ -1,19 +1,13 @@
 //! The replicated record of scheduled backups.
-//!
-//! It is stored in an unaudited lease with a fixed ID and no expiry (rule 16), like the usage table. Each write is a
-//! compare-and-swap on the lease's revision. The content is JSON, so that later versions can add fields.
 
 use crate::{data_directory::DirectoryStamp, history::History};
-use conclave_cluster::{
-    apply::SEAL_SLOTS,
-    command::{Command, Grant, Operation, Outcome, Step},
-    model::LeaseId,
-    node::Cluster,
-};
+use conclave_cluster::node::Cluster;
 use conclave_proto::backups::VerifiedBackup;
-use conclave_seal::{DecryptError, Sealer};
-use conclave_service::operations::OperationError;
-use conclave_types::name::NamespacePath;
+use conclave_seal::Sealer;
+use conclave_service::{
+    job_record::{JobRecord, RecordUpdate},
+    operations::OperationError,
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 use tokio::time::Instant;
@@ -54,10 +48,7 @@ pub(crate) struct RecordStore {
     pub(crate) sealer: Arc<Sealer>,
 }
 
-/// The kind from which the lease's store is derived.
-const LEASE_KIND: &str = "backup";
 const VERIFIED_MAX: usize = 1024;
-const ATTEMPTS_MAX: usize = 4;
 
 impl BackupRecord {
     pub(crate) fn add(&mut self, backup: &VerifiedBackup) {
@@ -92,30 +83,19 @@ impl BackupRecord {
 impl RecordStore {
     /// The record in this node's applied state, and its revision if it is stored.
     pub(crate) fn load(&self) -> Result<(BackupRecord, Option<u64>), OperationError> {
-        let keyring = self.sealer.keyring()?;
+        // A corrupt record makes a backup due, which replaces it.
+        let (stored_record, revision) = self.job_record().load::<BackupRecord>()?;
         let cluster_id = self
             .cluster
             .cluster_id()
             .ok_or(OperationError::NoMajority)?
             .to_string();
-        let view = self.cluster.view();
-        let lease = view.lease(lease_id(), view.time_ms())?;
-        let decrypt_result = lease
-            .as_ref()
-            .map(|lease| keyring.decrypt_lease(lease.lease.0, lease.store, &lease.content));
-        let stored_record = match decrypt_result {
-            // This node is about to load a new data key.
-            Some(Err(DecryptError::UnknownTerm(_))) => return Err(OperationError::Changing),
-            Some(Ok(json)) => serde_json::from_slice::<BackupRecord>(&json).ok(),
-            // A corrupt record makes a backup due, which replaces it.
-            Some(Err(_)) | None => None,
-        };
         let record = stored_record.filter(|stored_record| stored_record.cluster_id == cluster_id);
         let record = record.unwrap_or(BackupRecord {
             cluster_id,
             ..BackupRecord::default()
         });
-        Ok((record, lease.map(|lease| lease.revision)))
+        Ok((record, revision))
     }
 
     /// Changes the current record, unless `change` returns false. Returns whether it did.
@@ -124,64 +104,21 @@ impl RecordStore {
         change: &(dyn Fn(&mut BackupRecord) -> bool + Sync),
         deadline: Instant,
     ) -> Result<bool, OperationError> {
-        if self.cluster.state_machine_version() < SEAL_SLOTS {
-            return Err(OperationError::NeedsUpgrade);
-        }
-        let mut error = OperationError::Changing;
-        for _ in 0..ATTEMPTS_MAX {
-            let index = self.cluster.read_barrier(deadline).await?.index;
-            let keyring = self.sealer.keyring_as_of(index, deadline).await?;
+        let next = || -> Result<_, OperationError> {
             let (mut record, revision) = self.load()?;
-            if !change(&mut record) {
-                return Ok(false);
-            }
-            let lease = lease_id();
-            let store = keyring.lease_store(LEASE_KIND, &NamespacePath::root());
-            let json = serde_json::to_vec(&record).expect("the record has only strings and numbers");
-            let content = keyring.encrypt_lease(lease.0, store, &json);
-            let operation = match revision {
-                Some(at_revision) => Operation::Refill {
-                    lease,
-                    content,
-                    at_revision,
-                },
-                None => Operation::Grant(Grant {
-                    lease,
-                    store,
-                    handle: keyring.lease_handle(store, &lease.to_string()),
-                    parent: None,
-                    lifetime_ms: None,
-                    last_ms: None,
-                    uses: None,
-                    content,
-                    sealed_at_index: index,
-                }),
-            };
-            let step = Step {
-                preconditions: Vec::new(),
-                operation,
-                audit: None,
-            };
-            let command = Command {
-                guards: Vec::new(),
-                steps: vec![step],
-            };
-            let response = self.cluster.propose(command, deadline).await?;
-            match response.outcome {
-                Outcome::Done(_) => {
-                    // Otherwise this node could find its own claim, or a backup still due.
-                    self.cluster.wait_applied(response.index, deadline).await;
-                    return Ok(true);
-                }
-                Outcome::Refused { refusal, .. } => error = refusal.into(),
-            }
-        }
-        Err(error)
+            Ok(change(&mut record).then(|| RecordUpdate::new(&record, revision)))
+        };
+        self.job_record().update(&next, deadline).await
     }
-}
 
-fn lease_id() -> LeaseId {
-    LeaseId::unaudited(*b"backup/s")
+    fn job_record(&self) -> JobRecord<'_> {
+        JobRecord {
+            cluster: &self.cluster,
+            sealer: &self.sealer,
+            id: *b"backup/s",
+            kind: "backup",
+        }
+    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `operations`, `leases`, `mounts` | re-exports from `conclave-operations` |
 //! | `devices` | devices that joined the cluster |
+//! | `job_record` | the replicated, unaudited record of a background job |
 //! | `operator` | membership, backup and key rotation requests |
 //! | `stream` | live audit and change streams |
 //! | `proofs` | background signing and archiving of the audit log |
@@ -15,6 +16,7 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 pub mod devices;
+pub mod job_record;
 pub mod leases;
 pub mod metric_definitions;
 pub mod mounts;
