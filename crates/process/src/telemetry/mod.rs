@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `line_queue` | the bounded queue in front of the writer thread |
 //! | `standard_error` | writes to standard error without its global lock |
+//! | `standard_output` | writes lines to standard output, between those of the log |
 //! | `request_span` | the span that adds a request's ID to its lines |
 //! | `panics` | sends panics to the log |
 //! | `fatal_log` | logs and flushes the reason for a fatal exit |
@@ -14,8 +15,10 @@ mod line_queue;
 mod panics;
 mod request_span;
 mod standard_error;
+mod standard_output;
 
 pub use request_span::{in_current_span, request_span};
+pub use standard_output::StandardOutput;
 
 use conclave_config::{LogFormat, LogSection};
 use conclave_raft::storage::fatal;

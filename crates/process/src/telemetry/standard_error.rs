@@ -5,6 +5,7 @@ use std::{
     fs::File,
     io::{self, ErrorKind, Write, stderr},
     os::fd::AsFd,
+    sync::{Mutex, MutexGuard, PoisonError},
     thread::sleep,
     time::Duration,
 };
@@ -22,16 +23,33 @@ impl StandardError {
 }
 
 impl Write for StandardError {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        loop {
-            match self.0.write(bytes) {
-                Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(RETRY_DELAY),
-                write_result => return write_result,
-            }
-        }
+    /// Writes all of `lines`, so that a line on standard output cannot start within one of them.
+    fn write(&mut self, lines: &[u8]) -> io::Result<usize> {
+        let _guard = lock_shared_output();
+        write_waiting(&self.0, lines).map(|()| lines.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
+}
+
+/// Excludes other writes to the place where standard error goes. A large write to a pipe or socket is not atomic.
+pub(super) fn lock_shared_output() -> MutexGuard<'static, ()> {
+    static LOCK: Mutex<()> = Mutex::new(());
+    LOCK.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Writes all bytes, even if the descriptor is non-blocking.
+pub(super) fn write_waiting(mut file: &File, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match file.write(bytes) {
+            Ok(0) => return Err(ErrorKind::WriteZero.into()),
+            Ok(count) => bytes = &bytes[count..],
+            Err(error) if error.kind() == ErrorKind::WouldBlock => sleep(RETRY_DELAY),
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
