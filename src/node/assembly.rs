@@ -2,6 +2,7 @@
 
 use super::{ConfigSource, RunError, reload::Reloader, start_error};
 use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
+use conclave_audit_devices::AuditDevices;
 use conclave_audit_search::AuditSearch;
 use conclave_backup::{BackupTester, ScheduledBackups};
 use conclave_cluster::node::Cluster;
@@ -216,7 +217,16 @@ impl Foundation {
             self.stop.clone(),
         );
         let source = self.source.clone();
+        let audit_devices = AuditDevices::new(
+            cluster.clone(),
+            sealer.clone(),
+            operations.clone(),
+            streams.clone(),
+            config,
+            &source.path,
+        );
         Ok(AppState {
+            audit_devices,
             audit_search: Arc::new(audit_search),
             backups,
             backup_tester,

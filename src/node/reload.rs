@@ -1,4 +1,4 @@
-//! Handles SIGHUP: reloads certificates, grants and the seal keys' settings, and tries to unseal.
+//! Handles SIGHUP: reloads certificates, grants and the settings of seal keys and audit devices, and tries to unseal.
 //!
 //! A reload rejects whatever startup would reject. The previous content then stays in effect, and the log,
 //! `conclave status` and a metric report the error.
@@ -72,6 +72,7 @@ impl Reloader {
         let is_success = not_reloaded.is_empty() && grants.is_ok();
         self.app.not_reloaded.set(not_reloaded);
         metrics::count_reload(is_success);
+        self.app.audit_devices.reload(config.as_ref().ok());
         if let Ok(config) = config {
             let external_keys = conclave_seal_providers::configured_slots(&config);
             self.seal_source.configure(config.seal.shares, external_keys);

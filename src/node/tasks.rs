@@ -89,6 +89,11 @@ fn audit_tasks(node: &Arc<Components>) -> Vec<Task> {
             Box::pin(node.cosigner.clone().run())
         })
         .with_rounds(),
+        restarting("audit-devices", node, |node| {
+            node.app.audit_devices.clone().run(node.app.stopping.clone())
+        })
+        .with_rounds()
+        .drained(),
     ];
     if let Some(archiver) = node.archiver.clone() {
         let task = Task::restarting("audit-archive", move || Box::pin(archiver.clone().run()));

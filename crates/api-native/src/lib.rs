@@ -8,6 +8,7 @@
 //! | `health` | the health check for load balancers |
 //! | `status` | a node's detailed status |
 //! | `audit` | listing the audit log and setting its retention |
+//! | `audit_devices` | the status of the audit devices, and resuming one |
 //! | `proofs` | audit checkpoints, and entries with their proofs |
 //! | `reports` | reports over the audit log and the current state |
 //! | `export` | exports of many secrets under one checkpoint |
@@ -41,6 +42,7 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod audit;
+mod audit_devices;
 mod backup;
 mod call;
 mod certificates;
@@ -118,6 +120,8 @@ fn add_audit_routes(routes: Routes) -> Routes {
         .route("audit/search", AuditRead, post(audit::search))
         .route("audit/histogram", AuditRead, post(audit::histogram))
         .route("audit/limit", Operate, post(audit::limit))
+        .route("audit/devices", Operate, get(audit_devices::status))
+        .route("audit/devices/resume", Operate, post(audit_devices::resume))
         .route("audit/key", AuditRead, get(proofs::key))
         .route(
             "audit/checkpoint",

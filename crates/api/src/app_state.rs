@@ -1,6 +1,7 @@
 //! The router state that the handlers of all APIs share.
 
 use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
+use conclave_audit_devices::AuditDevices;
 use conclave_audit_search::AuditSearch;
 use conclave_backup::{BackupTester, ScheduledBackups};
 use conclave_cluster::node::Cluster;
@@ -39,6 +40,8 @@ pub struct AppState {
     pub streams: Arc<Streams>,
     /// Searches of the audit log and its archive.
     pub audit_search: Arc<AuditSearch>,
+    /// The devices that write the audit log to files and sockets.
+    pub audit_devices: Arc<AuditDevices>,
     /// Scheduled backups, for their status.
     pub backups: Arc<ScheduledBackups>,
     /// Tests the newest backup for `conclave doctor --recovery`.

@@ -119,6 +119,18 @@ const DENIED: [&str; 2] = [
 /// The request and response lines of an entry. An entry without a request has one line. So does one that
 /// cannot be decrypted or appears forged, with the reason.
 pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
+    lines(keyring, entry, &|accessor| hashed(keyring, accessor))
+}
+
+/// Like [`lines_for_entry`], for a device with `hmac_accessor=false`.
+pub fn lines_with_plain_accessors<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entry<'e>> {
+    lines(keyring, entry, &|accessor| accessor.to_owned())
+}
+
+/// Renders a token's accessor.
+type AccessorFn<'a> = dyn Fn(&str) -> String + 'a;
+
+fn lines<'e>(keyring: &Keyring, entry: &'e AuditEntry, render_accessor: &AccessorFn<'_>) -> Vec<Entry<'e>> {
     let line = |kind| Entry {
         time: saturating_timestamp(entry.time_ms).to_string(),
         kind,
@@ -145,7 +157,7 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
             }];
         }
     };
-    let auth = caller_auth(keyring, entry, details);
+    let auth = caller_auth(keyring, entry, details, render_accessor);
     let request = request_fields(entry, details, &auth);
     let [request_error, response_error] = match entry.outcome {
         // Vault does not log a missing secret as an error.
@@ -156,7 +168,7 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
         OutcomeKind::Refused => [None, Some("refused")],
         OutcomeKind::Abandoned => [None, Some("abandoned")],
     };
-    let new_token = new_token(keyring, entry, details, &auth);
+    let new_token = new_token(keyring, entry, details, &auth, render_accessor);
     // The response to a login names the new token as the caller.
     let is_login = entry.action == Action::Login;
     let login_auth = new_token.clone().filter(|_| is_login);
@@ -182,7 +194,12 @@ pub fn lines_for_entry<'e>(keyring: &Keyring, entry: &'e AuditEntry) -> Vec<Entr
 }
 
 /// The caller. A token's principal consists of its display name and accessor.
-fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, details: &'e PlainRecord) -> Auth<'e> {
+fn caller_auth<'e>(
+    keyring: &Keyring,
+    entry: &AuditEntry,
+    details: &'e PlainRecord,
+    render_accessor: &AccessorFn<'_>,
+) -> Auth<'e> {
     let (kind, name) = details
         .principal
         .split_once(':')
@@ -200,7 +217,7 @@ fn caller_auth<'e>(keyring: &Keyring, entry: &AuditEntry, details: &'e PlainReco
     let policies = request.map_or(&[][..], |request| &request.policies);
     Auth {
         client_token: token.map(|id| format_hmac(keyring.audit_hash_of_lease(id.to_be_bytes()))),
-        accessor: accessor.map(|accessor| hashed(keyring, accessor)),
+        accessor: accessor.map(render_accessor),
         display_name: Some(display_name),
         policies,
         token_policies: policies,
@@ -243,6 +260,7 @@ fn new_token<'e>(
     entry: &AuditEntry,
     details: &'e PlainRecord,
     auth: &Auth<'e>,
+    render_accessor: &AccessorFn<'_>,
 ) -> Option<Auth<'e>> {
     let is_given =
         matches!(entry.action, Action::Login | Action::Grant) && entry.outcome == OutcomeKind::Done;
@@ -259,7 +277,7 @@ fn new_token<'e>(
         client_token: entry
             .lease
             .map(|LeaseId(id)| format_hmac(keyring.audit_hash_of_lease(id))),
-        accessor: Some(hashed(keyring, accessor)),
+        accessor: Some(render_accessor(accessor)),
         display_name: display_name.or_else(|| login?.display_name),
         metadata: login.map(|login| login.metadata.clone()).unwrap_or_default(),
         entity_id: login.and_then(|login| login.entity_id),

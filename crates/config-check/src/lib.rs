@@ -169,6 +169,9 @@ impl<'a> Checker<'a> {
         self.check_crud(config);
         self.check_numbers(config);
         self.check_storage(config);
+        for (key, message) in config.audit_devices.problems() {
+            self.error(key, message);
+        }
         self.check_log(config);
     }
 

@@ -101,7 +101,10 @@ fn has_conclave_prefix(setting: &Override) -> bool {
 /// `conclave`).
 pub fn suggested_variable(variable: &str) -> Option<String> {
     let key = variable.strip_prefix(PREFIX)?.to_lowercase();
-    let (section, key) = key.split_once('_')?;
+    let (section, key) = match key.strip_prefix("audit_devices_") {
+        Some(key) => ("audit_devices", key),
+        None => key.split_once('_')?,
+    };
     let is_key = every_key().get(section)?.as_table()?.contains_key(key);
     is_key.then(|| format!("{PREFIX}{}__{}", section.to_uppercase(), key.to_uppercase()))
 }
@@ -118,6 +121,7 @@ fn every_key() -> toml::Table {
     config.seal.key_file = Some(PathBuf::new());
     config.grants.file = Some(PathBuf::new());
     config.audit.archive = Some(PathBuf::new());
+    config.audit_devices.syslog_socket = Some(PathBuf::new());
     config.backup = BackupSection::with_every_key();
     config.aws = AwsSection::with_every_key();
     config.s3 = S3Section::with_every_key();

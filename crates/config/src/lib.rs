@@ -9,6 +9,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod audit_devices;
 mod aws;
 pub mod aws_profile;
 mod backup;
@@ -31,6 +32,7 @@ pub mod storage_address;
 mod tailnet;
 mod usage;
 
+pub use audit_devices::AuditDevicesSection;
 pub use aws::{AwsCredentialSource, AwsSection, S3Addressing, S3Encryption, S3Section};
 pub use backup::{BackupInterval, BackupSection, is_url};
 pub use ca_bundles::{ClientCaBundle, check_ca_separation};

@@ -1,9 +1,9 @@
 //! The sections and keys of the configuration file, with their defaults.
 
 use super::{
-    AwsKmsSeal, AwsSection, BackupSection, CommandSeal, ConsoleSection, CrudSection, LimitsSection,
-    ProxySection, S3Section, ScalewaySection, TailnetName, TailnetSection, TransitSeal, UsageSection, is_url,
-    listen_address,
+    AuditDevicesSection, AwsKmsSeal, AwsSection, BackupSection, CommandSeal, ConsoleSection, CrudSection,
+    LimitsSection, ProxySection, S3Section, ScalewaySection, TailnetName, TailnetSection, TransitSeal,
+    UsageSection, is_url, listen_address,
 };
 use conclave_audit_retention::AuditLimitAction;
 use conclave_files::{FileContentError, FileError, text};
@@ -58,6 +58,8 @@ pub struct Config {
     pub limits: LimitsSection,
     /// Audit log retention, archiving and checkpoints.
     pub audit: AuditSection,
+    /// Where audit devices may write. Reloaded on SIGHUP.
+    pub audit_devices: AuditDevicesSection,
     /// Scheduled backups.
     pub backup: BackupSection,
     /// Credentials for S3 and KMS.
@@ -422,6 +424,7 @@ impl Default for Config {
             scaleway: ScalewaySection::default(),
             limits: LimitsSection::default(),
             audit: AuditSection::default(),
+            audit_devices: AuditDevicesSection::default(),
             backup: BackupSection::default(),
             aws: AwsSection::default(),
             s3: S3Section::default(),

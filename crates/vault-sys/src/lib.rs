@@ -14,7 +14,7 @@
 //! | `raft` | members, autopilot state and snapshots |
 //! | `host` | host information, metrics and counters |
 //! | `cors` | shows the CORS configuration |
-//! | `audit` | the audit device and its hashes |
+//! | `audit` | the audit devices and their hashes |
 //! | `tools` | random bytes and hashes |
 //! | `password_policies` | password generation |
 //! | `capabilities` | a token's capabilities on paths |

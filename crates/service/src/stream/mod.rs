@@ -14,12 +14,14 @@
 //! | `reader` | a stream's cursor, over the state and then the feed |
 //! | `filter` | selects the events for a caller |
 //! | `session` | one stream's session, from opening to closing |
+//! | `follower` | a cursor for a task of this node |
 //! | `open_streams` | the limit on concurrent streams |
 
 mod batch;
 mod event;
 mod feed;
 mod filter;
+mod follower;
 mod numbering;
 mod open_streams;
 mod reader;
@@ -28,6 +30,7 @@ mod source;
 
 pub use conclave_audit::vault_entries::hashed;
 pub use filter::{EntrySelector, Filter};
+pub use follower::{AuditFollower, FollowedEntries};
 pub use open_streams::{OpenStream, StreamLimitError};
 pub use session::StreamSession;
 pub use source::StreamStart;

@@ -105,16 +105,16 @@ async fn random_bytes_hashes_and_passwords_match_openbao() {
 }
 
 #[tokio::test]
-async fn the_only_audit_device_cannot_be_disabled() {
+async fn the_built_in_audit_device_cannot_be_disabled() {
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let devices = root.get("sys/audit").await.expect(200).json();
     assert_eq!(devices["conclave/"]["type"], "conclave");
     assert_eq!(devices["data"]["conclave/"], devices["conclave/"]);
-    let file = json!({"type": "file", "options": {"file_path": "/var/log/audit.log"}});
+    let file = json!({"type": "file", "options": {"file_path": "discard"}});
     assert_error(
-        &root.post("sys/audit/file", file).await,
-        "conclave audit follow --format vault",
+        &root.post("sys/audit/conclave", file).await,
+        "path already in use",
     );
     assert_error(&root.delete("sys/audit/conclave").await, "always on");
     root.delete("sys/audit/file").await.expect(204);
