@@ -1,6 +1,7 @@
 //! The Helm chart: its manifests are valid Kubernetes objects, nodes accept the configuration in them, and
 //! the leader's pod is labelled.
 
+use crate::init::{AWS_KEYS, KMS_KEY, Workstation};
 use conclave_testkit::{
     BINARY, TIMEOUT, TestCluster,
     go::GoModule,
@@ -9,6 +10,7 @@ use conclave_testkit::{
 };
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
+    collections::BTreeMap,
     env, fs,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -86,6 +88,92 @@ async fn the_chart_renders_valid_manifests_and_node_configuration() {
             .output();
         assert_succeeded(kind, &checked.expect("it runs"));
     }
+}
+
+#[tokio::test]
+async fn the_chart_runs_with_the_values_and_secrets_from_init() {
+    let Some(module) = GoModule::find("helm-chart", "rendering the Helm chart") else {
+        return;
+    };
+    let workstation = Workstation::new();
+    workstation.write("aws", AWS_KEYS);
+    workstation.write("token", "s.dummy");
+    let text = "no\"\n- {{ .Values }}: #'\\é😀";
+    let no_storage = "--backups none --audit-archive none";
+    let kinds = [
+        (
+            "awskms",
+            format!(
+                "--kms-key {KMS_KEY} --kms-endpoint http://127.0.0.1:1 --s3-endpoint http://127.0.0.1:1 \
+                 --aws-credentials-file aws --backups s3://acme/b --audit-archive s3://acme/$(HOME)"
+            ),
+        ),
+        (
+            "transit",
+            format!(
+                "--transit-address https://127.0.0.1:1 --transit-key 123 --transit-token-file token {no_storage}"
+            ),
+        ),
+        (
+            "command",
+            format!("--seal-program /bin/true {no_storage} --seal-arg"),
+        ),
+        ("shares", format!("{no_storage} --set limits.connections=2000")),
+        (
+            "file",
+            format!("{no_storage} --proxy-passthrough-addresses 10.0.0.5"),
+        ),
+    ];
+    for (kind, answers) in &kinds {
+        let mut init = workstation.command(&format!(
+            "init --name no --context {kind} --dir {kind} --kubernetes secrets --image registry.example.org/conclave \
+             --public-address secrets.example.org --seal {kind} {answers}"
+        ));
+        init.args((*kind == "command").then_some(text));
+        assert_succeeded(kind, &init.output().expect("it runs"));
+    }
+    let shared_files = || {
+        ["values", "credentials"]
+            .map(|name| fs::read(workstation.path(&format!("file/helm/{name}.yaml"))).expect(name))
+    };
+    let before = shared_files();
+    for (arguments, next) in [
+        ("renew", "rollout restart statefulset/conclave"),
+        ("replace conclave-2", "delete pvc/data-conclave-2 pod/conclave-2"),
+        ("add --nodes 5", "--set nodes=5"),
+        ("remove conclave-3 conclave-4", "--set nodes=3,fewerNodes=true"),
+    ] {
+        let output = workstation.succeed(&format!("init {arguments} --dir file"));
+        assert!(output.contains(next), "{output}");
+    }
+    assert!(before == shared_files());
+
+    let directories = env::join_paths(kinds.iter().map(|(kind, _)| workstation.path(kind)));
+    let mut environment = Command::new("true");
+    environment.env("INIT_DIRECTORIES", directories.expect("paths"));
+    let rendering = module
+        .go(&environment, &["test", "-count=1", "-run=FromInit", "./..."])
+        .await;
+    assert_succeeded("the chart", &rendering);
+    let read = |name: &str| fs::read_to_string(workstation.path(name)).expect(name);
+    for (kind, _) in &kinds {
+        let variables: BTreeMap<String, String> =
+            serde_json::from_str(&read(&format!("{kind}/pod/variables.json"))).expect("JSON");
+        let mut check = workstation.command(&format!("config check --config {kind}/pod/node.toml"));
+        let output = check
+            .envs(variables)
+            .env("CONCLAVE_NODE_NAME", "conclave-2")
+            .output();
+        let output = output.expect("it runs");
+        let report = assert_succeeded(kind, &output) + &String::from_utf8_lossy(&output.stderr);
+        let mut warnings = report.lines().filter(|line| line.contains("warning:"));
+        let is_expected = |line: &str| line.contains("metrics.listen") || line.contains("same file system");
+        assert!(warnings.all(is_expected), "{kind}: {report}");
+    }
+    let config: toml::Value = toml::from_str(&read("command/pod/node.toml")).expect("TOML");
+    assert_eq!(config["seal"]["command"]["main"]["args"][0].as_str(), Some(text));
+    assert_eq!(config["cluster_name"].as_str(), Some("no"));
+    assert!(read("awskms/helm/values.yaml").contains("s3://acme/$$(HOME)"));
 }
 
 fn copy(from: &Path, to: &Path) {

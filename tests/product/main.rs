@@ -33,6 +33,7 @@ mod import_permissions;
 mod import_scaleway;
 mod import_setec;
 mod import_vault;
+mod init;
 mod installation;
 mod interop_setec;
 mod joining;

@@ -1,0 +1,152 @@
+//! Real nodes run from the bundles, while they are added, replaced, removed and renewed.
+
+use super::{SIMPLE, Workstation};
+use conclave_dev::{PortChoice, Ports};
+use conclave_testkit::{TIMEOUT, eventually};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::{
+    fs,
+    process::{Child, Stdio},
+};
+
+/// A node's process, which is killed when this is dropped.
+struct RunningNode(Child);
+
+impl RunningNode {
+    /// Installs the node's bundle with an empty data directory, and starts it.
+    fn start(workstation: &Workstation, name: &str) -> Self {
+        let _ = fs::remove_dir_all(workstation.path(name));
+        workstation.bundle(name).write_to(&workstation.path(name));
+        let mut command = workstation.command(&format!("server --config {name}/node.toml"));
+        command.stdout(Stdio::null());
+        Self(command.spawn().expect("it starts"))
+    }
+}
+
+impl Drop for RunningNode {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Waits until the command succeeds, and its output contains `text`.
+async fn wait_for(workstation: &Workstation, arguments: &str, text: &str) {
+    eventually(arguments, TIMEOUT, async || {
+        let output = workstation.run(arguments);
+        match output.status.success() && String::from_utf8_lossy(&output.stdout).contains(text) {
+            true => Ok(()),
+            false => Err(format!("{output:?}")),
+        }
+    })
+    .await;
+}
+
+/// The members' names, which must all be voters.
+fn voters(workstation: &Workstation) -> Vec<String> {
+    let list: Value = serde_json::from_str(&workstation.succeed("cluster list --json")).expect("JSON");
+    let members = list["members"].as_array().expect("members");
+    assert!(members.iter().all(|member| member["voter"] == true), "{list}");
+    let name = |member: &Value| member["name"].as_str().expect("a name").to_owned();
+    let mut names: Vec<String> = members.iter().map(name).collect();
+    names.sort();
+    names
+}
+
+/// The fingerprints of a node's certificates in `issued.txt`, oldest first.
+fn issued(workstation: &Workstation, node: &str) -> Vec<String> {
+    let registry = workstation.read("conclave-cluster/issued.txt");
+    let lines = registry
+        .lines()
+        .filter(|line| line.contains(&format!(" conclave://prod/{node} ")));
+    lines.map(|line| line[..64].to_owned()).collect()
+}
+
+fn revoked(workstation: &Workstation) -> Vec<String> {
+    let list = workstation.succeed("pki list --json");
+    let certificates = list
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
+    let revoked = certificates.filter(|certificate| certificate["revoked"] == true);
+    revoked
+        .map(|certificate| certificate["fingerprint"].as_str().expect("text").to_owned())
+        .collect()
+}
+
+#[tokio::test]
+async fn nodes_are_added_replaced_renewed_and_removed() {
+    let ports = Ports::choose(PortChoice::Free, 4).expect("free ports");
+    let host = |name: &str, position: usize| {
+        let [api, cluster, metrics] = ports.nodes()[position].all();
+        format!("{name}=127.0.0.1:{api}:{cluster}:{metrics}")
+    };
+    let workstation = Workstation::new();
+    workstation.succeed(&format!(
+        "init {SIMPLE} --hosts {} --set data_dir=data --set cluster.rejoin=manual",
+        host("a", 0)
+    ));
+    let a = RunningNode::start(&workstation, "a");
+    workstation.write("value", "s3cret");
+    wait_for(&workstation, "put app/key --file value", "version").await;
+
+    workstation.succeed(&format!("init add {} {}", host("b", 1), host("c", 2)));
+    workstation.fail("init apply --max-wait 1s", 6, "is its bundle installed?");
+    let (b, c) = (
+        RunningNode::start(&workstation, "b"),
+        RunningNode::start(&workstation, "c"),
+    );
+    workstation.succeed("init apply");
+    assert_eq!(voters(&workstation), ["a", "b", "c"]);
+    workstation.fail(&format!("init {SIMPLE} --hosts x --amend"), 5, "has started");
+
+    // On the same host. Nothing is revoked while the old node still serves.
+    workstation.succeed("init replace b");
+    workstation.fail("init apply", 2, "--yes");
+    workstation.fail("init apply --yes", 6, "still has its old certificate");
+    assert!(revoked(&workstation).is_empty());
+    drop(b);
+    let _b = RunningNode::start(&workstation, "b");
+    workstation.succeed("init apply --yes");
+    assert_eq!(voters(&workstation), ["a", "b", "c"]);
+    assert_eq!(revoked(&workstation), issued(&workstation, "b")[..1]);
+
+    // On another host, after the old one was lost.
+    drop(c);
+    workstation.succeed(&format!("init replace c --host {}", host("d", 3)));
+    let d = RunningNode::start(&workstation, "d");
+    workstation.succeed("init apply --yes");
+    assert_eq!(voters(&workstation), ["a", "b", "d"]);
+    assert!(revoked(&workstation).contains(&issued(&workstation, "c")[0]));
+
+    // The context lists exactly the members, and needs no offline directory.
+    workstation.succeed("init renew");
+    workstation.bundle("d.renewal").write_to(&workstation.path("d"));
+    kill_process(Pid::from_child(&d.0), Signal::HUP).expect("the signal is sent");
+    let renewed = issued(&workstation, "d").remove(1);
+    fs::rename(workstation.path("conclave-cluster"), workstation.path("offline")).expect("it is moved");
+    wait_for(&workstation, "pki list", &renewed).await;
+    wait_for(&workstation, "doctor", "the cluster has 3 voters").await;
+    assert!(workstation.succeed("doctor").contains("3 nodes reached"));
+
+    // The node that bootstrapped the cluster leaves while it runs.
+    workstation.succeed("init remove a --dir offline");
+    workstation.succeed("init apply --yes --dir offline");
+    drop(a);
+    wait_for(&workstation, "get app/key", "s3cret").await;
+    assert_eq!(voters(&workstation), ["b", "d"]);
+
+    // `conclave pki` works on the directory, and a second workstation gets a context from it.
+    workstation.succeed("pki client cn:web --output web --dir offline");
+    assert!(
+        workstation
+            .succeed("pki revoke offline/web.pem --yes")
+            .contains("cn:web is revoked")
+    );
+    let other = Workstation::new();
+    other.succeed(&format!(
+        "init renew --admin --dir {}",
+        workstation.path("offline").display()
+    ));
+    assert_eq!(voters(&other), ["b", "d"]);
+}
