@@ -17,7 +17,7 @@ nodes: 3
 fewerNodes: false
 
 certificates:
-  # "secrets": one Secret per node, named after it, with the files from deployment/make-keys.
+  # "secrets": one Secret per node, named after it, from `conclave init --kubernetes` or deployment/make-keys.
   # "cert-manager": the chart creates Certificates and Issuers.
   from: secrets
   certManager:
