@@ -8,6 +8,7 @@
 //! | `namespace` | `conclave namespace` |
 //! | `group` | `conclave group` |
 //! | `token` | `conclave token` |
+//! | `audit_device` | `conclave audit device` |
 //! | `api` | `conclave api`, for every other route |
 //! | `text` | reads the files that commands name, and formats their results |
 //!
@@ -16,6 +17,7 @@
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
 mod api;
+mod audit_device;
 mod auth;
 mod group;
 mod mount;
@@ -26,6 +28,7 @@ mod text;
 mod token;
 
 pub use api::Api;
+pub use audit_device::AuditDevice;
 pub use auth::Auth;
 pub use group::Group;
 pub use mount::Mount;

@@ -6,7 +6,7 @@
 //! | `secret_fields` | the fields whose values must not be arguments |
 //! | `response` | prints a response |
 
-mod parameters;
+pub(crate) mod parameters;
 mod response;
 mod secret_fields;
 

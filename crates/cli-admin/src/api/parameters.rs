@@ -37,7 +37,7 @@ pub(super) fn query(arguments: &[String]) -> Result<Vec<(&str, Zeroizing<String>
 }
 
 /// The body of a write to `path`: the members of the object in `body_file`, and then the arguments.
-pub(super) fn body(
+pub(crate) fn body(
     path: &str,
     body_file: Option<&Path>,
     arguments: &[String],

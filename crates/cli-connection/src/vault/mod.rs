@@ -38,6 +38,14 @@ pub struct NamespaceArgs {
 }
 
 impl NamespaceArgs {
+    /// Selects the root namespace, for a command about the whole cluster.
+    pub fn root(connection: Connection) -> Self {
+        Self {
+            namespace: Some("root".to_owned()),
+            connection,
+        }
+    }
+
     /// The selected namespace. `None` is the root namespace.
     pub fn namespace(&self) -> Result<Option<String>, CliError> {
         let namespace = match &self.namespace {

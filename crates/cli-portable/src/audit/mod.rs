@@ -44,6 +44,7 @@ pub enum Action {
     Follow(follow::Follow),
     Callers(callers::Callers),
     Limit(limit::Limit),
+    Device(conclave_cli_admin::AuditDevice),
     Key(checkpoint::Key),
     Checkpoint(checkpoint::Checkpoint),
 }
@@ -60,6 +61,7 @@ impl Action {
             Self::Follow(follow) => follow.run(format).await,
             Self::Callers(callers) => callers.run(format).await,
             Self::Limit(limit) => limit.run(format).await,
+            Self::Device(device) => device.run(format).await,
             Self::Key(key) => key.run(format).await,
             Self::Checkpoint(checkpoint) => checkpoint.run(format).await,
         }
