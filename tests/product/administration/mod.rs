@@ -1,6 +1,7 @@
-//! `conclave policy`, `mount`, `namespace`, `auth`, `group`, `token` and `api`, and what the nodes serve for them.
+//! `conclave policy`, `mount`, `namespace`, `auth`, `group`, `token`, `api` and `audit device`, and what the nodes serve for them.
 
 mod api;
+mod audit_devices;
 mod form_fields;
 mod groups;
 mod mounts;

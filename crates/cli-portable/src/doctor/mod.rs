@@ -6,11 +6,13 @@
 //! | `nodes` | evaluates the probes: DNS, connection, TLS, clock, seal and quorum |
 //! | `credential` | asks the nodes who the caller is |
 //! | `operator` | the checks that need `operate`: versions, members and the nodes' own warnings |
-//! | `facts` | what those checks learned, for the next two |
+//! | `facts` | what those checks learned, for the next three |
+//! | `audit_devices` | whether the audit devices keep up |
 //! | `recovery` | tries the seal slots, the unseal keys and the newest backup |
 //! | `checklist` | evaluates the production checklist |
 //! | `report` | the findings and their output |
 
+mod audit_devices;
 mod checklist;
 mod credential;
 mod facts;
@@ -70,6 +72,7 @@ impl Doctor {
             report.add(Finding::fail(Check::Config, error.to_string(), advice));
             None
         });
+        audit_devices::check(facts.as_ref(), &mut report).await;
         drop(progress);
         if let Some(mut facts) = facts {
             if self.recovery {

@@ -24,11 +24,12 @@ pub(super) enum Check {
     Versions,
     Nodes,
     Backups,
+    Audit,
     Recovery,
     Checklist,
 }
 
-const CHECKS: [(Check, &str); 13] = [
+const CHECKS: [(Check, &str); 14] = [
     (Check::Config, "config"),
     (Check::Dns, "dns"),
     (Check::Connection, "connection"),
@@ -40,6 +41,7 @@ const CHECKS: [(Check, &str); 13] = [
     (Check::Versions, "versions"),
     (Check::Nodes, "nodes"),
     (Check::Backups, "backups"),
+    (Check::Audit, "audit"),
     (Check::Recovery, "recovery"),
     (Check::Checklist, "checklist"),
 ];
@@ -199,8 +201,8 @@ impl Report {
     pub(super) fn finish(mut self, format: Format) -> Result<(), CliError> {
         let mut failed_checks = Vec::new();
         for (check, name) in CHECKS {
-            // The recovery test runs only on request.
-            if check != Check::Recovery {
+            // The recovery test runs only on request, and most clusters have no audit device.
+            if !matches!(check, Check::Recovery | Check::Audit) {
                 self.conclude(Finding::skip(check, "could not be checked"));
             }
             let findings: Vec<_> = self.0.iter().filter(|finding| finding.check == check).collect();
