@@ -1,6 +1,7 @@
 //! `conclave import vault --all`. The tests here use another Conclave cluster as the source, because it has namespaces.
 //! Those in `clients` use a real Vault.
 
+mod audit_devices;
 mod clients;
 mod command;
 

@@ -10,6 +10,7 @@
 //! | `mounts`, `policies`, `identities`, `roles`, `quotas` | the rules for each kind of object |
 //! | `login_blocks` | the roles that must wait for an entity or a group |
 //! | `unsupported`, `server_settings` | features that Conclave lacks |
+//! | `audit_devices` | compares audit devices, and enables none |
 //! | `credentials` | passwords, secret IDs and tokens |
 //! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
 //! | `secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
@@ -21,6 +22,7 @@
 //! - An object is overwritten only if it is as an import left it, has its default value, or the operator said so.
 //! - Every step can be repeated, so a run that was killed anywhere resumes.
 
+mod audit_devices;
 mod change;
 mod credentials;
 mod credentials_file;

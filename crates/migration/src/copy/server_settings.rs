@@ -1,5 +1,5 @@
-//! Names the source's audit devices, CORS origins and audited headers. They are not copied, because Conclave has a built-in
-//! audit log and takes its origins from each node's configuration.
+//! Names the source's audit devices, CORS origins and audited headers. They are not copied, because each node's
+//! configuration decides what Conclave allows.
 
 use super::namespace::NamespaceCopy;
 use crate::report::{Kind, Status};
@@ -9,8 +9,7 @@ use serde_json::Value;
 /// Maps a path's data to the name below that path and the detail of each row.
 type DescribeFn = fn(&Value) -> Vec<(String, String)>;
 
-const SETTINGS: [(&str, DescribeFn); 3] = [
-    ("sys/audit", audit_devices),
+const SETTINGS: [(&str, DescribeFn); 2] = [
     ("sys/config/cors", cors_origins),
     ("sys/config/auditing/request-headers", audited_headers),
 ];
@@ -23,16 +22,12 @@ impl NamespaceCopy<'_> {
             return Ok(());
         }
         let mut denied_paths = Vec::new();
+        if let Some(devices) = self.read_setting("sys/audit", &mut denied_paths).await? {
+            self.report_audit_devices(&devices).await?;
+        }
         for (path, describe) in SETTINGS {
-            let data = match self.source_server.read::<Value>(path).await {
-                Ok(Some(data)) => data,
-                // The source does not have this feature either.
-                Ok(None) | Err(ClientError::Invalid(_)) => continue,
-                Err(ClientError::Denied(_)) => {
-                    denied_paths.push(path);
-                    continue;
-                }
-                Err(error) => return Err(error),
+            let Some(data) = self.read_setting(path, &mut denied_paths).await? else {
+                continue;
             };
             for (name, detail) in describe(&data) {
                 let label = format!("{path}/{name}");
@@ -52,19 +47,22 @@ impl NamespaceCopy<'_> {
         }
         Ok(())
     }
-}
 
-/// A device's options are left out, because an address can contain a credential.
-fn audit_devices(data: &Value) -> Vec<(String, String)> {
-    let devices = data.as_object().into_iter().flatten();
-    let devices = devices.filter_map(|(name, device)| {
-        let kind = device["type"].as_str().filter(|kind| *kind != "conclave")?;
-        let detail = format!(
-            "Conclave has no {kind} audit device; forward its log with `conclave audit follow --format vault`"
-        );
-        Some((name.clone(), detail))
-    });
-    devices.collect()
+    /// `None` if the source lacks the feature or denies the request.
+    async fn read_setting(
+        &self,
+        path: &'static str,
+        denied_paths: &mut Vec<&'static str>,
+    ) -> Result<Option<Value>, ClientError> {
+        match self.source_server.read(path).await {
+            Err(ClientError::Invalid(_)) => Ok(None),
+            Err(ClientError::Denied(_)) => {
+                denied_paths.push(path);
+                Ok(None)
+            }
+            data => data,
+        }
+    }
 }
 
 fn cors_origins(data: &Value) -> Vec<(String, String)> {

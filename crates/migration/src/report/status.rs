@@ -59,6 +59,8 @@ pub enum Status {
     Unreadable,
     /// The run stopped before it was complete.
     Unfinished,
+    /// Conclave has this feature, but an operator must set it up.
+    NotCopied,
 }
 
 /// Why a run fails.
@@ -111,7 +113,8 @@ impl Status {
             | Self::Kept
             | Self::Pruned
             | Self::DeletedAtSource
-            | Self::Unsupported => None,
+            | Self::Unsupported
+            | Self::NotCopied => None,
             Self::StillActive | Self::Conflict | Self::Blocked | Self::Rejected | Self::Differs => {
                 Some(Failure::Mismatch)
             }
@@ -133,6 +136,7 @@ impl Status {
             Self::Pruned => "pruned",
             Self::DeletedAtSource => "deleted at the source",
             Self::Unsupported => "not supported",
+            Self::NotCopied => "not copied",
             Self::StillActive => "still active",
             Self::Conflict => "in conflict",
             Self::Blocked => "blocked",

@@ -43,11 +43,14 @@ async fn a_dry_run_names_what_the_real_run_finds_and_the_server_settings() {
         report.assert_statuses(&[
             ("secret/large", "rejected"),
             ("legacy/large", "rejected"),
-            ("sys/audit/file", "unsupported"),
+            ("sys/audit/file", "not_copied"),
             ("sys/config/cors", "unsupported"),
             ("sys/config/auditing/request-headers/x-team", "unsupported"),
         ]);
-        assert_eq!(report.json["counts"]["other"], json!({"unsupported": 3}));
+        assert_eq!(
+            report.json["counts"]["other"],
+            json!({"unsupported": 2, "not_copied": 1})
+        );
         warnings.push(report.entry("objects", "auth/userpass/users/job")["detail"].clone());
     }
     assert!(
