@@ -51,6 +51,43 @@ test("a follower shows all nodes, and a killed one as a problem with its runbook
   await expect(nodeRow(page, victimName)).toContainText("Healthy");
 });
 
+test("the page shows audit devices and why one fails, and the log says who changed them", async ({
+  page,
+  startCluster,
+}) => {
+  const directory = mkdtempSync(join(tmpdir(), "conclave-collector-"));
+  // Nothing listens there.
+  const socket = join(directory, "socket");
+  try {
+    const settings = { "audit_devices.addresses": JSON.stringify([`unix://${socket}`]) };
+    const cluster = await startCluster({ nodes: 1, settings });
+    await logIn(page, cluster, "root", "/cluster");
+    const card = page.locator(".card").filter({ hasText: "Audit devices" });
+    await expect(card).toContainText(/None is enabled.*conclave audit device enable file/);
+
+    await cluster.shell("conclave audit device enable file file_path=discard --description '<b>trial</b>'");
+    await cluster.shell(
+      `conclave audit device enable socket --path siem socket_type=unix address=${socket} skip_test=true`,
+    );
+    await expect
+      .poll(async () => (await cluster.native("audit/devices")).devices)
+      .toMatchObject([{ writer: "node-1" }, { state: "failing" }]);
+    await page.getByRole("button", { name: "Refresh" }).click();
+    await expect(card.getByRole("row", { name: "file/" })).toContainText(/<b>trial<\/b>Activediscardnode-1.*entr/);
+    await expect(card.getByRole("row", { name: "siem/" })).toContainText(`Failingunix://${socket}`);
+    await expect(card).toContainText("siem/ fails on node-1");
+    await expectAccessible(page);
+
+    await cluster.shell("conclave audit device disable siem --yes");
+    await page.getByRole("link", { name: "Audit", exact: true }).click();
+    for (const verb of ["enabled", "disabled"]) {
+      await expect(page.locator("main")).toContainText(`${verb} the audit device siem`);
+    }
+  } finally {
+    rmSync(directory, { recursive: true, force: true });
+  }
+});
+
 test("the page shows seal slots, backups and a standby, and says when its node is sealed", async ({
   page,
   startCluster,

@@ -55,6 +55,11 @@ test("other entries use no internal terms", () => {
     [{ action: "put", detail: "mount auth/new/", asked: remount }, "moved the auth method new/ from another path"],
     [{ action: "operate", detail: "vault temporary-token" }, "requested a root token for one command"],
     [{ action: "info", detail: "the holders of vault policy web" }, "read who has the policy web"],
+    [{ action: "put", detail: "audit-device siem" }, "resumed the audit device siem"],
+    [
+      { action: "audit-read", outcome: "denied", detail: "changing an audit device" },
+      "tried to change an audit device",
+    ],
     [{ action: "prune" }, "pruned old audit entries"],
   ];
   expect(cases.map(([fields]) => words(fields))).toEqual(cases.map(([, expected]) => expected));

@@ -195,6 +195,11 @@ const EVENTS: Rule[] = [
   [/^device \S+ waits for approval/, "enroll a device, which waits for approval"],
   [/^device \S+ approved/, "approve a device"],
   [/^device \S+ got its first certificate/, "get a device's first certificate"],
+  [/^enabling audit device (.+)/s, "start enabling the audit device #"],
+  [/^disabling audit device (.+)/s, "start disabling the audit device #"],
+  [/^resuming an audit device$/, "start resuming an audit device"],
+  [/^changing an audit device$/, "change an audit device"],
+  [/^the audit devices$/, "check the audit devices"],
   [/^audit stream opened/, "start following the audit log"],
   [/^audit stream (?:closed|at its end)/, "stop following the audit log"],
   [/^event stream opened/, "start following changes to secrets"],
@@ -260,6 +265,10 @@ function describeOtherEntry(entry: AuditEntry): Phrase {
   if (action === "prune") return ["prune old audit entries"];
   const event = applyRules(EVENTS, detail);
   if (event) return event;
+  const device = /^audit-device (.+)/s.exec(detail)?.[1];
+  // Vault's API enables a device, and the native API resumes it.
+  if (device && action === "put") return [`${asked ? "enable" : "resume"} the audit device #`, device];
+  if (device && action === "delete") return ["disable the audit device #", device];
   if (action === "login") return describeLogin(entry, detail);
   if (action === "audit-read") return ["read the audit log", undefined, entryDetail(entry)];
   if (action === "operate") {

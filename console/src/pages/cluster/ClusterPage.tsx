@@ -23,6 +23,7 @@ import { formatBytes, formatTime, plural, sentence } from "../../lib/format";
 import { useResource } from "../../lib/hooks";
 import { href } from "../../lib/router";
 import { NEEDS_OPERATE } from "../access/permissions";
+import { AuditDevices } from "./AuditDevices";
 import { AuditStorage, type BackupStatus, Backups } from "./Backups";
 import { type ClusterState, type Monitor, type Problem, useMonitor } from "./monitor";
 import { Nodes, nodeHealth } from "./Nodes";
@@ -35,7 +36,7 @@ import "./cluster.css";
 /** Otherwise the last backup would seem ever older in an open tab. Each refresh is audited. */
 const BACKUP_REFRESH_MS = 900_000;
 
-const DESCRIPTION = "Nodes, traffic, seal and backups.";
+const DESCRIPTION = "Nodes, traffic, seal, backups and audit devices.";
 
 const CLI = [
   { label: "Show each node's status", command: "conclave status" },
@@ -229,6 +230,7 @@ function Details({ monitor, cluster, attempt }: { monitor: Monitor; cluster: Clu
         <Backups backup={backup} />
         <AuditStorage status={status} backup={backup.data} />
       </div>
+      <AuditDevices revision={revision(/AuditDevice/)} />
     </>
   );
 }
