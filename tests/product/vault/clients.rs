@@ -1,5 +1,7 @@
 //! Unmodified Vault clients, run against every node and after a failover.
 
+mod audit_devices;
+
 use conclave_testkit::{
     TestCluster,
     go::GoModule,

@@ -2,6 +2,7 @@
 //!
 //! The tests that start Vault are ignored by default; `make references` runs them.
 
+mod audit_devices;
 mod credentials_in_audit;
 mod differential;
 mod effects;
