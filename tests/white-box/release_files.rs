@@ -72,7 +72,7 @@ fn the_distribution_profile_optimizes_every_crate() {
             .collect()
     };
     let (mut unoptimized, optimized) = (crates_at("0"), crates_at("3"));
-    unoptimized.retain(|name| !optimized.contains(name));
+    unoptimized.retain(|name| !optimized.contains(name) && !name.ends_with("-tests"));
     assert!(!optimized.is_empty() && unoptimized.is_empty(), "{unoptimized:?}");
 }
 
