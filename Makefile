@@ -9,7 +9,7 @@ PACKAGES = $(or $(CARGO_TARGET_DIR),target)/debian
 ARTIFACTS = $(or $(CARGO_TARGET_DIR),target)/artifacts
 # The second variable is the released name of the first.
 STRESS_SECONDS = $(or $(CONCLAVE_STRESS_SECONDS),$(CONCLAVE_HAMMER_SECONDS))
-.PHONY: help dev test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps needs
+.PHONY: help dev client check-macos test test-all stress clients references first-day openbao lint bench bench-compare bench-hour bench-siem jepsen soak planted simulate fuzz properties regions quick-start helm-rollout release distribution package install deps needs
 
 # Options for `conclave dev`, as in: make dev DEV="--fresh --nodes 5"
 DEV ?=
@@ -50,9 +50,11 @@ help:
 	@echo 'Develop:'
 	@echo '  make dev                    build, and run a three-node cluster on loopback; installs missing dependencies'
 	@echo '                              DEV="--fresh --demo" fills it with example data for the web console'
+	@echo '  make client                 build the client for laptops, without the server: target/release/conclave-client'
 	@echo '  make test                   run the unit, API and CLI tests; select some with TEST="--test product streams::"'
 	@echo '  make test-all               also run fault and stress tests, long simulations and third-party clients'
 	@echo '  make lint                   run rustfmt and clippy, with warnings denied'
+	@echo '  make check-macos            type-check the client for macOS on ARM64'
 	@echo 'Test against other software:'
 	@echo '  make clients                test with Terraform, External Secrets, Cerbos and a Vault server (needs Go, Python)'
 	@echo '  make references             compare with a real Vault 2.0, Vault Agent and Kubernetes API server'
@@ -91,6 +93,13 @@ needs: deps
 dev: deps
 	cargo build --release --workspace --bin conclave
 	@$(BUILT)/conclave dev $(DEV)
+
+# Selecting only this package keeps the server from enabling features in its dependencies. It needs nothing from `deps`.
+client:
+	cargo build --release --package conclave-cli-standalone
+
+check-macos:
+	scripts/check-macos
 
 # Tests that need a missing program are skipped and listed at the end. With CONCLAVE_NO_SKIPS=1 they fail instead.
 test: deps
