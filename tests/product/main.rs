@@ -38,6 +38,7 @@ mod installation;
 mod interop_setec;
 mod joining;
 mod key_files;
+mod laptop;
 mod login;
 mod manual;
 mod monitoring;

@@ -64,6 +64,18 @@ const CIPHERTEXT_ONLY: [(&str, &str); 8] = [
 ];
 /// Every crate of the server depends on this one, so a package without it is not recompiled when the server changes.
 const LOWEST_SERVER_CRATE: &str = "conclave-raft";
+/// Libraries that only the server needs, and that would slow down the build of the client for laptops.
+const SERVER_LIBRARIES: [&str; 7] = [
+    "axum",
+    "mimalloc",
+    "object_store",
+    "openraft",
+    "pgp",
+    "procfs",
+    "rocksdb",
+];
+/// Strings that must not occur in the client's crates, except in `conclave-platform`.
+const LINUX_ONLY_WORDS: [&str; 5] = ["\"/proc", "\"/dev/shm", "os::linux", "target_os", "xdg-open"];
 /// The size at which a crate must be split. Unit tests do not count.
 const CRATE_LIMIT_LINES: usize = 20_000;
 /// Every `lib.rs` has this line, because Cargo cannot keep a Git dependency from using an internal crate.
@@ -105,6 +117,9 @@ fn a_forbidden_dependency_is_found() {
         ("conclave-api-native", "conclave-vault"),
         ("conclave-dev", "conclave-identity"),
         ("conclave-product-tests", "conclave-cluster"),
+        ("conclave-cli-io", "conclave-audit"),
+        ("conclave-cli-portable", "conclave-dev"),
+        ("conclave-cli-run", "procfs"),
     ] {
         let mut metadata = metadata.clone();
         add_dependency(&mut metadata, from, to);
@@ -123,6 +138,31 @@ fn ciphertext_only_crates_use_no_cipher_for_data() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     fs::write(directory.path().join("leak.rs"), "use ring::aead;").expect("the file is written");
     assert_eq!(source_violations(&[directory.path().to_owned()]).len(), 1);
+}
+
+/// `make check-macos` finds calls that only Linux has, but not its paths and programs.
+#[test]
+fn the_client_has_linux_only_code_in_one_crate() {
+    let dependencies = Dependencies::read(&metadata());
+    let packages = dependencies.all("conclave-cli-standalone").into_iter();
+    let names = packages.filter_map(|package| package.strip_prefix("conclave-"));
+    let directories = names
+        .filter(|name| *name != "platform")
+        .map(|name| repository().join("crates").join(name).join("src"));
+    let files: Vec<_> = directories
+        .flat_map(|directory| source_files(&directory))
+        .collect();
+    let is_linux_only = |file: &&PathBuf| {
+        let source = read(file);
+        LINUX_ONLY_WORDS
+            .iter()
+            .any(|word| before_unit_tests(&source).contains(word))
+    };
+    let violations: Vec<_> = files.iter().filter(is_linux_only).collect();
+    assert!(
+        files.len() > 100 && violations.is_empty(),
+        "move this code to crates/platform: {violations:?}"
+    );
 }
 
 /// Otherwise everything above that dependency is compiled once for `make dev`, and again for the tests.
@@ -354,6 +394,14 @@ fn dependency_violations(metadata: &Value) -> Vec<String> {
     forbid("conclave-client", dependencies.all("conclave-client"), &|other| {
         ["rocksdb", "openraft", "axum"].contains(&other)
     });
+    forbid(
+        "conclave-cli-standalone",
+        dependencies.all("conclave-cli-standalone"),
+        &|other| {
+            SERVER_LIBRARIES.contains(&other)
+                || [LOWEST_SERVER_CRATE, "conclave-dev", "conclave-load"].contains(&other)
+        },
+    );
     forbid(
         "conclave-product-tests",
         dependencies.all("conclave-product-tests"),
