@@ -26,6 +26,7 @@ const FULL_ONLY: &[&str] = &[
     "cluster repair",
     "config",
     "dev",
+    "init install",
     "kubernetes",
     "restore",
     "server",
