@@ -99,7 +99,7 @@ check_mixed_versions() {
   old=$("$released" version --json | jq -r .version) new=$("$program" version --json | jq -r .version)
   expect "$new $old $old" "$("$program" status --json | jq -r --slurp 'map(.status) | sort_by(.node_name) | map(.version) | join(" ")')"
   "$program" doctor >"$folder/doctor" || fail "$(cat "$folder/doctor")"
-  grep -F "node-1 runs $new, node-2 runs $old" "$folder/doctor"
+  grep -E '^warn +versions .*node-2.*node-3' "$folder/doctor" || fail "$(cat "$folder/doctor")"
   "$released" status
 }
 
