@@ -100,7 +100,7 @@ on_the_other_host() {
   inside ls /usr/local/share/doc/conclave/{quick-start,upgrade}.md
 
   step "create a cluster with the client, and install its node"
-  inside "$laptop" init --name test --hosts node-1=127.0.0.1 --address none --seal file --backups none --audit-archive none
+  inside "$laptop" init --name test --hosts node-1=127.0.0.1 --public-address none --seal file --backups none --audit-archive none
   inside conclave init install conclave-cluster/bundles/node-1.bundle
   read -ra command < <(sed -n 's/^ExecStart=//p' "$host/usr/local/lib/systemd/system/conclave.service")
   inside setpriv --reuid conclave --regid conclave --init-groups "${command[@]}" >"$folder/node.log" 2>&1 &
