@@ -10,6 +10,7 @@ use conclave_testkit::{BINARY, TestCluster};
 use std::{
     fs,
     net::SocketAddr,
+    path::Path,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -222,7 +223,7 @@ async fn with_a_ca_file_the_proxy_is_used_only_on_request() {
     assert_eq!(proxy.take_count(), 0);
 
     // The laptop client needs no request.
-    let mut laptop = Command::new(BINARY.with_file_name("conclave-client"));
+    let mut laptop = Command::new(Path::new(*BINARY).with_file_name("conclave-client"));
     laptop.env_clear().env("HOME", user.home.path());
     laptop.env("HTTPS_PROXY", proxy.url(PROXY_PASSWORD));
     let output = laptop.args(["whoami", "--context", "default"]).output().await;
