@@ -16,11 +16,23 @@ struct RunningNode(Child);
 impl RunningNode {
     /// Installs the node's bundle with an empty data directory, and starts it.
     fn start(workstation: &Workstation, name: &str) -> Self {
-        let _ = fs::remove_dir_all(workstation.path(name));
-        workstation.bundle(name).write_to(&workstation.path(name));
+        let _ = fs::remove_dir_all(workstation.path(name).join("data"));
+        workstation.succeed(&format!(
+            "init install conclave-cluster/bundles/{name}.bundle --config-dir {name}"
+        ));
         let mut command = workstation.command(&format!("server --config {name}/node.toml"));
         command.stdout(Stdio::null());
         Self(command.spawn().expect("it starts"))
+    }
+
+    /// Installs the node's renewal, and waits until the context sees it use its newest certificate.
+    async fn renew(&self, workstation: &Workstation, name: &str) {
+        workstation.succeed(&format!(
+            "init install conclave-cluster/bundles/{name}.renewal.bundle --config-dir {name}"
+        ));
+        kill_process(Pid::from_child(&self.0), Signal::HUP).expect("the signal is sent");
+        let newest = issued(workstation, name).pop().expect("a certificate");
+        wait_for(workstation, "pki list", &newest).await;
     }
 }
 
@@ -121,11 +133,8 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
 
     // The context lists exactly the members, and needs no offline directory.
     workstation.succeed("init renew");
-    workstation.bundle("d.renewal").write_to(&workstation.path("d"));
-    kill_process(Pid::from_child(&d.0), Signal::HUP).expect("the signal is sent");
-    let renewed = issued(&workstation, "d").remove(1);
+    d.renew(&workstation, "d").await;
     fs::rename(workstation.path("conclave-cluster"), workstation.path("offline")).expect("it is moved");
-    wait_for(&workstation, "pki list", &renewed).await;
     wait_for(&workstation, "doctor", "the cluster has 3 voters").await;
     assert!(workstation.succeed("doctor").contains("3 nodes reached"));
 
@@ -149,4 +158,35 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
         workstation.path("offline").display()
     ));
     assert_eq!(voters(&other), ["b", "d"]);
+}
+
+/// The steps of "Replace the CAs" in docs/operations.md.
+#[tokio::test]
+async fn renewals_replace_the_cas_and_keep_edited_settings() {
+    let ports = Ports::choose(PortChoice::Free, 1).expect("free ports");
+    let [api, cluster, metrics] = ports.nodes()[0].all();
+    let workstation = Workstation::new();
+    workstation.succeed(&format!(
+        "init {SIMPLE} --hosts a=127.0.0.1:{api}:{cluster}:{metrics} --set data_dir=data"
+    ));
+    let node = RunningNode::start(&workstation, "a");
+    wait_for(&workstation, "health", "leader").await;
+    let edited = workstation.read("a/node.toml") + "\n[limits]\nconnections = 500\n";
+    workstation.write("a/node.toml", &edited);
+    workstation.succeed("pki init --dir new");
+    let [old, new] = ["conclave-cluster", "new"].map(|directory| {
+        ["node-ca.pem", "client-ca.pem", "node-ca.key", "client-ca.key"]
+            .map(|file| (file, workstation.read(&format!("{directory}/{file}"))))
+    });
+    for (signing, also_trusted) in [(&old, Some(&new)), (&new, Some(&old)), (&new, None)] {
+        for (position, (file, text)) in signing.iter().enumerate() {
+            let other = also_trusted.filter(|_| file.ends_with(".pem"));
+            let other = other.map_or("", |files| files[position].1.as_str());
+            workstation.write(&format!("conclave-cluster/{file}"), &format!("{text}{other}"));
+        }
+        workstation.succeed("init renew --with-cas");
+        node.renew(&workstation, "a").await;
+    }
+    assert_eq!(workstation.read("a/keys/client-ca.pem"), new[1].1);
+    assert_eq!(workstation.read("a/node.toml"), edited);
 }
