@@ -43,7 +43,8 @@ impl Site {
             )
         };
         let site = Self {
-            directory: tempfile::tempdir().expect("a directory"),
+            // `conclave init` rejects a backup directory below a hidden one.
+            directory: TempDir::with_prefix("conclave-").expect("a directory"),
             hosts: (1..).zip(&apis).map(host).collect::<Vec<_>>().join(","),
             first_api: apis[0],
             nodes: Vec::new(),
@@ -257,7 +258,7 @@ fn a_failed_check_installs_nothing() {
 
 #[test]
 fn only_samples_and_unedited_files_are_replaced() {
-    let site = Site::new(2);
+    let site = Site::new(3);
     site.init("--seal file");
     fs::create_dir(site.path("node-1")).expect("a directory");
     let sample = fs::read_to_string(repository().join("deployment/node.toml")).expect("the sample");
