@@ -226,6 +226,24 @@ groups:
           summary: The audit log of {{ $labels.job }} retains entries for only {{ $value | humanizeDuration }}
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditkeptbriefly
 
+      # Every unsealed node reports the lag, so this also fires if no node writes.
+      - alert: ConclaveAuditDeviceBehind
+        expr: max by (job, device) (conclave_audit_device_lag_seconds) > 300
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: The audit device {{ $labels.device }} of {{ $labels.job }} is more than 5 minutes behind
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditdevicebehind
+
+      - alert: ConclaveAuditDeviceGap
+        expr: sum by (job, device) (increase(conclave_audit_device_skipped_entries_total[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The audit device {{ $labels.device }} of {{ $labels.job }} skipped entries that were pruned or lost
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditdevicegap
+
       - alert: ConclaveArchiveStopped
         expr: |
           max by (job) (conclave_audit_archived_records) > 0

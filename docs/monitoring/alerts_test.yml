@@ -520,6 +520,51 @@ tests:
               summary: 'The audit log of conclave retains entries for only 2d 0h 0m 0s'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditkeptbriefly
 
+  - name: an audit device whose writer is down and that no node takes over, and one that keeps up
+    interval: 1m
+    input_series:
+      - series: 'conclave_audit_device_lag_seconds{job="conclave",instance="writer",device="file/"}'
+        values: 1 1 stale
+      - series: 'conclave_audit_device_lag_seconds{job="conclave",instance="follower",device="file/"}'
+        values: 0+60x12
+      - series: 'conclave_audit_device_lag_seconds{job="conclave",instance="sealed",device="file/"}'
+        values: 0x12
+      - series: 'conclave_audit_device_lag_seconds{job="conclave",instance="follower",device="socket/"}'
+        values: 4x12
+    alert_rule_test:
+      - alertname: ConclaveAuditDeviceBehind
+        eval_time: 5m
+        exp_alerts: []
+      - alertname: ConclaveAuditDeviceBehind
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: conclave
+              device: file/
+            exp_annotations:
+              summary: 'The audit device file/ of conclave is more than 5 minutes behind'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditdevicebehind
+
+  - name: an audit device skipped pruned entries
+    interval: 1m
+    input_series:
+      - series: 'conclave_audit_device_skipped_entries_total{job="conclave",instance="a",device="file/"}'
+        values: 0x4 70x4
+      - series: 'conclave_audit_device_skipped_entries_total{job="conclave",instance="a",device="socket/"}'
+        values: 0x9
+    alert_rule_test:
+      - alertname: ConclaveAuditDeviceGap
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: conclave
+              device: file/
+            exp_annotations:
+              summary: 'The audit device file/ of conclave skipped entries that were pruned or lost'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaveauditdevicegap
+
   - name: a node signed a different history
     interval: 1m
     input_series:

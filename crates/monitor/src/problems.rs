@@ -19,7 +19,14 @@ type Alert = (&'static str, &'static str);
 /// A counter, its alert, the window in minutes, the largest harmless increase, and the summary.
 type CounterRule = (&'static str, Alert, u32, f64, &'static str);
 
-const COUNTER_RULES: [CounterRule; 7] = [
+const COUNTER_RULES: [CounterRule; 8] = [
+    (
+        "conclave_audit_device_skipped_entries_total",
+        ("ConclaveAuditDeviceGap", CRITICAL),
+        60,
+        0.0,
+        "skipped pruned entries in an audit device",
+    ),
     (
         "conclave_backup_failures_total",
         ("ConclaveBackupFailing", WARNING),
@@ -251,6 +258,16 @@ fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dy
         );
         report(("ConclaveAuditKeptBriefly", WARNING), summary);
     }
+    for lag in scrape
+        .series("conclave_audit_device_lag_seconds")
+        .filter(|lag| lag.value > 300.0)
+    {
+        let summary = format!(
+            "The audit device {} is more than 5 minutes behind",
+            lag.label("device")
+        );
+        report(("ConclaveAuditDeviceBehind", CRITICAL), summary);
+    }
     let full = ratio(
         scrape,
         "conclave_audit_staying_bytes",
@@ -404,6 +421,16 @@ mod tests {
             "ConclaveAuditKeptBriefly",
             "conclave_audit_kept_seconds inf",
             "conclave_audit_kept_seconds 100",
+        ),
+        (
+            "ConclaveAuditDeviceBehind",
+            "conclave_audit_device_lag_seconds{device=\"file/\"} 4",
+            "conclave_audit_device_lag_seconds{device=\"file/\"} 301",
+        ),
+        (
+            "ConclaveAuditDeviceGap",
+            "",
+            "conclave_audit_device_skipped_entries_total{device=\"file/\"} 1",
         ),
         (
             "ConclaveAuditNearlyFull",
