@@ -21,7 +21,7 @@ LABEL org.opencontainers.image.title="conclave" org.opencontainers.image.version
 # CA roots, for identity providers with public certificates. A base image that has them needs no network here.
 RUN dpkg --status ca-certificates >/dev/null 2>&1 || { apt-get update \
     && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
-RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/conclave
+RUN install -d -o 10001 -g 10001 -m 0700 /var/lib/conclave && install -d -o 10001 -g 10001 -m 0750 /var/log/conclave
 COPY --from=program /conclave /usr/bin/conclave
 COPY --from=program /licences /usr/share/doc/conclave/licences
 ENV CONCLAVE_CONFIG=/etc/conclave/node.toml \

@@ -46,6 +46,11 @@ backup: {}
 aws: {}
 s3: {}
 
+# The keys of [audit_devices]; see docs/audit-devices.md. Standard output needs none, and a file needs a volume at
+# /var/log/conclave. For example:
+#   auditDevices: {addresses: ["tcp://collector.logging.svc:9090"]}
+auditDevices: {}
+
 # A Secret that is mounted at /etc/conclave/credentials, for the files that those settings name: a Vault token, a CA or AWS
 # credentials. Refer to its keys as credentials/KEY. Changes take effect without a restart.
 credentialsSecret: ""

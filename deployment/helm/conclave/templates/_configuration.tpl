@@ -57,6 +57,9 @@ key_file = "keys/seal.key"
 {{- include "conclave.table" (dict "name" $section "keys" .) }}
 {{- end }}
 {{- end }}
+{{- with .Values.auditDevices }}
+{{- include "conclave.table" (dict "name" "audit_devices" "keys" .) }}
+{{- end }}
 
 [grants]
 file = "grants/grants.toml"
