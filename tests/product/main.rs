@@ -6,6 +6,7 @@
 
 mod administration;
 mod api_layer;
+mod audit_devices;
 mod audit_export;
 mod audit_identity;
 mod audit_mirror;

@@ -184,7 +184,10 @@ def check_leases() -> None:
 def check_audit() -> None:
     assert list(ask("audit", "list")) == ["conclave/"]
     assert "always" in refused("audit", "disable", "conclave")
-    refused("audit", "enable", "file", "file_path=/dev/null")
+    refused("audit", "enable", "file", "file_path=discard", "log_raw=true")
+    vault("audit", "enable", "file", "file_path=discard")
+    assert list(ask("audit", "list")) == ["conclave/", "file/"]
+    vault("audit", "disable", "file")
     assert vault("write", "-field=hash", "sys/audit-hash/conclave", "input=a").startswith("hmac-sha256:")
 
 

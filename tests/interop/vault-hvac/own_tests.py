@@ -36,7 +36,7 @@ LEFT_OUT = {
     "PKI is not served, which they take for a lease": "TestLease|test_read_lease|test_missing_token$",
     "transit is not served": "test_write_with_response",
     "ID tokens are not served": "TestIdentity.*(token|_key|_role|well_known)",
-    "there is one audit device, always on; others are refused": "test_audit_(backend|hash_0)",
+    "their audit file is outside audit_devices.directories": "test_audit_(backend|hash_0)",
     "they enable github or gcp, which OpenBao has not either": "test_auth_backend_manipulation|test_auth_gcp",
     "they want a first version of the store at secret/": (
         "test_generic_secret_backend|test_gh51|test_list_directory|test_write_data"
