@@ -79,14 +79,20 @@ async fn a_device_is_enabled_listed_and_disabled() {
         admin.expect(command, code, &[reason]);
     }
 
+    auditor.succeed("audit device disable team/file/ --yes");
+
     // Devices belong to the root namespace, whatever the context's.
     admin.succeed("namespace create eu");
-    let (address, ca) = (cluster.api(0), cluster.layout().ca_certificate());
+    let identity = cluster.administrator();
     admin.succeed(&format!(
-        "context set eu --addresses {address} --ca {} --namespace eu",
-        ca.display()
+        "context set eu --namespace eu --addresses {} --ca {} --client-cert {} --client-key {}",
+        cluster.api(0),
+        cluster.layout().ca_certificate().display(),
+        identity.certificate.display(),
+        identity.key.display()
     ));
-    auditor.succeed("audit device disable team/file/ --yes --context eu");
+    admin.succeed("audit device enable file file_path=discard --context eu");
+    admin.succeed("audit device disable file --yes --context eu");
     assert_eq!(auditor.json("audit device list"), json!({"devices": []}));
 }
 
