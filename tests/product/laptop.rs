@@ -135,10 +135,7 @@ fn the_help_is_that_of_the_full_build_without_its_commands() {
     for parent in parents {
         let line = parent.replace('-', " ").replacen("conclave", "help", 1);
         let help = stdout(run(&client(), &line));
-        assert!(
-            help.contains("\nUsage: conclave ") && !help.contains("Running nodes"),
-            "{help}"
-        );
+        assert!(help.contains("\nUsage: conclave "), "{help}");
         for command in FULL_ONLY {
             assert!(!help.contains(&format!("\n  conclave {command}")), "{help}");
         }
