@@ -247,9 +247,10 @@ impl Connector {
                 "it requires a valid user name and password in its URL (407)",
                 true,
             ),
+            // Some proxies report a wrong password this way.
             "tunnel error: unsuccessful" => (
-                "it denied the tunnel or cannot reach the node; it must allow CONNECT to this port. To bypass it, add the \
-                 node to NO_PROXY",
+                "it denied the tunnel or cannot reach the node; check its password, and that it allows CONNECT to this \
+                 port. To bypass it, add the node to NO_PROXY",
                 false,
             ),
             reason => (reason, false),
