@@ -206,12 +206,13 @@ lint: deps
 	cargo fmt --all --check
 	cargo clippy --release --workspace --all-targets -- -D warnings
 
-# The client is built alone, so that the server enables no feature in its dependencies. tests/release.sh tests the result.
+# The client is built alone, so that the server enables no feature in its dependencies, and first, because it fails sooner.
+# tests/release.sh tests the result.
 release: deps
 	@scripts/release-commit >/dev/null
 	@scripts/install-release-deps
-	scripts/build-distribution --no-benchmark --locked
 	cargo build --locked --profile distribution --package conclave-cli-standalone
+	scripts/build-distribution --no-benchmark --locked
 	rm -rf "$(ARTIFACTS)"
 	scripts/assemble-release "$(DISTRIBUTION)" "$(ARTIFACTS)"
 
