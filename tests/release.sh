@@ -39,6 +39,7 @@ main() {
   debootstrap --variant=minbase --include=ca-certificates bookworm "$host" >"$folder/debootstrap.log"
   mkdir "$host/opt/release"
   cp "$artifacts"/* "$host/opt/release"
+  (cd "$host/opt" && apt-get download -qq systemd-standalone-sysusers)
   [[ $server != *-draft-* ]] || copy_prebuilt_rocksdb
   unshare --net --mount --pid --fork --kill-child "$script" "$artifacts" "$folder"
   step "passed"
@@ -111,7 +112,8 @@ on_the_other_host() {
   expect s3cret "$(inside "$laptop" get app/database-password)"
   console "$(console /ui/ | grep -o '/ui/assets/console-[^"]*\.js')" >/dev/null
 
-  step "the archive installs over a running node"
+  step "the archive installs over a running node, this time with systemd-sysusers"
+  inside sh -c 'dpkg --install /opt/systemd-standalone-sysusers_*.deb'
   inside "$server/install"
   expect s3cret "$(inside "$laptop" get app/database-password)"
 
