@@ -28,7 +28,8 @@ REPOSITORY = Path(__file__).resolve().parent.parent
 NODES = ("node-1", "node-2", "node-3")
 DOMAIN = "example.org"
 ADDRESSES = {"workstation": "10.0.0.10"} | {node: f"10.0.0.{node[-1]}" for node in NODES}
-AWS_HOST = "aws.test"
+# moto would take a host name for that of a bucket.
+AWS_HOST = ADDRESSES["workstation"]
 AWS_PORTS = {"kms": 5000, "s3": 5001}
 BUCKET = "example-conclave"
 TIMEOUT_S = 180
@@ -255,7 +256,7 @@ class Site:
         self.connect_hosts()
         self.workstation.succeed(
             "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -keyout aws.key -out aws.pem"
-            f" -subj /CN={AWS_HOST} -addext subjectAltName=DNS:{AWS_HOST}"
+            f" -subj /CN={AWS_HOST} -addext subjectAltName=IP:{AWS_HOST}"
         )
         credentials = self.workstation.home / "aws-credentials"
         credentials.touch(0o600)
@@ -265,7 +266,7 @@ class Site:
     def connect_hosts(self) -> None:
         address = ADDRESSES["workstation"]
         self.workstation.succeed(f"ip link add name lan type bridge && ip address add {address}/24 dev lan && ip link set lan up")
-        names = f"127.0.0.1 localhost\n{address} {AWS_HOST}\n" + "".join(f"{ADDRESSES[node]} {node}.{DOMAIN}\n" for node in NODES)
+        names = "127.0.0.1 localhost\n" + "".join(f"{ADDRESSES[node]} {node}.{DOMAIN}\n" for node in NODES)
         for host in self.hosts.values():
             assert host.run("command -v conclave || ls -d /etc/conclave")[0] != 0, "this host already has Conclave installed"
             # Either file may be a link out of the overlays.
@@ -283,7 +284,7 @@ class Site:
 
     def start_aws(self, service: str) -> str:
         """Starts an empty KMS or S3, and creates the key or the bucket. Returns the response."""
-        listen = f"--host {ADDRESSES['workstation']} --port {AWS_PORTS[service]} --ssl-cert aws.pem --ssl-key aws.key"
+        listen = f"--host {AWS_HOST} --port {AWS_PORTS[service]} --ssl-cert aws.pem --ssl-key aws.key"
         self.workstation.spawn(service, f"exec {shlex.quote(self.moto)} {listen}")
         wait_until(lambda: self.workstation.succeed(f"ss --no-header --tcp --listening sport = {AWS_PORTS[service]}") != "")
         region = "<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>"
