@@ -202,3 +202,24 @@ async fn a_backup_survives_a_reload_and_is_repeated_after_the_leader_is_killed()
         .await;
     }
 }
+
+#[tokio::test]
+async fn a_node_takes_one_extra_backup_per_interval() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let builder = TestCluster::builder().nodes(1);
+    let cluster = builder.setting("backup.to", text(directory.path())).start().await;
+    let first = wait_for(&cluster, 0, "there is a backup", |status| {
+        status.last_success.clone()
+    })
+    .await;
+    cluster.client().start_backup().await.expect("it is accepted");
+    wait_for(&cluster, 0, "there is an extra backup", |status| {
+        status
+            .last_success
+            .clone()
+            .filter(|backup| backup.entry > first.entry)
+    })
+    .await;
+    let error = cluster.client().start_backup().await.expect_err("it is rejected");
+    assert!(error.to_string().contains("at most one extra backup"), "{error}");
+}
