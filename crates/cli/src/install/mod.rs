@@ -231,7 +231,10 @@ impl Installation<'_> {
     }
 
     fn explain_manual_start(&self, config: &Config, record: &InstallRecord) -> Result<(), CliError> {
-        let state = match (network::is_running(config), record.needs_restart) {
+        // Every bundle has new certificates, which show that the node was not restarted after an earlier run.
+        let is_outdated =
+            record.needs_restart || !network::serves(config.api.listen, &config.tls.api_certificate);
+        let state = match (network::is_running(config), is_outdated) {
             (true, false) => return self.report("service", "the node is already running"),
             (true, true) => "the node still runs with the previous files. Stop it, and run",
             (false, _) => "the node was not started. Run",
