@@ -24,7 +24,7 @@ async fn rsyslog_receives_every_entry_in_order() {
     let path = |name: &str| cluster.path().join(name).to_str().expect("UTF-8").to_owned();
     let (file, place, received) = (path("audit.jsonl"), path("place"), path("received"));
     let config = format!(
-        "global(workDirectory=\"{}\" net.enableDNS=\"off\")\n{}\n\
+        "global(workDirectory=\"{}\" net.enableDNS=\"off\" processInternalMessages=\"on\")\n{}\n\
          template(name=\"line\" type=\"string\" string=\"%msg%\\n\")\n\
          action(type=\"omfile\" file=\"{received}\" template=\"line\")\n",
         cluster.path().display(),
