@@ -53,8 +53,8 @@ async fn everyday_and_administrative_commands_work() {
     stdout(run_against(&cluster, "policy write app-reader -", policy));
     assert!(cluster.succeed(&["policy", "list"]).contains("app-reader"));
     assert!(succeed("audit list --secret app/DB_PASSWORD").contains("app/DB_PASSWORD"));
-    assert!(succeed("cluster list").contains("voter"));
-    assert!(succeed("status").contains("leader"));
+    assert!(succeed("cluster list").contains("node-1"));
+    assert!(succeed("status").contains("node-1"));
 
     let missing = run_against(&cluster, "--json get app/missing", "");
     assert_eq!(missing.status.code(), Some(3));
