@@ -15,6 +15,7 @@ pub struct Kubernetes {
 }
 
 #[derive(Subcommand, Debug)]
+#[expect(clippy::large_enum_variant, reason = "only one value exists per process")]
 enum Action {
     LabelLeader(label_leader::LabelLeader),
     RollPods(roll_pods::RollPods),
