@@ -50,8 +50,9 @@ const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a peer's rejection may take to arrive.
 pub(crate) const REJECTION_DELAY: Duration = Duration::from_millis(500);
 
-/// How long after a write a successful [`Output::confirm`] covers it. The kernel closes a TCP connection whose data stays
-/// unacknowledged for the write timeout, so by then a connection without an error has delivered it.
+/// How long after a write a successful [`Output::confirm`] covers it. A TCP write returns once its data is sent, and the
+/// kernel closes a connection whose data stays unacknowledged for the write timeout. So by then a connection without an
+/// error has delivered it.
 pub(crate) fn confirmation_delay(destination: &Destination) -> Duration {
     match destination {
         Destination::Socket {

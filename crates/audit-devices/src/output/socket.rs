@@ -8,6 +8,7 @@ use rustix::{
     io::Errno,
     net::{SendFlags, send, sockopt},
 };
+use socket2::SockRef;
 use std::{
     io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, ToSocketAddrs, UdpSocket},
@@ -60,11 +61,13 @@ impl Socket {
         let frame = |line: &str| format!("{start}{line}\n");
         if matches!(self.transport, Transport::Tcp | Transport::Unix) {
             let text: String = lines.iter().map(|line| frame(line)).collect();
-            return Ok(self.send_all(text.as_bytes())?);
+            return Ok(self.send_to_stream(text.as_bytes())?);
         }
         for line in lines {
-            match self.send_all(frame(line).as_bytes()) {
-                Err(Errno::MSGSIZE) => self.send_all(frame(&oversized_line(line.len())).as_bytes())?,
+            match self.send_all(frame(line).as_bytes(), SendFlags::empty()) {
+                Err(Errno::MSGSIZE) => {
+                    self.send_all(frame(&oversized_line(line.len())).as_bytes(), SendFlags::empty())?
+                }
                 result => result?,
             }
             if self.transport == Transport::Udp {
@@ -99,9 +102,21 @@ impl Socket {
         })
     }
 
-    fn send_all(&self, mut bytes: &[u8]) -> Result<(), Errno> {
+    /// Over TCP, returns only once all but the last byte have left the send buffer. The buffer can hold megabytes, which a
+    /// slow collector takes longer than the confirmation delay to receive, and which are discarded if it then pauses.
+    fn send_to_stream(&self, bytes: &[u8]) -> Result<(), Errno> {
+        if self.transport != Transport::Tcp {
+            return self.send_all(bytes, SendFlags::empty());
+        }
+        // After `EOR` the last byte needs a new segment, which `TCP_NOTSENT_LOWAT` delays until the others are sent.
+        let (body, last_byte) = bytes.split_at(bytes.len().saturating_sub(1));
+        self.send_all(body, SendFlags::EOR)?;
+        self.send_all(last_byte, SendFlags::empty())
+    }
+
+    fn send_all(&self, mut bytes: &[u8], flags: SendFlags) -> Result<(), Errno> {
         while !bytes.is_empty() {
-            match send(&self.descriptor, bytes, SendFlags::NOSIGNAL) {
+            match send(&self.descriptor, bytes, flags | SendFlags::NOSIGNAL) {
                 Ok(count) => bytes = &bytes[count..],
                 Err(Errno::INTR) => {}
                 Err(error) => return Err(error),
@@ -115,6 +130,7 @@ fn connect_to_address(transport: Transport, address: SocketAddr, timeout: Durati
     if transport == Transport::Tcp {
         let stream = TcpStream::connect_timeout(&address, timeout)?;
         stream.set_nodelay(true)?;
+        SockRef::from(&stream).set_tcp_notsent_lowat(1)?;
         sockopt::set_tcp_user_timeout(&stream, timeout.as_millis() as u32)?;
         return Ok(stream.into());
     }
