@@ -32,6 +32,15 @@ struct Candidate {
     /// The position and the message of this node's last failure.
     failure: Option<(u64, String)>,
     backoff: Backoff,
+    /// Set from a failure of this node's writer until the next run.
+    interruption: Option<Interruption>,
+}
+
+/// Where and when a writer failed. The cluster forgets the position of a device that is disabled.
+struct Interruption {
+    device: Device,
+    position: u64,
+    failed_at: Instant,
 }
 
 const SCHEDULE: JobSchedule = JobSchedule {
@@ -99,6 +108,7 @@ impl Candidate {
             stall: None,
             failure: None,
             backoff: Backoff::new(RETRY_PAUSE_MIN, RETRY_PAUSE_MAX),
+            interruption: None,
         }
     }
 
@@ -107,9 +117,19 @@ impl Candidate {
         let mut runner = JobRunner::new(Arc::downgrade(&self.devices.sealer), SCHEDULE);
         runner.run_next_in(Duration::ZERO);
         while let Some(run) = stop.run_until_cancelled(runner.next_run()).await.flatten() {
+            let interruption = self.interruption.take();
             let device = match self.devices.find(&self.path, &self.id).await {
                 Ok(Some(device)) => device,
-                Ok(None) => break,
+                Ok(None) => {
+                    // A node that was sealed in between must not write to a device that was disabled long ago.
+                    if let Some(interruption) = interruption
+                        && interruption.failed_at.elapsed() < 2 * RETRY_PAUSE_MAX
+                        && let Some(Err(error)) = stop.run_until_cancelled(self.finish(&interruption)).await
+                    {
+                        tracing::warn!(target: LOG_TARGET, device = self.path, error, "a disabled audit device lacks its last entries");
+                    }
+                    break;
+                }
                 Err(_) => continue,
             };
             let Ok(progress) = self.devices.progress().load(&device) else {
@@ -154,7 +174,12 @@ impl Candidate {
     }
 
     /// Opens the output, claims the device unless its progress has changed, and writes it for as long as it is this node's.
-    async fn write(&self, device: &Device, seen: &Progress, stop: &CancellationToken) -> Result<(), String> {
+    async fn write(
+        &mut self,
+        device: &Device,
+        seen: &Progress,
+        stop: &CancellationToken,
+    ) -> Result<(), String> {
         let devices = &self.devices;
         let options = DeviceOptions::parse(&device.settings)?;
         let output = devices.outputs.open(&options, devices.allowlist()).await?;
@@ -171,9 +196,32 @@ impl Candidate {
         if !self.is_writer(seen) {
             tracing::info!(target: LOG_TARGET, device = self.path, "this node now writes an audit device");
         }
-        Writer::new(devices, &self.path, device, options, output, seen.position)
-            .run(stop)
-            .await
+        let mut writer = Writer::new(devices, &self.path, device, options, output, seen.position);
+        let result = writer.run(stop).await;
+        let position = writer.confirmed_position();
+        self.interruption = result.is_err().then(|| Interruption {
+            device: device.clone(),
+            position,
+            failed_at: Instant::now(),
+        });
+        result
+    }
+
+    /// Writes the last entries of a disabled device to a new output. A collector may have closed the previous one as idle.
+    async fn finish(&self, interruption: &Interruption) -> Result<(), String> {
+        let (devices, device) = (&self.devices, &interruption.device);
+        let options = DeviceOptions::parse(&device.settings)?;
+        let output = devices.outputs.open(&options, devices.allowlist()).await?;
+        Writer::new(
+            devices,
+            &self.path,
+            device,
+            options,
+            output,
+            interruption.position,
+        )
+        .finish(None)
+        .await
     }
 
     /// Counts a failure. If it repeats, logs it and tells the cluster: a collector that closes idle connections causes one.

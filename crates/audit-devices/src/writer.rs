@@ -21,7 +21,7 @@ use conclave_service::{
 };
 use conclave_types::name::NamespacePath;
 use std::{collections::VecDeque, time::Duration};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 /// The writer of one device, on the node that has claimed it.
@@ -32,6 +32,8 @@ pub(crate) struct Writer<'a> {
     options: DeviceOptions,
     output: Output,
     follower: AuditFollower,
+    /// The position up to which the output has confirmed the entries.
+    confirmed_position: u64,
     /// Oldest first. There are as many as batches are written within the confirmation delay and one interval.
     unconfirmed: VecDeque<WrittenBatch>,
 }
@@ -64,12 +66,17 @@ impl<'a> Writer<'a> {
             options,
             output,
             follower: devices.streams.follow(position),
+            confirmed_position: position,
             unconfirmed: VecDeque::new(),
         }
     }
 
+    pub(crate) fn confirmed_position(&self) -> u64 {
+        self.confirmed_position
+    }
+
     /// Writes until the device is disabled, another node claims it, or this node stops.
-    pub(crate) async fn run(mut self, stop: &CancellationToken) -> Result<(), String> {
+    pub(crate) async fn run(&mut self, stop: &CancellationToken) -> Result<(), String> {
         let mut store_at = Instant::now() + STORE_INTERVAL;
         loop {
             let Some(batch) = stop
@@ -98,7 +105,7 @@ impl<'a> Writer<'a> {
     }
 
     /// Writes the entries up to the one that disabled the device, so that the collector learns who did it.
-    async fn finish(mut self, mut batch: Option<FollowedEntries>) -> Result<(), String> {
+    pub(crate) async fn finish(&mut self, mut batch: Option<FollowedEntries>) -> Result<(), String> {
         let deadline = Instant::now() + FINISH_TIMEOUT;
         let description = audit_description::<Device>(&NamespacePath::root(), self.path);
         let is_disabling = |entry: &AuditEntry| {
@@ -117,6 +124,7 @@ impl<'a> Writer<'a> {
             }
             batch = self.follower.next_entries(deadline).await.map_err(read_error)?;
         }
+        sleep(confirmation_delay(&self.options.destination)).await;
         self.output.confirm().await
     }
 
@@ -162,6 +170,7 @@ impl<'a> Writer<'a> {
         let Some(last) = batches.last() else {
             return Ok(());
         };
+        self.confirmed_position = last.end_position;
         let gaps: Vec<&AuditDeviceGap> = batches.iter().filter_map(|batch| batch.gap.as_ref()).collect();
         let advance = |progress: &mut Progress| {
             let is_due = self.is_own(progress) && progress.position < last.end_position;
