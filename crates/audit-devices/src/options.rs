@@ -212,6 +212,11 @@ impl<'a> Remaining<'a> {
             .ok_or("`address` is required")?
             .trim()
             .to_owned();
+        if address.contains("://") {
+            return Err(
+                "`address` must be HOST:PORT or a path, without a scheme; `socket_type` sets that".to_owned(),
+            );
+        }
         let name = self.take("socket_type").unwrap_or("tcp").trim();
         let transport = TRANSPORTS.into_iter().find(|(known, _)| *known == name);
         let (_, transport) = transport.ok_or("`socket_type` must be tcp, udp, unix or unixgram")?;
