@@ -3,10 +3,11 @@
 use super::{assert_none_skipped, builder, enable, numbers_in, parse_lines, read_numbered};
 use conclave_testkit::{TIMEOUT, providers::assert_error, vault::Vault};
 use serde_json::json;
+use std::time::Duration;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, BufReader},
-    net::{TcpListener, UdpSocket, UnixDatagram, UnixListener},
-    time::timeout,
+    net::{TcpListener, TcpSocket, UdpSocket, UnixDatagram, UnixListener},
+    time::{sleep, timeout},
 };
 
 /// Reads lines until one has `text`, or the connection is closed.
@@ -59,6 +60,90 @@ async fn a_collector_that_drops_its_connection_gets_the_entries_again() {
         read_until(listener.accept().await.unwrap().0, "secret/data/n4").await
     };
     assert_none_skipped(&numbers_in(&timeout(TIMEOUT, collect).await.unwrap()), 5);
+}
+
+/// Appends complete lines to `text` until it has `end`, `count` were read, or the connection fails.
+async fn append_lines(
+    reader: &mut BufReader<impl AsyncRead + Unpin>,
+    text: &mut String,
+    end: &str,
+    count: usize,
+) {
+    for _ in 0..count {
+        let mut line = String::new();
+        if reader.read_line(&mut line).await.is_err() || !line.ends_with('\n') {
+            return;
+        }
+        *text += &line;
+        if line.contains(end) {
+            return;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_slow_collector_that_pauses_misses_nothing() {
+    const END: &str = "secret/data/n299";
+    let directory = tempfile::tempdir().unwrap();
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(1 << 15).unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let listener = socket.listen(8).unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let cluster = builder(1, directory.path())
+        .setting(
+            "audit_devices.addresses",
+            &json!([format!("tcp://{address}")]).to_string(),
+        )
+        .start()
+        .await;
+    let root = Vault::root(&cluster);
+    // The prefix makes the lines long.
+    let options =
+        json!({"address": address, "write_timeout": "1s", "skip_test": "true", "prefix": " ".repeat(1000)});
+    enable(&root, "tcp", "socket", options).await.expect(204);
+    let collect = async {
+        let (mut reader, mut text) = (BufReader::new(listener.accept().await.unwrap().0), String::new());
+        for _ in 0..400 {
+            append_lines(&mut reader, &mut text, END, 1).await;
+            sleep(Duration::from_millis(8)).await;
+        }
+        // The collector pauses until the node reconnects, and then reads all that it has received.
+        while !text.contains(END) {
+            let mut next_reader = BufReader::new(listener.accept().await.unwrap().0);
+            append_lines(&mut reader, &mut text, END, usize::MAX).await;
+            append_lines(&mut next_reader, &mut text, END, usize::MAX).await;
+            reader = next_reader;
+        }
+        text
+    };
+    let (text, ()) = tokio::join!(timeout(TIMEOUT, collect), read_numbered(&root, 0..300));
+    assert_none_skipped(&numbers_in(&text.unwrap()), 300);
+}
+
+#[tokio::test]
+async fn a_collector_that_closed_its_connection_gets_the_disabling() {
+    let directory = tempfile::tempdir().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let listed_address = format!("tcp://{address}");
+    let cluster = builder(1, directory.path())
+        .setting("audit_devices.addresses", &json!([listed_address]).to_string())
+        .start()
+        .await;
+    let root = Vault::root(&cluster);
+    let response = enable(&root, "tcp", "socket", json!({"address": listed_address})).await;
+    assert_error(&response, 400, "without a scheme");
+    let options = json!({"address": address, "skip_test": "true"});
+    enable(&root, "tcp", "socket", options).await.expect(204);
+    read_numbered(&root, 0..1).await;
+    let collect = async {
+        read_until(listener.accept().await.unwrap().0, "secret/data/n0").await;
+        root.delete("sys/audit/tcp").await.expect(204);
+        read_until(listener.accept().await.unwrap().0, r#""operation":"delete""#).await
+    };
+    let text = timeout(TIMEOUT, collect).await.unwrap();
+    assert!(text.contains(r#""operation":"delete""#), "{text}");
 }
 
 #[tokio::test]
