@@ -3,7 +3,7 @@
 //! Nodes join before others leave, and certificates are revoked last, so the cluster never has fewer working voters than
 //! before. Each step looks at the cluster's state first, so the command can be repeated after any failure.
 
-use crate::{ClusterDirectory, ClusterRecord, directory::DirectoryOption, report::Report};
+use crate::{ClusterDirectory, ClusterRecord, directory::DirectoryOption, registry, report::Report};
 use clap::Args;
 use conclave_cli_io::{
     CliError,
@@ -14,7 +14,10 @@ use conclave_cli_io::{
 use conclave_client::{Client, ClientError};
 use conclave_pki::NodeName;
 use conclave_proto::messages::{AddMember, ClusterMembers, MemberId, RevokeCertificate};
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 
 /// How long a node waits for one membership change, before the state is read again.
@@ -25,8 +28,8 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Make the membership changes that `add`, `replace` and `remove` recorded
 ///
-/// It makes the new nodes voters, removes the old ones, revokes their node certificates, and updates the administrator's
-/// context. If it fails, run it again.
+/// It makes the new nodes voters, updates the administrator's context, waits until they are unsealed, removes the old ones,
+/// and revokes their node certificates. If it fails, run it again.
 #[derive(Args, Debug)]
 pub struct Apply {
     /// How long to wait for each node
@@ -44,7 +47,7 @@ impl Apply {
         directory: &mut ClusterDirectory,
         format: Format,
     ) -> Result<Report, CliError> {
-        let cluster = directory.cluster.clone();
+        let mut cluster = directory.cluster.clone();
         let client = directory.client()?;
         if !cluster.leaving.is_empty() {
             self.confirmation.require(&format!(
@@ -56,16 +59,27 @@ impl Apply {
                 .require("The certificates of the replaced nodes will be revoked permanently.")?;
         }
         let mut lines = Vec::new();
-        for (position, node) in cluster.nodes.iter().enumerate() {
-            if cluster.joining.contains(&node.name) {
-                let name = &node.name;
-                self.repeat(&format!("making {name} a voter"), format, async || {
-                    advance_join(&client, position, name).await
-                })
-                .await?;
-                check_certificate(&client.at(position), &cluster, name).await?;
-                lines.push(format!("{name} is a voter."));
-            }
+        let names = cluster.nodes.iter().map(|node| node.name.clone()).enumerate();
+        let joining: Vec<_> = names.filter(|(_, name)| cluster.joining.contains(name)).collect();
+        for (position, name) in &joining {
+            self.repeat(&format!("making {name} a voter"), format, async || {
+                advance_join(&client, *position, name).await
+            })
+            .await?;
+        }
+        // Key holders need the new nodes' addresses to unseal them.
+        directory.update_context()?;
+        cluster
+            .revoking
+            .extend(unlisted_certificates(&client, directory).await?);
+        for (position, name) in &joining {
+            let node = client.at(*position);
+            self.repeat(&format!("waiting for {name} to unseal"), format, async || {
+                require_unsealed(&node).await
+            })
+            .await?;
+            check_certificate(&node, &cluster, name).await?;
+            lines.push(format!("{name} is a voter."));
         }
         for name in &cluster.leaving {
             self.repeat(&format!("removing {name}"), format, async || {
@@ -84,7 +98,6 @@ impl Apply {
             client.revoke_certificate(&request).await?;
             lines.push(format!("The certificate {fingerprint} is revoked."));
         }
-        directory.update_context()?;
         lines.push(match cluster.has_pending_changes() {
             true => format!(
                 "The context {} lists every node. Update your load balancer too.",
@@ -183,6 +196,71 @@ async fn advance_join(client: &Client, position: usize, name: &str) -> Result<bo
     Ok(false)
 }
 
+/// A sealed node votes but serves nothing, so it cannot take another's place.
+async fn require_unsealed(node: &Client) -> Result<bool, ClientError> {
+    let status = node.with_timeout(QUERY_TIMEOUT).status().await?;
+    if !status.sealed {
+        return Ok(true);
+    }
+    let reason = status.sealed_reason.or(status.waits_for);
+    Err(ClientError::Unavailable(
+        reason.unwrap_or_else(|| "it is sealed".to_owned()),
+    ))
+}
+
+/// The certificates that the nodes have seen for a removed or replaced node, and that `issued.txt` lacks because another copy of
+/// the directory issued them.
+async fn unlisted_certificates(
+    client: &Client,
+    directory: &ClusterDirectory,
+) -> Result<BTreeSet<String>, CliError> {
+    let cluster = &directory.cluster;
+    let mut issued_by_subject = BTreeMap::new();
+    for name in cluster.joining.iter().chain(&cluster.leaving) {
+        let subject = subject_of(cluster, name)?;
+        let issued = registry::fingerprints_of(&directory.path, &subject)?;
+        // A node that is only added has nothing to revoke.
+        if issued
+            .iter()
+            .any(|fingerprint| cluster.revoking.contains(fingerprint))
+        {
+            issued_by_subject.insert(subject, issued);
+        }
+    }
+    let mut fingerprints = BTreeSet::new();
+    if issued_by_subject.is_empty() {
+        return Ok(fingerprints);
+    }
+    for position in 0..client.addresses().len() {
+        let list = match client
+            .at(position)
+            .with_timeout(QUERY_TIMEOUT)
+            .certificates()
+            .await
+        {
+            Ok(list) => list,
+            // A node that is down forgets what it has seen.
+            Err(ClientError::Unavailable(_)) => continue,
+            Err(error) => return Err(error.into()),
+        };
+        for certificate in list.certificates {
+            let issued = certificate
+                .name
+                .and_then(|subject| issued_by_subject.get(&subject));
+            if !certificate.revoked && issued.is_some_and(|issued| !issued.contains(&certificate.fingerprint))
+            {
+                fingerprints.insert(certificate.fingerprint);
+            }
+        }
+    }
+    Ok(fingerprints)
+}
+
+fn subject_of(cluster: &ClusterRecord, name: &str) -> Result<String, CliError> {
+    let subject = NodeName::new(&cluster.name, name).map_err(|error| CliError::Invalid(error.to_string()))?;
+    Ok(subject.to_string())
+}
+
 /// Removes a member of this name. True if there is none.
 async fn advance_removal(client: &Client, name: &str) -> Result<bool, ClientError> {
     let (list, member_client) = confirmed_members(client).await?;
@@ -215,8 +293,7 @@ async fn check_certificate(node: &Client, cluster: &ClusterRecord, name: &str) -
     if cluster.revoking.is_empty() {
         return Ok(());
     }
-    let subject = NodeName::new(&cluster.name, name).map_err(|error| CliError::Invalid(error.to_string()))?;
-    let subject = Some(subject.to_string());
+    let subject = Some(subject_of(cluster, name)?);
     let list = node.certificates().await?;
     // A node's own certificate has no source address.
     let mut own = list.certificates.iter().filter(|certificate| {
