@@ -6,7 +6,7 @@ use crate::{
     helm,
     plan::{SharedFiles, read_shared_file},
     registry,
-    settings::{SharedSettings, host_names, writable_directories},
+    settings::{SharedSettings, TLS_FILES, host_names, writable_directories},
 };
 use conclave_cli_io::CliError;
 use conclave_config::Config;
@@ -84,7 +84,7 @@ impl Issuer {
         Ok(NodeFiles { grants, shared })
     }
 
-    /// Writes the file with which a node is installed, unless it exists, and returns its name.
+    /// Writes the file with which a node is installed, and returns its name. An existing bundle only gets the current settings.
     pub(crate) fn ensure_installation(
         &self,
         directory: &ClusterDirectory,
@@ -93,24 +93,52 @@ impl Issuer {
         node_files: &NodeFiles,
     ) -> Result<String, CliError> {
         let name = directory.node_file(&node.name, kind);
-        if directory.has(&name) {
-            return Ok(name);
-        }
-        let mut files = self.issue_node(directory, node, &name, true)?;
-        if directory.cluster.helm.is_none() {
-            let mut nodes: Vec<&Node> = directory.cluster.nodes.iter().collect();
-            if kind == BundleKind::Join {
-                // The first node would bootstrap a second cluster if it found the others empty.
-                nodes.sort_by_key(|other| other.name == node.name);
+        let is_bundle = directory.cluster.helm.is_none();
+        if !directory.has(&name) {
+            let mut files = self.issue_node(directory, node, &name, true)?;
+            if is_bundle {
+                files.extend(self.settings_files(directory, node, kind, node_files)?);
             }
-            let text = self.settings.render(&directory.cluster, node, &nodes);
-            files.push(file("node.toml", text.map_err(CliError::Other)?.as_bytes()));
-            files.push(file("grants.toml", node_files.grants.as_bytes()));
-            let shared = node_files.shared.iter();
-            files.extend(shared.map(|(name, content)| file(&format!("keys/{name}"), content)));
+            self.write(directory, node, kind, files)?;
+        } else if is_bundle {
+            // The certificates and the time stay, because the node may run with them already.
+            let mut bundle = Bundle::read(&directory.path.join(&name))?;
+            let is_tls_file = |path: &str| {
+                TLS_FILES
+                    .iter()
+                    .any(|(_, file)| path.strip_prefix("keys/") == Some(*file))
+            };
+            bundle.files.retain(|file| is_tls_file(&file.path));
+            bundle
+                .files
+                .extend(self.settings_files(directory, node, kind, node_files)?);
+            bundle.writable_directories = writable_directories(&self.config);
+            directory.write(&name, bundle.encode().as_bytes())?;
         }
-        self.write(directory, node, kind, files)?;
         Ok(name)
+    }
+
+    /// A bundle's files other than the certificates and their keys.
+    fn settings_files(
+        &self,
+        directory: &ClusterDirectory,
+        node: &Node,
+        kind: BundleKind,
+        node_files: &NodeFiles,
+    ) -> Result<Vec<BundleFile>, CliError> {
+        let mut nodes: Vec<&Node> = directory.cluster.nodes.iter().collect();
+        if kind == BundleKind::Join {
+            // The first node would bootstrap a second cluster if it found the others empty.
+            nodes.sort_by_key(|other| other.name == node.name);
+        }
+        let text = self.settings.render(&directory.cluster, node, &nodes);
+        let mut files = vec![
+            file("node.toml", text.map_err(CliError::Other)?.as_bytes()),
+            file("grants.toml", node_files.grants.as_bytes()),
+        ];
+        let shared = node_files.shared.iter();
+        files.extend(shared.map(|(name, content)| file(&format!("keys/{name}"), content)));
+        Ok(files)
     }
 
     /// Writes a node's new certificates, and returns the file's name.

@@ -112,6 +112,14 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
     assert_eq!(voters(&workstation), ["a", "b", "c"]);
     workstation.fail(&format!("init {SIMPLE} --hosts x --amend"), 5, "has started");
 
+    // Another administrator renews a node, and this directory does not learn of it.
+    let registry = workstation.read("conclave-cluster/issued.txt");
+    workstation.succeed("init renew b");
+    b.renew(&workstation, "b").await;
+    let mut old_certificates = issued(&workstation, "b");
+    old_certificates.sort();
+    workstation.write("conclave-cluster/issued.txt", &registry);
+
     // On the same host. Nothing is revoked while the old node still serves.
     workstation.succeed("init replace b");
     workstation.fail("init apply", 2, "--yes");
@@ -121,7 +129,9 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
     let _b = RunningNode::start(&workstation, "b");
     workstation.succeed("init apply --yes");
     assert_eq!(voters(&workstation), ["a", "b", "c"]);
-    assert_eq!(revoked(&workstation), issued(&workstation, "b")[..1]);
+    let mut revoked_certificates = revoked(&workstation);
+    revoked_certificates.sort();
+    assert_eq!(revoked_certificates, old_certificates);
 
     // On another host, after the old one was lost.
     drop(c);
@@ -158,6 +168,47 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
         workstation.path("offline").display()
     ));
     assert_eq!(voters(&other), ["b", "d"]);
+}
+
+#[tokio::test]
+async fn a_node_with_an_outdated_seal_key_replaces_none_until_it_is_corrected() {
+    let ports = Ports::choose(PortChoice::Free, 2).expect("free ports");
+    let [host_a, host_b] = [("a", 0), ("b", 1)].map(|(name, position)| {
+        let [api, cluster, metrics] = ports.nodes()[position].all();
+        format!("{name}=127.0.0.1:{api}:{cluster}:{metrics}")
+    });
+    let workstation = Workstation::new();
+    workstation.succeed(&format!("init {SIMPLE} --hosts {host_a} --set data_dir=data"));
+    let _a = RunningNode::start(&workstation, "a");
+    workstation.write("value", "s3cret");
+    wait_for(&workstation, "put app/key --file value", "version").await;
+    let seal_key = workstation.path("conclave-cluster/keys/seal.key");
+    fs::remove_file(&seal_key).expect("it exists");
+    workstation.succeed("seal generate-key conclave-cluster/keys/seal.key");
+
+    let replace = format!("init replace a --host {host_b}");
+    workstation.succeed(&replace);
+    let b = RunningNode::start(&workstation, "b");
+    eventually("the new node stays sealed", TIMEOUT, async || {
+        let output = workstation.run("init apply --yes --max-wait 1s");
+        assert!(!output.status.success(), "{output:?}");
+        let message = String::from_utf8_lossy(&output.stderr).into_owned();
+        message
+            .contains("waiting for b to unseal did not finish")
+            .then_some(())
+            .ok_or(message)
+    })
+    .await;
+    assert_eq!(voters(&workstation), ["a", "b"]);
+
+    fs::copy(workstation.path("a/keys/seal.key"), &seal_key).expect("it is copied");
+    workstation.succeed(&replace);
+    fs::remove_file(workstation.path("b/keys/seal.key")).expect("it exists");
+    workstation.succeed("init install conclave-cluster/bundles/b.bundle --config-dir b");
+    kill_process(Pid::from_child(&b.0), Signal::HUP).expect("the signal is sent");
+    workstation.succeed("init apply --yes --max-wait 1m");
+    assert_eq!(voters(&workstation), ["b"]);
+    wait_for(&workstation, "get app/key", "s3cret").await;
 }
 
 /// The steps of "Replace the CAs" in docs/operations.md.

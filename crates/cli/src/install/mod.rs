@@ -167,14 +167,14 @@ impl Installation<'_> {
                 self.report("host", &format!("{} is this host", bundle.node.host))?;
             }
             if is_enabled(Check::Peers) {
-                network::check_peers(config)?;
+                network::check_peers(config, bundle.kind)?;
                 self.report("peers", "the other nodes' names resolve")?;
             }
         }
         plan.check_node(bundle, config, &self.directory, &self.account)?;
         // An outage of the KMS or of DNS must not let a certificate expire.
         if bundle.kind == BundleKind::Renewal {
-            staging.check_config(&self.account, false, self.format)?;
+            staging.check_config(&self.account, bundle.kind, false, self.format)?;
             return self.report("config", "it is valid with the new certificates");
         }
         plan.check_data(bundle, config, record, is_enabled(Check::Data))?;
@@ -188,7 +188,7 @@ impl Installation<'_> {
         for directory in directories {
             self.account.prepare_directory(directory)?;
         }
-        staging.check_config(&self.account, is_enabled(Check::Access), self.format)?;
+        staging.check_config(&self.account, bundle.kind, is_enabled(Check::Access), self.format)?;
         self.report(
             "config",
             match is_enabled(Check::Access) {

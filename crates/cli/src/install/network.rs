@@ -5,7 +5,7 @@ use super::{
     plan::{is_issued_by, rejection},
 };
 use crate::CliError;
-use conclave_cli_init::Bundle;
+use conclave_cli_init::{Bundle, BundleKind};
 use conclave_config::Config;
 use conclave_outbound::ServerTrust;
 use rustls::{ClientConnection, pki_types::ServerName};
@@ -18,15 +18,26 @@ use std::{
 };
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
-const AMEND: &str =
-    "If the name is wrong, repeat `conclave init` on the workstation with the right --hosts and --amend";
+
+/// How to correct a host name in a bundle of this kind.
+fn correction(kind: BundleKind) -> &'static str {
+    match kind {
+        BundleKind::Join => {
+            "If a new node's host is wrong, withdraw it with `conclave init remove`, and add the right one"
+        }
+        _ => {
+            "If the name is wrong, repeat `conclave init` on the workstation with the right --hosts and --amend"
+        }
+    }
+}
 
 /// Fails unless the bundle's host name is one of this host.
 pub(super) fn check_host(bundle: &Bundle) -> Result<(), CliError> {
     let (name, host) = (&bundle.node.name, &bundle.node.host);
+    let correction = correction(bundle.kind);
     let addresses = resolve(&bundle.node.cluster_address()).map_err(|error| {
         rejection(format!(
-            "the bundle is for the host {host}, which does not resolve here: {error}. Add it to DNS or /etc/hosts. {AMEND}"
+            "the bundle is for the host {host}, which does not resolve here: {error}. Add it to DNS or /etc/hosts. {correction}"
         ))
     })?;
     if addresses.iter().any(is_local) {
@@ -34,14 +45,15 @@ pub(super) fn check_host(bundle: &Bundle) -> Result<(), CliError> {
     }
     let addresses: Vec<String> = addresses.iter().map(|address| address.ip().to_string()).collect();
     Err(rejection(format!(
-        "the bundle is for the node {name} on {host} ({}), which is not this host. Use this host's bundle. {AMEND}. If that address \
+        "the bundle is for the node {name} on {host} ({}), which is not this host. Use this host's bundle. {correction}. If that address \
          is forwarded to this host, as with NAT, add `--skip-check host`",
         addresses.join(", ")
     )))
 }
 
 /// Fails unless each other node's address resolves, and not to this node.
-pub(super) fn check_peers(config: &Config) -> Result<(), CliError> {
+pub(super) fn check_peers(config: &Config, kind: BundleKind) -> Result<(), CliError> {
+    let correction = correction(kind);
     let listen = config.cluster.listen;
     let is_own = |address: &SocketAddr| {
         *address == listen
@@ -66,7 +78,7 @@ pub(super) fn check_peers(config: &Config) -> Result<(), CliError> {
     match problems.is_empty() {
         true => Ok(()),
         false => Err(rejection(format!(
-            "{}. Correct DNS or /etc/hosts. {AMEND}. If that host does not exist yet, add `--skip-check peers`",
+            "{}. Correct DNS or /etc/hosts. {correction}. If that host does not exist yet, add `--skip-check peers`",
             problems.join("; ")
         ))),
     }

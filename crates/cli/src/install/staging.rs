@@ -2,6 +2,7 @@
 
 use super::{CONFIG_FILE, account::Account, at, plan::Plan};
 use crate::{CliError, output::Format};
+use conclave_cli_init::BundleKind;
 use conclave_config::Config;
 use conclave_files::durable;
 use std::{
@@ -70,6 +71,7 @@ impl Staging {
     pub(super) fn check_config(
         &self,
         account: &Account,
+        kind: BundleKind,
         connects: bool,
         format: Format,
     ) -> Result<(), CliError> {
@@ -96,9 +98,18 @@ impl Staging {
         if errors.is_empty() {
             errors.push(summary.trim());
         }
+        let advice = match kind {
+            BundleKind::First => {
+                ". If a setting is wrong, `conclave init --amend` on the workstation writes new bundles"
+            }
+            BundleKind::Join => {
+                ". If a setting or a credential is outdated, correct it in the offline directory, and repeat `conclave init add` or \
+                 `conclave init replace`"
+            }
+            BundleKind::Renewal => "",
+        };
         let message = format!(
-            "{}. Nothing was installed. Correct this and repeat the command. If a setting is wrong, `conclave init --amend` on the \
-             workstation writes new bundles",
+            "{}. Nothing was installed. Correct this and repeat the command{advice}",
             errors.join("; ")
         );
         Err(match output.status.code() {
