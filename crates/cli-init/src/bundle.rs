@@ -117,10 +117,15 @@ impl Bundle {
 
     fn parse(text: &str) -> Result<Self, String> {
         const CORRUPT: &str = "the bundle is incomplete or was changed; copy it again";
-        let lines: Vec<&str> = text.trim_end().lines().collect();
+        // Pasting can add indentation, trailing spaces and empty lines.
+        let lines = text.split(['\n', '\r']).map(str::trim);
+        let lines: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
         match lines.first().and_then(|line| line.strip_prefix(MAGIC)) {
             Some(VERSION) => {}
-            Some(_) => return Err("the bundle has a newer format; upgrade Conclave on this host".to_owned()),
+            Some(version) if version.parse::<u32>().is_ok() => {
+                return Err("the bundle has a newer format; upgrade Conclave on this host".to_owned());
+            }
+            Some(_) => return Err(CORRUPT.to_owned()),
             None => return Err("is not a bundle from `conclave init`".to_owned()),
         }
         let [_, manifest, file_lines @ .., last] = lines.as_slice() else {
@@ -132,7 +137,7 @@ impl Bundle {
         let mut bundle: Self = serde_json::from_str(manifest)
             .map_err(|error| format!("the bundle's description is invalid: {error}"))?;
         for line in file_lines {
-            let (path, base64) = line.split_once(' ').ok_or(CORRUPT)?;
+            let (path, base64) = line.split_once(' ').unwrap_or((line, ""));
             if !is_bundle_path(path) || bundle.file(path).is_some() {
                 return Err(format!("the bundle must not contain {path:?}"));
             }
@@ -152,7 +157,7 @@ impl Bundle {
 fn checksum(lines: &[&str]) -> String {
     let mut hash = Sha256::new();
     for line in lines {
-        hash.update(line);
+        hash.update(line.trim_end());
         hash.update("\n");
     }
     hex::encode(hash.finalize())
@@ -204,7 +209,16 @@ mod tests {
     #[test]
     fn a_bundle_survives_other_line_endings() {
         let text = encoded("keys/seal.key");
-        for copy in [text.replace('\n', "\r\n"), text.trim_end().to_owned(), text] {
+        let pasted = format!("\n{}", text.replace('\n', " \n\n  "));
+        let error = Bundle::parse(&text.replace('\n', " ")).err();
+        assert!(error.unwrap().contains("was changed"));
+        for copy in [
+            text.replace('\n', "\r\n"),
+            text.replace('\n', "\r"),
+            pasted,
+            text.trim_end().to_owned(),
+            text,
+        ] {
             let bundle = Bundle::parse(&copy).unwrap();
             assert_eq!(bundle.file("keys/seal.key"), Some(&b"\0key\r\n"[..]));
         }
