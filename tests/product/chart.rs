@@ -163,11 +163,12 @@ async fn the_chart_runs_with_the_values_and_secrets_from_init() {
         let output = check
             .envs(variables)
             .env("CONCLAVE_NODE_NAME", "conclave-2")
+            .env("KUBERNETES_SERVICE_HOST", "127.0.0.1")
             .output();
         let output = output.expect("it runs");
         let report = assert_succeeded(kind, &output) + &String::from_utf8_lossy(&output.stderr);
         let mut warnings = report.lines().filter(|line| line.contains("warning:"));
-        let is_expected = |line: &str| line.contains("metrics.listen") || line.contains("same file system");
+        let is_expected = |line: &str| line.contains("same file system");
         assert!(warnings.all(is_expected), "{kind}: {report}");
     }
     let config: toml::Value = toml::from_str(&read("command/pod/node.toml")).expect("TOML");

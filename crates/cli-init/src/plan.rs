@@ -16,7 +16,13 @@ use conclave_config::ProxyNetwork;
 use conclave_files::{pem, text};
 use conclave_pki::certificate_pem;
 use conclave_types::random::random_bytes;
-use std::{collections::BTreeMap, fs::File, io::Read, path::Path};
+use std::{
+    collections::BTreeMap,
+    env,
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
 use zeroize::Zeroizing;
 
 /// Files for the directory `keys/` of every node, by name.
@@ -196,9 +202,6 @@ fn choose_release(options: &HelmAnswers, prompter: &mut Prompter) -> Result<Opti
     let Some(namespace) = given(("--kubernetes", &options.kubernetes), parse_label)? else {
         return Ok(None);
     };
-    prompter.warn_about_production(
-        "it reports the chart's metrics port, which is not on loopback, and its key files, which the pod's group can read",
-    );
     let release = given(("--release", &options.release), |text| {
         match text.len() <= 40 && text.starts_with(|first: char| first.is_ascii_lowercase()) {
             true => parse_label(text),
@@ -295,9 +298,17 @@ fn parse_networks(text: &str) -> Result<Vec<String>, String> {
     text.split(',').map(parse).collect()
 }
 
+/// Resolves a leading `~/`, because no shell has seen an answer to a question.
+fn expand_home(path: &str) -> PathBuf {
+    match path.strip_prefix("~/").zip(env::var_os("HOME")) {
+        Some((relative_path, home)) => Path::new(&home).join(relative_path),
+        None => path.into(),
+    }
+}
+
 /// Reads a text file that a user names, and that may hold a secret.
 pub(crate) fn read_user_text(path: &str) -> Result<Zeroizing<String>, String> {
-    let text = text::read(Path::new(path), SHARED_FILE_BYTES_MAX);
+    let text = text::read(&expand_home(path), SHARED_FILE_BYTES_MAX);
     // The path is left out, because a user may have given the secret itself.
     text.map(Zeroizing::new)
         .map_err(|error| format!("cannot read the file: {}", error.reason))
@@ -305,7 +316,7 @@ pub(crate) fn read_user_text(path: &str) -> Result<Zeroizing<String>, String> {
 
 /// Reads only the certificates of a PEM file, which may also have the CA's key.
 pub(crate) fn read_ca(path: &str) -> Result<Zeroizing<Vec<u8>>, String> {
-    let chain = pem::certificates(Path::new(path)).map_err(|error| error.to_string())?;
+    let chain = pem::certificates(&expand_home(path)).map_err(|error| error.to_string())?;
     let text: String = chain.iter().map(|der| certificate_pem(der)).collect();
     Ok(Zeroizing::new(text.into_bytes()))
 }

@@ -255,7 +255,8 @@ impl<'a> Checker<'a> {
                 self.error(key, "must be on loopback with dev = true");
             }
         }
-        if !config.metrics.listen.ip().is_loopback() {
+        // Nothing can scrape a pod on loopback. The production checklist asks for a NetworkPolicy instead.
+        if !config.metrics.listen.ip().is_loopback() && !is_in_pod() {
             self.warning(
                 "metrics.listen",
                 "is not on loopback; metrics are served without TLS or authentication",
@@ -300,7 +301,7 @@ impl<'a> Checker<'a> {
             ("tls.node_private_key", &tls.node_private_key),
         ];
         for (key, path) in keys {
-            let exposure = self.check_readable(key, path).map(|file| Exposure::of(&file));
+            let exposure = self.check_readable(key, path).map(|file| exposure_of(&file));
             match exposure {
                 Some(Exposure::ToOthers) => self.file_error(
                     key,
@@ -490,7 +491,7 @@ impl<'a> Checker<'a> {
         let Ok(metadata) = fs::metadata(key_file) else {
             return;
         };
-        if Exposure::of(&metadata) == Exposure::ToGroupOfRoot {
+        if exposure_of(&metadata) == Exposure::ToGroupOfRoot {
             self.warning("seal.key_file", group_readable_warning(key_file));
         }
         if is_seal_key_beside_data(config) {
@@ -736,6 +737,22 @@ pub fn is_seal_key_beside_data(config: &Config) -> bool {
         .as_ref()
         .and_then(|path| fs::metadata(path).ok());
     metadata.is_some_and(|metadata| device_of(&config.data_dir).is_ok_and(|device| device == metadata.dev()))
+}
+
+/// The kubelet sets this variable in every container.
+fn is_in_pod() -> bool {
+    std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+}
+
+/// Who else can read a key file. Kubernetes hands a Secret to a non-root process through the pod's own group, which has no other
+/// members in the container.
+fn exposure_of(file: &fs::Metadata) -> Exposure {
+    match Exposure::of(file) {
+        Exposure::ToGroupOfRoot if is_in_pod() && file.gid() == rustix::process::getegid().as_raw() => {
+            Exposure::None
+        }
+        exposure => exposure,
+    }
 }
 
 fn group_readable_warning(path: &Path) -> String {

@@ -403,6 +403,7 @@ fn check(cluster: &TestCluster) -> Output {
     let config: &Path = &cluster.node(0).config;
     let mut command = Command::new(*BINARY);
     command.args(["config", "check", "--config"]).arg(config);
+    command.env_remove("KUBERNETES_SERVICE_HOST");
     command.output().expect("it runs")
 }
 

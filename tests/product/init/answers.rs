@@ -2,6 +2,10 @@
 
 use super::{AWS_KEYS, KMS_KEY, SIMPLE, Workstation};
 use conclave_testkit::{programs::assert_succeeded, terminal::Terminal};
+use std::{
+    fs,
+    os::unix::fs::{PermissionsExt, chown},
+};
 
 const HOSTS: &str = "--hosts a.example.org,b.example.org,c.example.org";
 
@@ -238,4 +242,40 @@ async fn a_terminal_asks_until_each_answer_is_valid() {
         config["api"]["allowed_hosts"][1].as_str(),
         Some("secrets.example.org")
     );
+}
+
+#[test]
+fn a_tilde_is_the_home_directory() {
+    let workstation = Workstation::new();
+    workstation.write("token", "s.dummy");
+    workstation.succeed(
+        "init --name prod --hosts a --public-address none --backups none --audit-archive none --seal transit \
+         --transit-address https://127.0.0.1:1 --transit-key key --transit-token-file ~/token",
+    );
+    assert_eq!(workstation.bundle("a").text("keys/transit-token"), "s.dummy");
+}
+
+#[test]
+fn only_a_pod_may_have_a_metrics_port_and_keys_for_its_group() {
+    let workstation = Workstation::new();
+    workstation.succeed(
+        "init --name prod --hosts a --public-address none --backups none --audit-archive none --seal shares \
+         --set metrics.listen=0.0.0.0:8202",
+    );
+    workstation.check("a");
+    let check = |is_in_pod: bool| {
+        let mut command = workstation.command("config check --config a/node.toml");
+        command.envs(is_in_pod.then_some(("KUBERNETES_SERVICE_HOST", "127.0.0.1")));
+        assert_succeeded("the check", &command.output().expect("it runs"))
+    };
+    assert!(check(false).contains("metrics.listen"));
+    assert!(!check(true).contains("warning:"));
+    if rustix::process::geteuid().is_root() {
+        let key = workstation.path("a/keys/node.key");
+        fs::set_permissions(&key, fs::Permissions::from_mode(0o440)).expect("the mode is set");
+        assert!(check(false).contains("read by its group"));
+        assert!(!check(true).contains("warning:"));
+        chown(&key, None, Some(65_533)).expect("root can change the group");
+        assert!(check(true).contains("read by its group"));
+    }
 }

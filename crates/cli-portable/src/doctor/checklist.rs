@@ -13,7 +13,7 @@ use conclave_proto::{
 use futures::future::join_all;
 
 /// What only a person can check.
-const MANUAL_ITEMS: [(&str, &str); 11] = [
+const MANUAL_ITEMS: [(&str, &str); 12] = [
     ("failure-domains", "the voters run in separate failure domains"),
     ("key-holders", "different people hold the recovery keys"),
     (
@@ -40,6 +40,10 @@ const MANUAL_ITEMS: [(&str, &str); 11] = [
     (
         "standby",
         "if you must survive the loss of a region, a standby runs and its failover was rehearsed",
+    ),
+    (
+        "metrics-port",
+        "on Kubernetes, a NetworkPolicy lets only Prometheus reach the metrics port",
     ),
     ("alerts", "the alerts reach a person"),
     (
