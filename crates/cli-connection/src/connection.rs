@@ -17,7 +17,8 @@ mod trust;
 
 pub use settings::{ClusterSettings, use_proxy_by_default};
 pub use source::{CredentialSource, is_invalid_token, now_ms, suggest_login};
-pub use trust::{given_trust, store_trust};
+pub use sourced::{Sourced, SourcedParser};
+pub use trust::{given_trust, preferred_trust, store_trust};
 pub(crate) use trust::{stored_fingerprint, stored_trust};
 
 use super::{
@@ -36,7 +37,6 @@ use conclave_files::{fingerprint::Fingerprint, pem};
 use conclave_pki::CertificateSubject;
 use conclave_proto::messages::access_denied_message;
 use conclave_types::credential;
-use sourced::{Sourced, SourcedParser};
 use std::{env, path::PathBuf, str::FromStr, time::Duration};
 use zeroize::Zeroizing;
 
@@ -297,21 +297,16 @@ impl Connection {
             .addresses
             .iter()
             .filter(|address| (uses_variables || address.is_from_option) && !address.value.trim().is_empty());
-        // Either option hides both variables, which may be meant for another cluster.
         let (ca, fingerprint) = (self.ca.as_ref(), self.ca_sha256.as_ref());
-        let has_ca_option = ca.is_some_and(|ca| ca.is_from_option)
-            || fingerprint.is_some_and(|fingerprint| fingerprint.is_from_option);
-        let uses_ca_variables = uses_variables && !has_ca_option;
-        let ca = ca.filter(|ca| uses_ca_variables || ca.is_from_option);
-        let fingerprint = fingerprint.filter(|fingerprint| uses_ca_variables || fingerprint.is_from_option);
+        let has_ca_option = trust::has_ca_option(ca, fingerprint);
         Ok(GivenCluster {
             has_addresses_option: addresses.clone().any(|address| address.is_from_option),
             addresses: addresses.map(|address| address.value.clone()).collect(),
             has_ca_option,
-            trust: given_trust(
-                ca.map(|ca| ca.value.as_path()),
-                fingerprint.map(|fingerprint| fingerprint.value),
-            )?,
+            trust: match uses_variables || has_ca_option {
+                true => preferred_trust(ca, fingerprint)?,
+                false => None,
+            },
         })
     }
 

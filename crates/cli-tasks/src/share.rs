@@ -1,9 +1,12 @@
 //! `conclave share`: creates a link that works once, and opens one.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
-use clap::{Args, Command, FromArgMatches, Subcommand, builder::NonEmptyStringValueParser};
+use clap::{
+    Args, Command, FromArgMatches, Subcommand,
+    builder::{NonEmptyStringValueParser, PathBufValueParser},
+};
 use conclave_cli_connection::{
-    connection::{ClusterSettings, Connection, given_trust},
+    connection::{ClusterSettings, Connection, Sourced, SourcedParser, preferred_trust},
     login::read_credential,
     vault::{NamespaceArgs, VaultSession},
 };
@@ -31,6 +34,7 @@ use std::{
     collections::BTreeMap,
     io::{self, IsTerminal},
     path::PathBuf,
+    str::FromStr,
 };
 use zeroize::Zeroizing;
 
@@ -82,11 +86,11 @@ struct Open {
     check: bool,
     /// PEM file of the CA that signs the API certificate at the link's address. Default: that of your context if it has
     /// this address, or the system's CAs
-    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
-    ca: Option<PathBuf>,
+    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE", value_parser = SourcedParser(PathBufValueParser::new()))]
+    ca: Option<Sourced<PathBuf>>,
     /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it
-    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX")]
-    ca_sha256: Option<Fingerprint>,
+    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX", value_parser = SourcedParser(Fingerprint::from_str))]
+    ca_sha256: Option<Sourced<Fingerprint>>,
 }
 
 #[derive(Deserialize, serde::Serialize)]
@@ -155,7 +159,8 @@ impl Share {
 
 impl Open {
     fn client(&self, origin: &str) -> Result<KeyedClient, CliError> {
-        let trust = given_trust(self.ca.as_deref(), self.ca_sha256)?.or_else(|| ca_of_context(origin));
+        let trust =
+            preferred_trust(self.ca.as_ref(), self.ca_sha256.as_ref())?.or_else(|| ca_of_context(origin));
         let timeout = Settings::DEFAULT_TIMEOUT;
         let ca = match trust {
             Some(trust @ Trust::Fingerprint(_)) => {

@@ -167,6 +167,34 @@ async fn the_printed_command_logs_in_with_a_fingerprint() {
 }
 
 #[tokio::test]
+async fn a_ca_option_hides_the_variables_of_another_cluster() {
+    let (cluster, _) = start().await;
+    let mut user = User::new(&cluster);
+    user.log_in_as_ada().await;
+    let key = user.home.path().join("key");
+    cluster.succeed(&[
+        "keys",
+        "create",
+        "--tag",
+        "tag:ci",
+        "--out",
+        key.to_str().expect("UTF-8"),
+    ]);
+    let shared = user.succeed("--json share", "note").await;
+    let link = shared.split('"').find(|text| text.starts_with("https://"));
+    let link = link.expect("a link");
+
+    user.export("CONCLAVE_CA", cluster.layout().client_authority().0);
+    user.export("CONCLAVE_CA_SHA256", "0".repeat(64));
+    user.succeed(&format!("share open --check --ca {}", user.ca), link)
+        .await;
+    let open = format!("share open --ca-sha256 {}", fingerprint(&cluster));
+    assert_eq!(user.succeed(&open, link).await, "note");
+    user.succeed("join CLUSTER --key-file key --name laptop", "")
+        .await;
+}
+
+#[tokio::test]
 async fn a_server_that_only_has_the_cas_certificate_gets_no_credential() {
     let generate = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     let (ca, server) = (generate().cert, generate());

@@ -5,14 +5,14 @@ use std::ffi::OsStr;
 
 /// A value from an option or from its environment variable.
 #[derive(Debug, Clone)]
-pub(super) struct Sourced<T> {
+pub struct Sourced<T> {
     pub value: T,
     pub is_from_option: bool,
 }
 
 /// Wraps a parser, and adds the origin to its values.
 #[derive(Clone)]
-pub(super) struct SourcedParser<P>(pub P);
+pub struct SourcedParser<P>(pub P);
 
 impl<P: TypedValueParser> TypedValueParser for SourcedParser<P> {
     type Value = Sourced<P::Value>;

@@ -8,6 +8,7 @@
 //!
 //! A fingerprint has no key of its own, because older CLIs reject a contexts file with an unknown key. To them it is a CA file.
 
+use super::Sourced;
 use crate::{
     CliError,
     context::{ContextsFile, lasting_path},
@@ -50,6 +51,29 @@ pub fn given_trust(file: Option<&Path>, fingerprint: Option<Fingerprint>) -> Res
     let ca = pinned_ca(fingerprint);
     ca.find_in(&certificates);
     Ok(Some(Trust::Fingerprint(ca)))
+}
+
+/// Like [`given_trust`], but either option hides both variables, which may be meant for another cluster.
+pub fn preferred_trust(
+    file: Option<&Sourced<PathBuf>>,
+    fingerprint: Option<&Sourced<Fingerprint>>,
+) -> Result<Option<Trust>, CliError> {
+    let uses_variables = !has_ca_option(file, fingerprint);
+    let file = file.filter(|file| uses_variables || file.is_from_option);
+    let fingerprint = fingerprint.filter(|fingerprint| uses_variables || fingerprint.is_from_option);
+    given_trust(
+        file.map(|file| file.value.as_path()),
+        fingerprint.map(|fingerprint| fingerprint.value),
+    )
+}
+
+/// Whether `--ca` or `--ca-sha256` is on the command line.
+pub(super) fn has_ca_option(
+    file: Option<&Sourced<PathBuf>>,
+    fingerprint: Option<&Sourced<Fingerprint>>,
+) -> bool {
+    file.is_some_and(|file| file.is_from_option)
+        || fingerprint.is_some_and(|fingerprint| fingerprint.is_from_option)
 }
 
 /// The `ca` of a context that trusts these CAs. It writes the certificate of a fingerprint there, if that is known by now.

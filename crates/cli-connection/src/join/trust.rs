@@ -2,28 +2,28 @@
 
 use crate::{
     CliError,
-    connection::{ClusterSettings, given_trust},
+    connection::{ClusterSettings, Sourced, SourcedParser, given_trust},
 };
-use clap::Args;
+use clap::{Args, builder::PathBufValueParser};
 use conclave_client::{
     ClientError,
     connector::{Trust, is_untrusted},
 };
 use conclave_files::{fingerprint::Fingerprint, pem};
 use conclave_pki::certificate_pem;
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, str::FromStr, time::Duration};
 
 /// The options that identify the nodes' CA.
 #[derive(Args, Debug)]
 pub(super) struct TrustOptions {
     /// PEM file of the CA that signs the nodes' API certificates. The auth key is sent only to a server that
     /// it verifies. Default: the system's CAs
-    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE")]
-    ca: Option<PathBuf>,
+    #[arg(long, env = "CONCLAVE_CA", value_name = "FILE", value_parser = SourcedParser(PathBufValueParser::new()))]
+    ca: Option<Sourced<PathBuf>>,
     /// SHA-256 fingerprint of that CA's certificate, in place of --ca or to select one certificate from it.
     /// An operator gets it with `conclave login --print-command`
-    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX")]
-    ca_sha256: Option<Fingerprint>,
+    #[arg(long, env = "CONCLAVE_CA_SHA256", value_name = "HEX", value_parser = SourcedParser(Fingerprint::from_str))]
+    ca_sha256: Option<Sourced<Fingerprint>>,
 }
 
 impl TrustOptions {
@@ -39,7 +39,14 @@ impl TrustOptions {
         servers: &[String],
         timeout: Duration,
     ) -> Result<Option<String>, CliError> {
-        let trust = given_trust(self.ca.as_deref(), self.ca_sha256);
+        // --ca hides CONCLAVE_CA_SHA256. But --ca-sha256 selects from CONCLAVE_CA, on which devices with an external CA depend.
+        let has_file_option = self.ca.as_ref().is_some_and(|file| file.is_from_option);
+        let fingerprint = self.ca_sha256.as_ref();
+        let fingerprint = fingerprint.filter(|fingerprint| fingerprint.is_from_option || !has_file_option);
+        let trust = given_trust(
+            self.ca.as_ref().map(|file| file.value.as_path()),
+            fingerprint.map(|fingerprint| fingerprint.value),
+        );
         let trust = trust.map_err(|error| CliError::Invalid(error.to_string()))?;
         let settings = ClusterSettings::new(servers.to_vec(), trust.unwrap_or(Trust::System), timeout);
         if self.ca.is_none() {
