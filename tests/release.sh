@@ -95,7 +95,7 @@ on_the_other_host() {
   step "unpack and install both archives"
   inside sh -c "umask 077 && tar -xf /opt/release/$server.tar.gz && tar -xf /opt/release/$client.tar.gz"
   inside "$server/install"
-  inside sh -c "cd $client && mkdir -p ~/.local && cp -R bin share ~/.local"
+  inside sh -c "cd $client && mkdir -p ~/.local && cp -Rf bin share ~/.local"
   expect "$(head -n 1 "$folder/$server/README")" "$(inside conclave version)"
   expect "$(head -n 1 "$folder/$client/README")" "$(inside "$laptop" version)"
   inside ls /usr/local/share/doc/conclave/{quick-start,upgrade}.md
