@@ -6,7 +6,7 @@
 //! missing there needs neither.
 
 use crate::{
-    BundleKind, ClusterDirectory, HelmRelease, Node,
+    BundleKind, ClusterDirectory, ClusterRecord, HelmRelease, Node,
     apply::Apply,
     directory::DirectoryOption,
     helm,
@@ -222,6 +222,7 @@ impl Remove {
         if cluster.nodes.is_empty() {
             return Err(CliError::Usage("no node would remain".to_owned()));
         }
+        require_member(cluster)?;
         if let Some(release) = &cluster.helm
             && helm::pods(release, cluster.nodes.len()).ok().as_ref() != Some(&cluster.nodes)
         {
@@ -354,6 +355,7 @@ fn join(
         .sort_by_key(|node| position(node).unwrap_or(usize::MAX));
     let proxy_port = issuer.config.proxy.listen.map(|listen| listen.port());
     check_nodes(&cluster.nodes, proxy_port).map_err(CliError::Usage)?;
+    require_member(cluster)?;
     // In this order, a file that exists for a joining node is never one whose certificates are to be revoked.
     for name in outdated_names {
         directory.remove_node_files(name)?;
@@ -369,6 +371,18 @@ fn join(
         report.add_node_file(directory, node, file);
     }
     Ok(report)
+}
+
+/// Fails if only new nodes would remain. They would know no member, and a single one would bootstrap an empty cluster.
+fn require_member(cluster: &ClusterRecord) -> Result<(), CliError> {
+    match cluster.nodes.iter().all(|node| cluster.joining.contains(&node.name)) {
+        true => Err(CliError::Invalid(
+            "no current member would remain to give the new nodes their data. First add them with `conclave init add` and \
+             `conclave init apply`, and then remove the old node"
+                .to_owned(),
+        )),
+        false => Ok(()),
+    }
 }
 
 /// Changes the record, but does not save it: the node leaves, and all its certificates so far are revoked.

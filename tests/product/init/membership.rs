@@ -171,7 +171,7 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
 }
 
 #[tokio::test]
-async fn a_node_with_an_outdated_seal_key_replaces_none_until_it_is_corrected() {
+async fn the_only_node_stays_until_another_has_joined_and_unsealed() {
     let ports = Ports::choose(PortChoice::Free, 2).expect("free ports");
     let [host_a, host_b] = [("a", 0), ("b", 1)].map(|(name, position)| {
         let [api, cluster, metrics] = ports.nodes()[position].all();
@@ -186,8 +186,10 @@ async fn a_node_with_an_outdated_seal_key_replaces_none_until_it_is_corrected() 
     fs::remove_file(&seal_key).expect("it exists");
     workstation.succeed("seal generate-key conclave-cluster/keys/seal.key");
 
-    let replace = format!("init replace a --host {host_b}");
-    workstation.succeed(&replace);
+    workstation.fail(&format!("init replace a --host {host_b}"), 5, "no current member");
+    let add = format!("init add {host_b}");
+    workstation.succeed(&add);
+    workstation.fail("init remove a", 5, "no current member");
     let b = RunningNode::start(&workstation, "b");
     eventually("the new node stays sealed", TIMEOUT, async || {
         let output = workstation.run("init apply --yes --max-wait 1s");
@@ -202,10 +204,12 @@ async fn a_node_with_an_outdated_seal_key_replaces_none_until_it_is_corrected() 
     assert_eq!(voters(&workstation), ["a", "b"]);
 
     fs::copy(workstation.path("a/keys/seal.key"), &seal_key).expect("it is copied");
-    workstation.succeed(&replace);
+    workstation.succeed(&add);
     fs::remove_file(workstation.path("b/keys/seal.key")).expect("it exists");
     workstation.succeed("init install conclave-cluster/bundles/b.bundle --config-dir b");
     kill_process(Pid::from_child(&b.0), Signal::HUP).expect("the signal is sent");
+    workstation.succeed("init apply --yes --max-wait 1m");
+    workstation.succeed("init remove a");
     workstation.succeed("init apply --yes --max-wait 1m");
     assert_eq!(voters(&workstation), ["b"]);
     wait_for(&workstation, "get app/key", "s3cret").await;
