@@ -206,13 +206,25 @@ async fn a_backup_survives_a_reload_and_is_repeated_after_the_leader_is_killed()
 #[tokio::test]
 async fn a_node_takes_one_extra_backup_per_interval() {
     let directory = tempfile::tempdir().expect("a directory");
-    let builder = TestCluster::builder().nodes(1);
+    let builder = TestCluster::builder()
+        .nodes(1)
+        .setting("backup.bytes_per_s", "131072");
     let cluster = builder.setting("backup.to", text(directory.path())).start().await;
     let first = wait_for(&cluster, 0, "there is a backup", |status| {
         status.last_success.clone()
     })
     .await;
+    fill(&cluster, 3, 131_072).await;
     cluster.client().start_backup().await.expect("it is accepted");
+    wait_for(&cluster, 0, "the node writes the extra backup", |status| {
+        status.running.clone().filter(|running| running.written_bytes > 0)
+    })
+    .await;
+    cluster
+        .client()
+        .start_backup()
+        .await
+        .expect("it joins the running backup");
     wait_for(&cluster, 0, "there is an extra backup", |status| {
         status
             .last_success

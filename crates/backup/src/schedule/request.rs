@@ -18,6 +18,9 @@ pub(super) struct BackupRequest {
 impl ScheduledBackups {
     /// Has this node take a backup with every write that was acknowledged so far. It returns before the backup starts.
     ///
+    /// Within one interval, repeating a request that is still pending only ends the pause after a failure. Its backup may
+    /// already be running, and then lacks later writes.
+    ///
     /// # Errors
     /// Also if the node has served a request within the last interval. Otherwise repeated requests would make retention delete all
     /// earlier backups.
@@ -32,9 +35,14 @@ impl ScheduledBackups {
             .await?;
         let is_pending = self.is_requested(&self.record()?);
         let mut local = self.local();
-        let is_recent = |request: &BackupRequest| request.time.elapsed() < settings.interval;
-        if !is_pending && local.request.as_ref().is_some_and(is_recent) {
-            return Err(invalid("a node takes at most one extra backup per backup.every"));
+        if let Some(request) = &mut local.request
+            && request.time.elapsed() < settings.interval
+        {
+            if !is_pending {
+                return Err(invalid("a node takes at most one extra backup per backup.every"));
+            }
+            request.is_new = true;
+            return Ok(());
         }
         local.request = Some(BackupRequest {
             entry: barrier.index,
