@@ -3,13 +3,17 @@
 use crate::{
     allowlist::Allowlist,
     device::{Device, DeviceSettings},
-    lines, metric_definitions as metrics, now_ms,
+    lines, metric_definitions as metrics,
     options::{Destination, DeviceOptions},
     output::{Outputs, REJECTION_DELAY, confirmation_delay},
     progress::{Progress, ProgressStore},
 };
 use conclave_catalog::registry::{Draft, Record, Records};
-use conclave_cluster::{apply::RECORDED_GAPS, node::Cluster};
+use conclave_cluster::{
+    apply::RECORDED_GAPS,
+    node::Cluster,
+    time::{Clocks, SystemClocks},
+};
 use conclave_config::Config;
 use conclave_proto::audit_devices::{AuditDeviceList, AuditDeviceState, AuditDeviceStatus};
 use conclave_seal::Sealer;
@@ -102,7 +106,7 @@ impl AuditDevices {
                 id: random_uuid(),
                 settings,
                 start_position: self.streams.position(StreamStart::Now)?,
-                enabled_ms: now_ms(),
+                enabled_ms: SystemClocks::default().wall_ms(),
                 cluster_id: self.cluster_id()?,
             };
             let subject = format!("enabling audit device {path} to {destination}");
@@ -209,6 +213,11 @@ impl AuditDevices {
             .await?
             .get::<Device>(path)?
             .filter(|device| device.id == id))
+    }
+
+    /// Whether this node has claimed the device.
+    pub(crate) fn is_writer(&self, progress: &Progress) -> bool {
+        progress.writer.as_ref() == Some(&self.node_name)
     }
 
     pub(crate) fn is_paused(&self, device: &Device) -> bool {

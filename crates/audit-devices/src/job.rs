@@ -5,10 +5,11 @@
 //! another's claim. The two can overlap briefly, which repeats entries. Learners and standbys never write.
 
 use crate::{
-    AuditDevices, LOG_TARGET, device::Device, metric_definitions as metrics, now_ms, options::DeviceOptions,
+    AuditDevices, LOG_TARGET, device::Device, metric_definitions as metrics, options::DeviceOptions,
     output::confirmation_delay, progress::Progress, writer::Writer,
 };
 use conclave_backoff::Backoff;
+use conclave_cluster::time::{Clocks, SystemClocks};
 use conclave_jobs::{JobOwner, JobRunner, JobSchedule, Run, record_success, resume_panic};
 use conclave_proto::audit_devices::AuditDeviceFailure;
 use conclave_raft::node::Role;
@@ -142,7 +143,7 @@ impl Candidate {
             }
             let is_stalled = self.is_stalled(&run, &device, &progress);
             let is_new_leader = run.owner.is_leader() && progress.term != self.term();
-            if !(is_stalled || is_new_leader || self.is_writer(&progress)) || stop.is_cancelled() {
+            if !(is_stalled || is_new_leader || self.devices.is_writer(&progress)) || stop.is_cancelled() {
                 continue;
             }
             if let Err(message) = self.write(&device, &progress, &stop).await
@@ -193,7 +194,7 @@ impl Candidate {
         if !claim_result.map_err(|error| format!("cannot claim the device: {error}"))? {
             return Ok(());
         }
-        if !self.is_writer(seen) {
+        if !self.devices.is_writer(seen) {
             tracing::info!(target: LOG_TARGET, device = self.path, "this node now writes an audit device");
         }
         let mut writer = Writer::new(devices, &self.path, device, options, output, seen.position);
@@ -243,14 +244,17 @@ impl Candidate {
         }
         self.failure = Some((position, message.clone()));
         let mut failure = AuditDeviceFailure::default();
-        (failure.node, failure.time_ms, failure.message) =
-            (self.devices.node_name.clone(), now_ms(), message);
+        (failure.node, failure.time_ms, failure.message) = (
+            self.devices.node_name.clone(),
+            SystemClocks::default().wall_ms(),
+            message,
+        );
         let record = |progress: &mut Progress| {
             let is_news = match progress.last_error.as_ref().filter(|_| progress.is_failing) {
                 // Nodes that fail in turn must not keep replacing each other's message.
                 Some(last) => last.node == failure.node && last.message != failure.message,
                 // A new leader's failure does not matter while another node writes.
-                None => is_stalled || progress.writer.is_none() || self.is_writer(progress),
+                None => is_stalled || progress.writer.is_none() || self.devices.is_writer(progress),
             };
             (progress.last_error, progress.is_failing) = (Some(failure.clone()), true);
             is_news && progress.position == position
@@ -258,10 +262,6 @@ impl Candidate {
         if let Err(error) = self.devices.update_progress(device, &record).await {
             tracing::debug!(target: LOG_TARGET, %error, "failed to tell the other nodes that an audit device failed");
         }
-    }
-
-    fn is_writer(&self, progress: &Progress) -> bool {
-        progress.writer.as_ref() == Some(&self.devices.node_name)
     }
 
     fn term(&self) -> u64 {

@@ -34,7 +34,3 @@ pub use device::DeviceSettings;
 pub use devices::{AuditDevices, BUILT_IN_DEVICE};
 
 const LOG_TARGET: &str = "conclave::audit_devices";
-
-fn now_ms() -> u64 {
-    u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
-}

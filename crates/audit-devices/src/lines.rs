@@ -1,7 +1,8 @@
 //! Renders what a device writes, as JSON objects without a line break.
 
-use crate::{now_ms, options::DeviceOptions};
+use crate::options::DeviceOptions;
 use conclave_audit::{AuditEntry, vault_entries};
+use conclave_cluster::time::{Clocks, SystemClocks};
 use conclave_proto::audit_devices::AuditDeviceGap;
 use conclave_seal::Keyring;
 use conclave_service::mounts::random_uuid;
@@ -32,7 +33,7 @@ pub(crate) fn gap_line(gap: &AuditDeviceGap) -> String {
 /// The replacement of a line that no datagram can hold, which would otherwise block all later ones.
 pub(crate) fn oversized_line(bytes: usize) -> String {
     let error = format!("audit gap: a line of {bytes} bytes does not fit into a datagram");
-    json!({"time": time(now_ms()), "type": "response", "error": error}).to_string()
+    json!({"time": time(SystemClocks::default().wall_ms()), "type": "response", "error": error}).to_string()
 }
 
 /// The request with which Vault tests a new device.
@@ -40,7 +41,8 @@ pub(crate) fn test_line() -> String {
     let request = json!({
         "id": random_uuid(), "operation": "update", "namespace": {"id": "root"}, "path": "sys/audit/test",
     });
-    json!({"time": time(now_ms()), "type": "request", "request": request}).to_string()
+    json!({"time": time(SystemClocks::default().wall_ms()), "type": "request", "request": request})
+        .to_string()
 }
 
 fn time(time_ms: u64) -> String {

@@ -1,9 +1,10 @@
 //! The progress of all devices, in one replicated record. Writing it adds no audit entry, so an idle cluster stays idle.
 
-use crate::{device::Device, now_ms};
+use crate::device::Device;
 use conclave_cluster::{
     node::Cluster,
     state::{AuditFilter, StateView},
+    time::{Clocks, SystemClocks},
 };
 use conclave_proto::audit_devices::{AuditDeviceFailure, AuditDeviceGap};
 use conclave_seal::Sealer;
@@ -68,7 +69,9 @@ impl Progress {
             page.records.first().map(|(_, record)| record.time_ms)
         };
         // The next entry may be pruned or lost. The oldest retained one would understate the lag.
-        let age_ms = now_ms().saturating_sub(next_entry_ms().unwrap_or(self.position_ms));
+        let age_ms = SystemClocks::default()
+            .wall_ms()
+            .saturating_sub(next_entry_ms().unwrap_or(self.position_ms));
         Ok(Lag { entries, age_ms })
     }
 }

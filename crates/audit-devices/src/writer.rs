@@ -6,14 +6,17 @@
 use crate::{
     AuditDevices, LOG_TARGET,
     device::Device,
-    lines, metric_definitions as metrics, now_ms,
+    lines, metric_definitions as metrics,
     options::DeviceOptions,
     output::{Output, confirmation_delay},
     progress::Progress,
 };
 use conclave_audit::AuditEntry;
 use conclave_catalog::registry::audit_description;
-use conclave_cluster::model::{Action, OutcomeKind};
+use conclave_cluster::{
+    model::{Action, OutcomeKind},
+    time::{Clocks, SystemClocks},
+};
 use conclave_proto::audit_devices::AuditDeviceGap;
 use conclave_service::{
     operations::OperationError,
@@ -91,7 +94,10 @@ impl<'a> Writer<'a> {
             if device.map_err(read_error)?.is_none() {
                 return self.finish(batch).await;
             }
-            if !self.is_own(&self.devices.progress().load(self.device).map_err(read_error)?) {
+            if !self
+                .devices
+                .is_writer(&self.devices.progress().load(self.device).map_err(read_error)?)
+            {
                 return Ok(());
             }
             if let Some(batch) = batch {
@@ -132,7 +138,12 @@ impl<'a> Writer<'a> {
     async fn write(&mut self, batch: &FollowedEntries, limit: usize) -> Result<(), String> {
         let gap = batch.gap().map(|(entries, ids)| {
             let mut gap = AuditDeviceGap::default();
-            (gap.time_ms, gap.entries, gap.first, gap.last) = (now_ms(), entries, *ids.start(), *ids.end());
+            (gap.time_ms, gap.entries, gap.first, gap.last) = (
+                SystemClocks::default().wall_ms(),
+                entries,
+                *ids.start(),
+                *ids.end(),
+            );
             gap
         });
         let mut lines: Vec<String> = gap.iter().map(lines::gap_line).collect();
@@ -173,7 +184,7 @@ impl<'a> Writer<'a> {
         self.confirmed_position = last.end_position;
         let gaps: Vec<&AuditDeviceGap> = batches.iter().filter_map(|batch| batch.gap.as_ref()).collect();
         let advance = |progress: &mut Progress| {
-            let is_due = self.is_own(progress) && progress.position < last.end_position;
+            let is_due = self.devices.is_writer(progress) && progress.position < last.end_position;
             (progress.position, progress.position_ms) = (last.end_position, last.last_entry_ms);
             progress.is_failing = false;
             for gap in &gaps {
@@ -192,10 +203,6 @@ impl<'a> Writer<'a> {
             }
         }
         Ok(())
-    }
-
-    fn is_own(&self, progress: &Progress) -> bool {
-        progress.writer.as_ref() == Some(&self.devices.node_name)
     }
 }
 
