@@ -5,8 +5,13 @@
 //! another's claim. The two can overlap briefly, which repeats entries. Learners and standbys never write.
 
 use crate::{
-    AuditDevices, LOG_TARGET, device::Device, metric_definitions as metrics, options::DeviceOptions,
-    output::confirmation_delay, progress::Progress, writer::Writer,
+    AuditDevices, LOG_TARGET,
+    device::Device,
+    metric_definitions as metrics,
+    options::DeviceOptions,
+    output::confirmation_delay,
+    progress::Progress,
+    writer::{FINISH_TIMEOUT, Writer, log_abandoned},
 };
 use conclave_backoff::Backoff;
 use conclave_cluster::time::{Clocks, SystemClocks};
@@ -19,7 +24,7 @@ use futures::{FutureExt, future::BoxFuture};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::{
     task::JoinSet,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -33,7 +38,7 @@ struct Candidate {
     /// The position and the message of this node's last failure.
     failure: Option<(u64, String)>,
     backoff: Backoff,
-    /// Set from a failure of this node's writer until the next run.
+    /// Set from a failure of this node's writer until the next run that finds the device.
     interruption: Option<Interruption>,
 }
 
@@ -100,6 +105,16 @@ impl AuditDevices {
     }
 }
 
+impl Interruption {
+    fn new(device: &Device, position: u64) -> Self {
+        Self {
+            device: device.clone(),
+            position,
+            failed_at: Instant::now(),
+        }
+    }
+}
+
 impl Candidate {
     fn new(devices: Arc<AuditDevices>, path: String, device: &Device) -> Self {
         Self {
@@ -118,21 +133,20 @@ impl Candidate {
         let mut runner = JobRunner::new(Arc::downgrade(&self.devices.sealer), SCHEDULE);
         runner.run_next_in(Duration::ZERO);
         while let Some(run) = stop.run_until_cancelled(runner.next_run()).await.flatten() {
-            let interruption = self.interruption.take();
             let device = match self.devices.find(&self.path, &self.id).await {
                 Ok(Some(device)) => device,
                 Ok(None) => {
-                    // A node that was sealed in between must not write to a device that was disabled long ago.
-                    if let Some(interruption) = interruption
-                        && interruption.failed_at.elapsed() < 2 * RETRY_PAUSE_MAX
-                        && let Some(Err(error)) = stop.run_until_cancelled(self.finish(&interruption)).await
-                    {
-                        tracing::warn!(target: LOG_TARGET, device = self.path, error, "a disabled audit device lacks its last entries");
+                    if let Some(interruption) = &self.interruption {
+                        let result = stop.run_until_cancelled(self.finish(interruption)).await;
+                        if let Err(reason) = result.unwrap_or_else(|| Err("the node stops".to_owned())) {
+                            log_abandoned(&self.path, interruption.position, &reason);
+                        }
                     }
                     break;
                 }
                 Err(_) => continue,
             };
+            self.interruption = None;
             let Ok(progress) = self.devices.progress().load(&device) else {
                 continue;
             };
@@ -146,9 +160,14 @@ impl Candidate {
             if !(is_stalled || is_new_leader || self.devices.is_writer(&progress)) || stop.is_cancelled() {
                 continue;
             }
-            if let Err(message) = self.write(&device, &progress, &stop).await
-                && run.owner.is_unsealed()
-            {
+            let Err(message) = self.write(&device, &progress, &stop).await else {
+                continue;
+            };
+            // The writer may also have failed to open the output.
+            if self.interruption.is_none() && self.devices.is_writer(&progress) {
+                self.interruption = Some(Interruption::new(&device, progress.position));
+            }
+            if run.owner.is_unsealed() {
                 self.report(&device, message, is_stalled).await;
                 runner.run_next_in(self.backoff.pause());
             }
@@ -200,29 +219,40 @@ impl Candidate {
         let mut writer = Writer::new(devices, &self.path, device, options, output, seen.position);
         let result = writer.run(stop).await;
         let position = writer.confirmed_position();
-        self.interruption = result.is_err().then(|| Interruption {
-            device: device.clone(),
-            position,
-            failed_at: Instant::now(),
-        });
+        self.interruption = result.is_err().then(|| Interruption::new(device, position));
         result
     }
 
-    /// Writes the last entries of a disabled device to a new output. A collector may have closed the previous one as idle.
+    /// Writes the last entries of a disabled device to a new output, and retries until the timeout. A collector may have
+    /// closed the previous one as idle, or be restarting.
     async fn finish(&self, interruption: &Interruption) -> Result<(), String> {
+        // A node that was sealed in between must not write to a device that was disabled long ago.
+        if interruption.failed_at.elapsed() >= 2 * RETRY_PAUSE_MAX {
+            return Err("it was disabled while this node could not write".to_owned());
+        }
         let (devices, device) = (&self.devices, &interruption.device);
         let options = DeviceOptions::parse(&device.settings)?;
-        let output = devices.outputs.open(&options, devices.allowlist()).await?;
-        Writer::new(
-            devices,
-            &self.path,
-            device,
-            options,
-            output,
-            interruption.position,
-        )
-        .finish(None)
-        .await
+        let deadline = Instant::now() + FINISH_TIMEOUT;
+        let mut backoff = Backoff::new(RETRY_PAUSE_MIN, FINISH_TIMEOUT / 5);
+        loop {
+            let attempt = async {
+                let output = devices.outputs.open(&options, devices.allowlist()).await?;
+                let mut writer = Writer::new(
+                    devices,
+                    &self.path,
+                    device,
+                    options.clone(),
+                    output,
+                    interruption.position,
+                );
+                writer.finish(None, deadline).await
+            };
+            let (result, pause) = (attempt.await, backoff.pause());
+            if result.is_ok() || Instant::now() + pause >= deadline {
+                return result;
+            }
+            sleep(pause).await;
+        }
     }
 
     /// Counts a failure. If it repeats, logs it and tells the cluster: a collector that closes idle connections causes one.

@@ -51,7 +51,7 @@ struct WrittenBatch {
 /// How often the output is confirmed and the position stored, while there are new entries.
 const STORE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a writer continues with the backlog of a disabled device.
-const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
+pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(
@@ -92,7 +92,7 @@ impl<'a> Writer<'a> {
             // The state is read after the batch, so no entry that follows the disabling is written.
             let device = self.devices.find(self.path, &self.device.id).await;
             if device.map_err(read_error)?.is_none() {
-                return self.finish(batch).await;
+                return self.finish(batch, Instant::now() + FINISH_TIMEOUT).await;
             }
             if !self
                 .devices
@@ -110,28 +110,42 @@ impl<'a> Writer<'a> {
         }
     }
 
-    /// Writes the entries up to the one that disabled the device, so that the collector learns who did it.
-    pub(crate) async fn finish(&mut self, mut batch: Option<FollowedEntries>) -> Result<(), String> {
-        let deadline = Instant::now() + FINISH_TIMEOUT;
+    /// Writes the entries up to the one that disabled the device, so that the collector learns who did it. Those that are
+    /// left at the deadline are abandoned.
+    pub(crate) async fn finish(
+        &mut self,
+        mut batch: Option<FollowedEntries>,
+        deadline: Instant,
+    ) -> Result<(), String> {
         let description = audit_description::<Device>(&NamespacePath::root(), self.path);
         let is_disabling = |entry: &AuditEntry| {
             let details = entry.plain.as_ref().ok().and_then(Option::as_ref);
             (entry.action, entry.outcome) == (Action::Delete, OutcomeKind::Done)
                 && details.is_some_and(|details| details.detail.as_deref() == Some(description.as_str()))
         };
+        let mut is_complete = false;
         while Instant::now() < deadline {
             if let Some(batch) = &batch {
                 let last = batch.entries().position(is_disabling);
                 self.write(batch, last.map_or(usize::MAX, |last| last + 1))
                     .await?;
                 if last.is_some() {
+                    is_complete = true;
                     break;
                 }
             }
             batch = self.follower.next_entries(deadline).await.map_err(read_error)?;
         }
         sleep(confirmation_delay(&self.options.destination)).await;
-        self.output.confirm().await
+        self.output.confirm().await?;
+        if !is_complete {
+            let position = self
+                .unconfirmed
+                .back()
+                .map_or(self.confirmed_position, |batch| batch.end_position);
+            log_abandoned(self.path, position, "it did not catch up in time");
+        }
+        Ok(())
     }
 
     /// Writes the gap before a batch, if there is one, and at most `limit` of its entries.
@@ -204,6 +218,11 @@ impl<'a> Writer<'a> {
         }
         Ok(())
     }
+}
+
+/// Logs that a disabled device's output may lack the entries after `position`.
+pub(crate) fn log_abandoned(path: &str, position: u64, reason: &str) {
+    tracing::warn!(target: LOG_TARGET, device = path, position, reason, "a disabled audit device may lack its last entries");
 }
 
 fn read_error(error: OperationError) -> String {

@@ -140,6 +140,8 @@ async fn a_collector_that_closed_its_connection_gets_the_disabling() {
     let collect = async {
         read_until(listener.accept().await.unwrap().0, "secret/data/n0").await;
         root.delete("sys/audit/tcp").await.expect(204);
+        // The first reconnection fails too: closing it with unread lines resets it.
+        listener.accept().await.unwrap().0.peek(&mut [0]).await.unwrap();
         read_until(listener.accept().await.unwrap().0, r#""operation":"delete""#).await
     };
     let text = timeout(TIMEOUT, collect).await.unwrap();
