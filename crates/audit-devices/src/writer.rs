@@ -1,6 +1,7 @@
 //! Copies audit entries to a device's output.
 //!
-//! Invariant: the stored position never passes an entry that the output has not confirmed. After any error the writer is
+//! Invariant: the stored position never passes an entry that the output has not confirmed. For a socket that means no
+//! error within [`confirmation_delay`], not an acknowledgment by the collector. After any error the writer is
 //! dropped, and the next one starts at the stored position.
 
 use crate::{

@@ -52,7 +52,8 @@ pub(crate) const REJECTION_DELAY: Duration = Duration::from_millis(500);
 
 /// How long after a write a successful [`Output::confirm`] covers it. A TCP write returns once its data is sent, and the
 /// kernel closes a connection whose data stays unacknowledged for the write timeout. So by then a connection without an
-/// error has delivered it.
+/// error has delivered it, unless the link is so lossy that retransmissions succeed but take longer. Ruling that out needs
+/// the `SIOCOUTQ` ioctl, which has no safe wrapper here.
 pub(crate) fn confirmation_delay(destination: &Destination) -> Duration {
     match destination {
         Destination::Socket {
