@@ -6,6 +6,7 @@ use crate::{
     lines, metric_definitions as metrics,
     options::{Destination, DeviceOptions},
     output::{Outputs, REJECTION_DELAY, confirmation_delay},
+    permission::requiring_audit,
     progress::{Progress, ProgressStore},
 };
 use conclave_catalog::registry::{Draft, Record, Records};
@@ -123,7 +124,7 @@ impl AuditDevices {
                 Ok(draft.put(&root, path, &device)?)
             };
             self.operations
-                .change_records(caller, &subject, add, self.deadline())
+                .change_records(&requiring_audit(caller), &subject, add, self.deadline())
                 .await
         }
         .boxed()
@@ -140,7 +141,7 @@ impl AuditDevices {
                 Ok(draft.delete::<Device>(&NamespacePath::root(), path)?)
             };
             self.operations
-                .change_records(caller, &subject, remove, self.deadline())
+                .change_records(&requiring_audit(caller), &subject, remove, self.deadline())
                 .await
         }
         .boxed()
@@ -165,7 +166,7 @@ impl AuditDevices {
                 Ok(())
             };
             self.operations
-                .change_records(caller, subject, adopt, self.deadline())
+                .change_records(&requiring_audit(caller), subject, adopt, self.deadline())
                 .await
         }
         .boxed()

@@ -6,6 +6,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `devices` | enabling, disabling, resuming and listing devices |
+//! | `permission` | checks `audit` again if permissions change during a request |
 //! | `options` | parses Vault's options |
 //! | `allowlist` | the destinations that this node's configuration allows |
 //! | `device` | the registry record of a device |
@@ -27,6 +28,7 @@ mod lines;
 mod metric_definitions;
 mod options;
 mod output;
+mod permission;
 mod progress;
 mod writer;
 

@@ -16,7 +16,6 @@ use conclave_vault::{
     paths::PathParameter,
     routes::{Kind, RouteOptions, RouteSpec, field},
 };
-use conclave_vault_policy::Operation;
 use hyper::StatusCode;
 use serde_json::{Map, Value, json};
 
@@ -141,13 +140,10 @@ async fn disable(call: Call, path: PathParameter) -> Result<ApiResponse, VaultEr
 
 /// A device shows the audit log to whoever reads its output, so `sudo` on its path is not enough.
 async fn require_audit(call: &Call) -> Result<(), VaultError> {
-    let (bearer, subject) = (&call.bearer, Subject::Other("changing an audit device"));
-    let is_allowed = bearer
-        .acl()
-        .is_none_or(|acl| acl.allows_by_exact_rule(AUDIT_PATH, Operation::Read));
-    if is_allowed && bearer.namespace.is_root() {
+    if call.bearer.require_audit() {
         return Ok(());
     }
+    let subject = Subject::Other("changing an audit device");
     let denial = call
         .app
         .operations

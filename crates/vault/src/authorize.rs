@@ -73,6 +73,8 @@ pub struct Bearer {
     /// `None` if policies do not restrict the caller.
     acl: Option<Arc<Acl>>,
     request: Option<Arc<PolicyRequest>>,
+    /// `None` without a token.
+    authorizer: Option<Arc<PolicyAuthorizer>>,
 }
 
 impl Bearer {
@@ -83,6 +85,7 @@ impl Bearer {
             has_sudo: true,
             acl: None,
             request: None,
+            authorizer: None,
         }
     }
 
@@ -121,6 +124,14 @@ impl Bearer {
         self.acl.as_deref()
     }
 
+    /// Whether the token has `audit`. The request then also needs it whenever it is authorized again.
+    pub fn require_audit(&self) -> bool {
+        if let Some(authorizer) = &self.authorizer {
+            authorizer.requires_audit.store(true, Ordering::Release);
+        }
+        self.namespace.is_root() && self.acl().is_none_or(allows_audit)
+    }
+
     /// Whether a `deny` applies to the KV path that lists this directory, or that describes this secret, of the request's mount.
     pub fn has_metadata_deny(&self, name: &str) -> bool {
         let (Some(acl), Some(request)) = (&self.acl, &self.request) else {
@@ -151,6 +162,10 @@ impl Bearer {
         let list = request.request(request.route_operation.operation);
         acl.decide(&list).is_some_and(|decision| decision.keys.is_some())
     }
+}
+
+fn allows_audit(acl: &Acl) -> bool {
+    acl.allows_by_exact_rule(native_tokens::AUDIT_PATH, Operation::Read)
 }
 
 /// Authorizes a request, and spends one use of a limited-use token. `presented_token` is `None` if the caller needs no
@@ -234,6 +249,7 @@ pub(super) async fn authorize_request(
         has_sudo: permission.has_sudo,
         acl: decision.acl,
         request: Some(question),
+        authorizer: Some(authorizer.clone()),
     };
     Ok((bearer, permission.limit))
 }
@@ -386,6 +402,8 @@ pub(super) struct PolicyAuthorizer {
     presented_token: Option<PresentedToken>,
     /// The request has spent a use of its token. It continues even if that was the last one.
     is_use_spent: AtomicBool,
+    /// See [`Bearer::require_audit`].
+    requires_audit: AtomicBool,
     /// The parent of a limited-use token, while that parent is valid.
     live_parent: Mutex<Option<LeaseId>>,
     /// The first decision. A later one must be equal, because the handler has acted on it.
@@ -428,6 +446,7 @@ impl PolicyAuthorizer {
             question,
             presented_token,
             is_use_spent: AtomicBool::new(false),
+            requires_audit: AtomicBool::new(false),
             live_parent: Mutex::default(),
             permission: OnceLock::new(),
         }
@@ -563,6 +582,9 @@ impl PolicyAuthorizer {
             has_sudo: false,
             limit: None,
         };
+        if self.requires_audit.load(Ordering::Acquire) && !allows_audit(acl) {
+            return Ok(None);
+        }
         if options.allows_any_token {
             return Ok(Some(default_access));
         }

@@ -2,6 +2,7 @@
 
 use super::{builder, enable, enable_file};
 use conclave_testkit::{
+    TIMEOUT, eventually,
     providers::assert_error,
     requests,
     setec::{Setec, send},
@@ -12,7 +13,10 @@ use rustix::fs::{CWD, FileType, Mode, mknodat};
 use serde_json::json;
 use std::{
     fs::{self, Permissions},
-    os::unix::fs::{PermissionsExt, symlink},
+    os::unix::{
+        fs::{PermissionsExt, symlink},
+        net::UnixDatagram,
+    },
 };
 
 #[tokio::test]
@@ -77,6 +81,48 @@ async fn changing_a_device_needs_sudo_and_audit_in_the_root_namespace() {
     ] {
         assert!(log.contains(&detail), "{detail}: {log}");
     }
+}
+
+#[tokio::test]
+async fn a_token_that_loses_audit_during_the_test_line_enables_nothing() {
+    const SUDO: &str = r#"path "sys/audit/*" { capabilities = ["update", "sudo"] }"#;
+    const AUDIT: &str = r#"path "sys/conclave/audit" { capabilities = ["read"] }"#;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("collector");
+    let addresses = json!([format!("unixgram://{}", path.display())]).to_string();
+    let cluster = builder(1, directory.path())
+        .setting("audit_devices.addresses", &addresses)
+        .start()
+        .await;
+    let root = Vault::root(&cluster);
+    root.write_policy("devices", &format!("{SUDO}\n{AUDIT}")).await;
+    let (user, _) = root.create_token(json!({"policies": ["devices"]})).await;
+    // The test line waits while the collector's queue is full.
+    let collector = UnixDatagram::bind(&path).unwrap();
+    let send_filler = || {
+        let sender = UnixDatagram::unbound().unwrap();
+        sender.set_nonblocking(true).unwrap();
+        sender.send_to(b"filler", &path)
+    };
+    while send_filler().is_ok() {}
+    let revoke = async {
+        eventually("the request is authorized", TIMEOUT, async || {
+            let log = serde_json::to_string(&requests::audit(&cluster).await).unwrap();
+            if log.contains("enabling audit device") {
+                Ok(())
+            } else {
+                Err(log)
+            }
+        })
+        .await;
+        root.write_policy("devices", SUDO).await;
+        collector.set_nonblocking(true).unwrap();
+        while collector.recv(&mut [0; 8]).is_ok() {}
+    };
+    let options = json!({"address": path, "socket_type": "unixgram", "write_timeout": "30s"});
+    let (response, ()) = tokio::join!(enable(&user, "socket", "socket", options), revoke);
+    response.expect(403);
+    assert!(root.get("sys/audit").await.json()["data"]["socket/"].is_null());
 }
 
 #[tokio::test]
