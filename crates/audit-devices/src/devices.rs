@@ -5,7 +5,7 @@ use crate::{
     device::{Device, DeviceSettings},
     lines, metric_definitions as metrics,
     options::{Destination, DeviceOptions},
-    output::{Outputs, REJECTION_DELAY, confirmation_delay},
+    output::{Outputs, REJECTION_DELAY, check_location, confirmation_delay},
     permission::requiring_audit,
     progress::{Progress, ProgressStore},
 };
@@ -32,7 +32,7 @@ use std::{
 };
 use tokio::{
     task::spawn_blocking,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout_at},
 };
 
 /// The path under which Vault's API lists the built-in audit log.
@@ -254,7 +254,16 @@ impl AuditDevices {
     async fn test(&self, options: &DeviceOptions) -> Result<(), String> {
         let (allowlist, destination) = (self.allowlist(), &options.destination);
         if options.skips_test {
-            let check_result = allowlist.check(destination);
+            let check_result = match destination.clone() {
+                Destination::File { path, .. } => {
+                    let check = spawn_blocking(move || check_location(&path, &allowlist));
+                    match timeout_at(self.deadline(), check).await {
+                        Ok(Ok(result)) => result.map_err(|error| error.to_string()),
+                        _ => Err("its file system does not respond".to_owned()),
+                    }
+                }
+                _ => allowlist.check(destination),
+            };
             return check_result.map_err(|reason| format!("cannot write to {destination}: {reason}"));
         }
         let output = self.outputs.open(options, allowlist.clone()).await?;

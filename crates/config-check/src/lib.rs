@@ -5,6 +5,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+mod audit_devices;
 mod proxy;
 mod seal_slots;
 mod storage;
@@ -169,9 +170,7 @@ impl<'a> Checker<'a> {
         self.check_crud(config);
         self.check_numbers(config);
         self.check_storage(config);
-        for (key, message) in config.audit_devices.problems() {
-            self.error(key, message);
-        }
+        self.check_audit_devices(config);
         self.check_log(config);
     }
 

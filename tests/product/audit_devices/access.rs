@@ -203,12 +203,28 @@ async fn a_file_cannot_leave_the_allowed_directories() {
         cluster.node(0).data_dir.clone(),
         cluster.node(0).config.with_file_name(""),
     );
-    let alias = outside.join("alias");
-    symlink(&data_dir, &alias).unwrap();
+    let (alias, config_alias) = (outside.join("alias"), outside.join("config-alias"));
     cluster.stop(0).await;
-    let directories = json!([allowed, alias, config_dir, outside.join("absent")]).to_string();
+    let directories = json!([allowed, alias, config_alias, outside.join("absent")]).to_string();
     cluster.set_environment(0, "CONCLAVE_AUDIT_DEVICES__DIRECTORIES", directories);
     cluster.restart(0).await;
+    // The node would not have started with these links.
+    symlink(&data_dir, &alias).unwrap();
+    symlink(&config_dir, &config_alias).unwrap();
+    let config = cluster.node(0).config.to_str().unwrap();
+    for (directory, name) in [
+        (data_dir.join("new"), "data"),
+        (alias.clone(), "data"),
+        (config_dir.join("new"), "configuration"),
+    ] {
+        let setting = format!("audit_devices.directories={}", json!([directory]));
+        let output = cluster.run(&["config", "check", "--config", config, "--set", &setting]);
+        assert_eq!(output.status.code(), Some(5), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains(&format!("node's {name} directory")),
+            "{output:?}"
+        );
+    }
 
     let other_file = outside.join("other");
     fs::write(&other_file, "unchanged").unwrap();
@@ -241,11 +257,17 @@ async fn a_file_cannot_leave_the_allowed_directories() {
         (allowed.join("fifo"), "not a regular file"),
         (allowed.join("script"), "executable"),
         (alias.join("new"), "data directory"),
-        (config_dir.join("new"), "configuration directory"),
+        (config_alias.join("new"), "configuration directory"),
         (outside.join("absent/new"), "No such file"),
     ] {
         assert_error(&enable_file(&root, "file", &file).await, 400, message);
     }
+    let options = json!({"file_path": alias.join("new"), "skip_test": "true"});
+    assert_error(
+        &enable(&root, "file", "file", options).await,
+        400,
+        "data directory",
+    );
     assert_eq!(fs::read_to_string(other_file).unwrap(), "unchanged");
     for directory in [outside, &data_dir, &config_dir] {
         assert!(!directory.join("new").exists(), "{directory:?}");

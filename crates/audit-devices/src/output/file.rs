@@ -78,6 +78,13 @@ impl LogFile {
     }
 }
 
+/// Rejects a file in a protected directory, without opening or creating anything. Its directory need not exist yet.
+pub(crate) fn check_location(path: &Path, allowlist: &Allowlist) -> io::Result<()> {
+    let (directory, rest) = allowlist.locate(path).map_err(io::Error::other)?;
+    let directory = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+    reject_protected(&directory.join(rest), allowlist)
+}
+
 /// Compares inodes, so that a bind mount of a protected directory is rejected too.
 fn reject_protected(path: &Path, allowlist: &Allowlist) -> io::Result<()> {
     let identity_of = |path: &Path| fs::metadata(path).ok().as_ref().map(identity);

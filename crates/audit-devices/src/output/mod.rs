@@ -5,6 +5,8 @@ mod file;
 mod sink;
 mod socket;
 
+pub(crate) use file::check_location;
+
 use crate::{
     allowlist::Allowlist,
     options::{Destination, DeviceOptions, Transport},
