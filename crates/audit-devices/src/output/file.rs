@@ -5,7 +5,7 @@
 
 use crate::{allowlist::Allowlist, options::DEFAULT_MODE};
 use rustix::{
-    fs::{AtFlags, FileType, Mode, OFlags, fsync, mkdirat, openat, statat},
+    fs::{AtFlags, FileType, Mode, OFlags, fchmod, fstat, fsync, mkdirat, openat, statat},
     io::Errno,
 };
 use std::{
@@ -100,17 +100,28 @@ fn reject_protected(path: &Path, allowlist: &Allowlist) -> io::Result<()> {
 }
 
 fn open_subdirectory(parent: &OwnedFd, name: &OsStr) -> io::Result<OwnedFd> {
-    match mkdirat(parent, name, Mode::from_raw_mode(DIRECTORY_MODE)) {
-        Ok(()) => fsync(parent)?,
-        Err(Errno::EXIST) => {}
+    let mode = Mode::from_raw_mode(DIRECTORY_MODE);
+    let is_new = match mkdirat(parent, name, mode) {
+        Ok(()) => true,
+        Err(Errno::EXIST) => false,
         Err(error) => return Err(error.into()),
+    };
+    let directory = match openat(parent, name, DIRECTORY_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
+        Err(Errno::LOOP | Errno::NOTDIR) => {
+            return Err(io::Error::other(format!(
+                "{name:?} is a symbolic link, or not a directory"
+            )));
+        }
+        result => result?,
+    };
+    if is_new {
+        // The umask must not keep the group from a file that its `mode` lets it read.
+        if !Mode::from_raw_mode(fstat(&directory)?.st_mode).contains(mode) {
+            fchmod(&directory, mode)?;
+        }
+        fsync(parent)?;
     }
-    match openat(parent, name, DIRECTORY_FLAGS | OFlags::NOFOLLOW, Mode::empty()) {
-        Err(Errno::LOOP | Errno::NOTDIR) => Err(io::Error::other(format!(
-            "{name:?} is a symbolic link, or not a directory"
-        ))),
-        result => Ok(result?),
-    }
+    Ok(directory)
 }
 
 fn open_regular_file(directory: &OwnedFd, name: &OsStr) -> io::Result<(File, Metadata)> {
@@ -137,4 +148,24 @@ fn open_regular_file(directory: &OwnedFd, name: &OsStr) -> io::Result<(File, Met
 
 fn identity(metadata: &Metadata) -> (u64, u64) {
     (metadata.dev(), metadata.ino())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use rustix::process::umask;
+
+    #[test]
+    fn only_a_new_subdirectory_gets_its_mode_whatever_the_umask() {
+        let temporary = tempfile::tempdir().unwrap();
+        let parent = rustix::fs::open(temporary.path(), DIRECTORY_FLAGS, Mode::empty()).unwrap();
+        let previous_umask = umask(Mode::from_raw_mode(0o077));
+        fs::create_dir(temporary.path().join("existing")).unwrap();
+        let modes = ["new", "existing"].map(|name| {
+            let directory = open_subdirectory(&parent, OsStr::new(name)).unwrap();
+            fstat(directory).unwrap().st_mode & 0o777
+        });
+        umask(previous_umask);
+        assert_eq!(modes, [0o750, 0o700]);
+    }
 }
