@@ -18,6 +18,7 @@ main() {
   step "lintian"
   lintian --allow-root --fail-on error "$package"
   expect "$version" "$(dpkg-deb --field "$package" Version)"
+  expect logrotate "$(dpkg-deb --field "$package" Recommends)"
 
   start_debian
   cp "$package" "$folder/debian/root/conclave.deb"
@@ -28,6 +29,13 @@ main() {
   expect disabled "$(inside systemctl is-enabled conclave || true)"
   expect inactive "$(inside systemctl is-active conclave || true)"
   inside ls /usr/share/doc/conclave/{troubleshooting.md,reference/cli.md,dev/decisions/keys.md,repository/README.md}
+
+  step "the packaged make-keys works with the packaged configuration"
+  inside /usr/share/doc/conclave/examples/make-keys /root/keys
+  inside grep --count node-1-api.pem /root/keys/authority/issued.txt
+  inside cp -r /etc/conclave /root/packaged
+  inside cp -rT /root/keys/node-1 /root/packaged/keys
+  inside conclave config check --config /root/packaged/node.toml
 
   step "conclave init sets up a cluster of one node, with backups in a directory"
   echo '127.0.1.1 node-1' >>"$folder/debian/etc/hosts"
@@ -86,10 +94,6 @@ main() {
   inside conclave init install /root/cluster/bundles/node-1.bundle
   eventually client health
   expect s3cret "$(client get app/database-password)"
-
-  step "the packaged make-keys works"
-  inside /usr/share/doc/conclave/examples/make-keys /root/keys
-  inside grep --count node-1-api.pem /root/keys/authority/issued.txt
 
   step "passed"
 }
