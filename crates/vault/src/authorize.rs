@@ -128,6 +128,9 @@ impl Bearer {
     pub fn require_audit(&self) -> bool {
         if let Some(authorizer) = &self.authorizer {
             authorizer.requires_audit.store(true, Ordering::Release);
+            if authorizer.lacks_audit.load(Ordering::Acquire) {
+                return false;
+            }
         }
         self.namespace.is_root() && self.acl().is_none_or(allows_audit)
     }
@@ -404,6 +407,8 @@ pub(super) struct PolicyAuthorizer {
     is_use_spent: AtomicBool,
     /// See [`Bearer::require_audit`].
     requires_audit: AtomicBool,
+    /// The last reauthorization found no `audit`. Spending a use can cause one before the handler runs.
+    lacks_audit: AtomicBool,
     /// The parent of a limited-use token, while that parent is valid.
     live_parent: Mutex<Option<LeaseId>>,
     /// The first decision. A later one must be equal, because the handler has acted on it.
@@ -447,6 +452,7 @@ impl PolicyAuthorizer {
             presented_token,
             is_use_spent: AtomicBool::new(false),
             requires_audit: AtomicBool::new(false),
+            lacks_audit: AtomicBool::new(false),
             live_parent: Mutex::default(),
             permission: OnceLock::new(),
         }
@@ -582,9 +588,6 @@ impl PolicyAuthorizer {
             has_sudo: false,
             limit: None,
         };
-        if self.requires_audit.load(Ordering::Acquire) && !allows_audit(acl) {
-            return Ok(None);
-        }
         if options.allows_any_token {
             return Ok(Some(default_access));
         }
@@ -644,8 +647,11 @@ impl Authorizer for PolicyAuthorizer {
     ) -> BoxFuture<'_, Result<AuthzDecision, AuthzError>> {
         Box::pin(async move {
             let decision = self.decide_after_barrier(granularity, deadline).await?;
+            let lacks_audit = decision.acl.as_deref().is_some_and(|acl| !allows_audit(acl));
+            self.lacks_audit.store(lacks_audit, Ordering::Release);
             Ok(AuthzDecision {
                 is_allowed: decision.permission.is_some()
+                    && !(lacks_audit && self.requires_audit.load(Ordering::Acquire))
                     && decision.permission.as_ref() == self.permission.get(),
                 by: decision.preconditions,
             })
