@@ -19,6 +19,9 @@ pub struct Config {
     action: Action,
 }
 
+/// The part of a finding by which `conclave init install` recognizes an archive that is in use.
+pub(crate) const HAS_AUDIT_LOG: &str = "already has a cluster's audit log";
+
 #[derive(Subcommand, Debug)]
 enum Action {
     /// Validate a configuration and the files that it names
@@ -32,6 +35,9 @@ enum Action {
         /// audit.archive. Run it as the node's user, with the node's variables
         #[arg(long)]
         connect: bool,
+        /// With --connect: also require that audit.archive has no audit log yet
+        #[arg(long, requires = "connect")]
+        new_cluster: bool,
     },
 }
 
@@ -69,12 +75,16 @@ pub fn overrides_with(flags: &[Override]) -> Vec<Override> {
 
 impl Config {
     pub fn run(self, format: Format) -> Result<(), CliError> {
-        let Action::Check { source, connect } = self.action;
+        let Action::Check {
+            source,
+            connect,
+            new_cluster,
+        } = self.action;
         let mut findings = config_check::check_strictly(&source.file, &source.overrides());
         if connect && findings.iter().all(|finding| finding.severity != Severity::Error) {
             let config = config::load(&source.file, &source.overrides());
             let config = config.map_err(|error| CliError::Invalid(error.to_string()))?;
-            findings.extend(access::check(&source.file, &config)?);
+            findings.extend(access::check(&source.file, &config, new_cluster)?);
         }
         for finding in &findings {
             format.print(finding, || finding.to_string())?;

@@ -2,6 +2,7 @@
 
 use super::{
     facts::{ClusterFacts, NodeFacts},
+    operator::storage_advice,
     report::{Check, Finding, Report, count},
 };
 use conclave_client::ClientError;
@@ -299,7 +300,7 @@ fn audit_archive(facts: &ClusterFacts) -> Evaluation {
     match statuses().find_map(|status| status.archive_failure.as_ref()) {
         Some(failure) => missing(
             format!("archiving to {archive} fails: {}", failure.message),
-            "Check the directory or bucket, and the nodes' credentials for it.",
+            storage_advice(&failure.message),
         ),
         None => Ok(format!(
             "audit.archive is {archive}, and no node reports a failure"

@@ -159,16 +159,36 @@ fn check_standbys(
     }
 }
 
+const STORAGE_ADVICE: &str = "Check the directory or bucket, and the nodes' credentials for it.";
+
+/// What to do about a failed backup or archiving. A node reports the cause only as text.
+pub(super) fn storage_advice(failure: &str) -> &'static str {
+    let signs = [
+        "belongs to the log",
+        "belongs to another log",
+        "this archive belongs to",
+    ];
+    match signs.iter().any(|sign| failure.contains(sign)) {
+        true => {
+            "The archive is another cluster's, or from before a restore. Leave its files as they are, and set audit.archive to an \
+             empty directory or prefix. After a restore, first run `conclave audit archive --begin` on that."
+        }
+        false => STORAGE_ADVICE,
+    }
+}
+
 fn check_backups(backups: &BackupStatuses, addresses: &[String], report: &mut Report) {
-    const ADVICE: &str = "Check the directory or bucket, and the nodes' credentials for it.";
     match backups.summary() {
-        Some(summary) if backups.is_overdue() => report.add(Finding::warn(Check::Backups, summary, ADVICE)),
+        Some(summary) if backups.is_overdue() => {
+            report.add(Finding::warn(Check::Backups, summary, STORAGE_ADVICE))
+        }
         Some(summary) if backups.is_unknown() => report.add(Finding::skip(Check::Backups, &summary)),
         Some(summary) => report.add(Finding::ok(Check::Backups, summary)),
         None => report.add(Finding::skip(Check::Backups, "no node has a [backup] section")),
     }
     for (address, failure) in backups.failures(addresses) {
-        report.add(Finding::warn(Check::Backups, failure, ADVICE).at(address));
+        let advice = storage_advice(&failure);
+        report.add(Finding::warn(Check::Backups, failure, advice).at(address));
     }
     for (address, warning) in backups.other_histories(addresses) {
         let advice =

@@ -1,6 +1,8 @@
 //! `conclave config check --connect`: uses the seal keys, the buckets and the directories, as the node will.
 
+use super::HAS_AUDIT_LOG;
 use crate::CliError;
+use conclave_audit::Archive;
 use conclave_config::Config;
 use conclave_config_check::{Finding, Severity};
 use conclave_object_storage::Storage;
@@ -14,7 +16,7 @@ use std::{
 const CONTENT: &[u8] = b"Conclave writes this file to test its access. You can delete it.\n";
 
 /// Returns a finding for each key and each address that does not work.
-pub(super) fn check(path: &Path, config: &Config) -> Result<Vec<Finding>, CliError> {
+pub(super) fn check(path: &Path, config: &Config, is_new_cluster: bool) -> Result<Vec<Finding>, CliError> {
     let mut findings = Vec::new();
     let mut add = |severity, key: &str, message: String| {
         findings.push(Finding {
@@ -57,8 +59,21 @@ pub(super) fn check(path: &Path, config: &Config) -> Result<Vec<Finding>, CliErr
             let message = format!("cannot delete in {}: {error}", storage.address());
             add(Severity::Warning, "backup.keep", message);
         }
+        // A failure to list is reported above.
+        if is_archive && is_new_cluster && has_audit_log(&storage).unwrap_or(false) {
+            let message = format!(
+                "{} {HAS_AUDIT_LOG}. A new cluster needs an empty directory or prefix of its own",
+                storage.address()
+            );
+            add(Severity::Error, key, message);
+        }
     }
     Ok(findings)
+}
+
+fn has_audit_log(storage: &Storage) -> io::Result<bool> {
+    let files = Archive::in_storage(storage.clone(), false).bundle_files()?;
+    Ok(!files.is_empty())
 }
 
 fn write_and_read(storage: &Storage, name: &str, is_archive: bool) -> io::Result<()> {

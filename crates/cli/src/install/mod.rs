@@ -75,6 +75,8 @@ enum Check {
     Peers,
     /// The service can use the seal key and the storage
     Access,
+    /// The audit archive is empty, if the node could bootstrap a new cluster
+    Archive,
     /// The host has the CA certificate that shows which cluster its data belongs to
     Data,
 }
@@ -174,10 +176,11 @@ impl Installation<'_> {
         plan.check_node(bundle, config, &self.directory, &self.account)?;
         // An outage of the KMS or of DNS must not let a certificate expire.
         if bundle.kind == BundleKind::Renewal {
-            staging.check_config(&self.account, bundle.kind, false, self.format)?;
+            staging.check_config(&self.account, bundle.kind, false, false, self.format)?;
             return self.report("config", "it is valid with the new certificates");
         }
         plan.check_data(bundle, config, record, is_enabled(Check::Data))?;
+        plan.check_data_dir(bundle, config, &self.directory, &self.account)?;
         if !network::is_running(config) {
             network::check_ports(config)?;
         }
@@ -188,7 +191,17 @@ impl Installation<'_> {
         for directory in directories {
             self.account.prepare_directory(directory)?;
         }
-        staging.check_config(&self.account, bundle.kind, is_enabled(Check::Access), self.format)?;
+        let is_new_cluster = is_enabled(Check::Archive)
+            && bundle.kind == BundleKind::First
+            && !self.options.no_start
+            && !plan::has_data(config)?;
+        staging.check_config(
+            &self.account,
+            bundle.kind,
+            is_enabled(Check::Access),
+            is_new_cluster,
+            self.format,
+        )?;
         self.report(
             "config",
             match is_enabled(Check::Access) {

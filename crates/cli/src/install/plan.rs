@@ -134,6 +134,28 @@ impl<'a> Plan<'a> {
         }
     }
 
+    /// Rejects an amended bundle that would start the node without its data. Nodes that all do so bootstrap an empty cluster.
+    pub(super) fn check_data_dir(
+        &self,
+        bundle: &Bundle,
+        config: &Config,
+        directory: &Path,
+        account: &Account,
+    ) -> Result<(), CliError> {
+        if bundle.kind != BundleKind::First || !self.has_same_ca || self.replaces_sample {
+            return Ok(());
+        }
+        match account.load_config(&directory.join(CONFIG_FILE)) {
+            Ok(installed) if has_data(&installed)? && !has_data(config)? => Err(rejection(format!(
+                "the node's data is in {}, but the bundle has the data_dir {}. Repeat `conclave init --amend` with `--set \
+                 data_dir=…`, or stop the node and move the data",
+                installed.data_dir.display(),
+                config.data_dir.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// Rejects data that the bundle's node must not start with. Without `needs_ca`, the names in it are proof enough.
     pub(super) fn check_data(
         &self,
@@ -168,6 +190,16 @@ impl<'a> Plan<'a> {
             formation.cluster_id
         )))
     }
+}
+
+/// Whether the data directory belongs to a cluster.
+pub(super) fn has_data(config: &Config) -> Result<bool, CliError> {
+    let disk = SegmentDisk::within(&config.data_dir);
+    if !disk.exists() {
+        return Ok(false);
+    }
+    let identity = IdentityStore::peek(&disk).map_err(at(&config.data_dir))?;
+    Ok(identity.formation().is_some())
 }
 
 /// The error for a bundle that must not be installed here.

@@ -1,7 +1,7 @@
 //! The configuration directory as it will be: the files to install, and links to all others.
 
 use super::{CONFIG_FILE, account::Account, at, plan::Plan};
-use crate::{CliError, output::Format};
+use crate::{CliError, config::HAS_AUDIT_LOG, output::Format};
 use conclave_cli_init::BundleKind;
 use conclave_config::Config;
 use conclave_files::durable;
@@ -73,12 +73,14 @@ impl Staging {
         account: &Account,
         kind: BundleKind,
         connects: bool,
+        is_new_cluster: bool,
         format: Format,
     ) -> Result<(), CliError> {
         let mut command = account.conclave_command()?;
         command.args(["config", "check", "--config"]);
         command.arg(self.path.join(CONFIG_FILE));
         command.args(connects.then_some("--connect"));
+        command.args((connects && is_new_cluster).then_some("--new-cluster"));
         let output = command.output().map_err(|error| {
             let program = Path::new(command.get_program()).display();
             CliError::Other(format!("the node's user cannot run {program}: {error}"))
@@ -99,6 +101,11 @@ impl Staging {
             errors.push(summary.trim());
         }
         let advice = match kind {
+            BundleKind::First if errors.iter().any(|error| error.contains(HAS_AUDIT_LOG)) => {
+                ". `conclave init --amend` on the workstation writes bundles with another --audit-archive. If the log is this \
+                 cluster's and the other nodes still have its data, add `--skip-check archive`. If none has, add --no-start, and \
+                 restore a backup"
+            }
             BundleKind::First => {
                 ". If a setting is wrong, `conclave init --amend` on the workstation writes new bundles"
             }
