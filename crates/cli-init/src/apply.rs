@@ -3,7 +3,9 @@
 //! Nodes join before others leave, and certificates are revoked last, so the cluster never has fewer working voters than
 //! before. Each step looks at the cluster's state first, so the command can be repeated after any failure.
 
-use crate::{ClusterDirectory, ClusterRecord, directory::DirectoryOption, registry, report::Report};
+use crate::{
+    BundleKind, ClusterDirectory, ClusterRecord, directory::DirectoryOption, registry, report::Report,
+};
 use clap::Args;
 use conclave_cli_io::{
     CliError,
@@ -105,12 +107,14 @@ impl Apply {
             ),
             false => "No change is pending.".to_owned(),
         });
+        let notes = Vec::from_iter(retire_single_node_bundle(directory)?);
         let record = &mut directory.cluster;
         record.has_started |= cluster.has_pending_changes();
         (record.joining, record.leaving, record.revoking) = (Vec::new(), Vec::new(), Vec::new());
         directory.save()?;
         Ok(Report {
             summary: lines.join("\n"),
+            notes,
             ..Report::default()
         })
     }
@@ -146,6 +150,27 @@ impl Apply {
             sleep(RETRY_PAUSE).await;
         }
     }
+}
+
+/// Deletes the bundle of a single node that others have joined, and returns a warning. It lists no other node, so with an empty
+/// data directory the node would bootstrap a second cluster.
+fn retire_single_node_bundle(directory: &ClusterDirectory) -> Result<Option<String>, CliError> {
+    let cluster = &directory.cluster;
+    let members: Vec<_> = cluster
+        .nodes
+        .iter()
+        .filter(|node| !cluster.joining.contains(&node.name))
+        .collect();
+    let is_growing = !cluster.joining.is_empty() && cluster.revoking.is_empty() && cluster.helm.is_none();
+    let ([member], true) = (members.as_slice(), is_growing) else {
+        return Ok(None);
+    };
+    directory.remove(&directory.node_file(&member.name, BundleKind::First))?;
+    Ok(Some(format!(
+        "Add the new nodes to cluster.nodes in the node.toml of {name}, and delete any copy of its bundle. Otherwise {name} \
+         bootstraps a second, empty cluster if it loses its data.",
+        name = member.name
+    )))
 }
 
 /// Takes the next step towards the node at `position` being the only member of its name, and a voter. True if it is.

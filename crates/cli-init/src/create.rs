@@ -125,11 +125,8 @@ impl Create {
                 )));
             }
             let settings = SharedSettings::parse(&directory.read_text("node.toml")?);
-            if settings.is_ok_and(|settings| settings.0.get("seal") != plan.settings.0.get("seal")) {
-                format.warn(
-                    "The seal settings change. If the cluster is initialized, its nodes cannot unseal with another key: \
-                     use `conclave seal add` instead of these bundles.",
-                );
+            if let Ok(settings) = settings {
+                check_seal(&directory, &settings, &plan.settings, format)?;
             }
         }
         directory.write(UNFINISHED_MARKER, b"")?;
@@ -157,6 +154,32 @@ impl Create {
         (plan.cluster.has_started, plan.cluster.former_nodes) = (earlier.has_started, earlier.former_nodes);
         Ok(plan)
     }
+}
+
+/// Fails if the nodes of a started cluster would lose a key that they unseal with.
+fn check_seal(
+    directory: &ClusterDirectory,
+    earlier: &SharedSettings,
+    amended: &SharedSettings,
+    format: Format,
+) -> Result<(), CliError> {
+    let amended_keys = amended.seal_keys().map_err(CliError::Invalid)?;
+    let earlier_keys = earlier.seal_keys().map_err(CliError::Invalid)?;
+    if let Some(key) = earlier_keys.iter().find(|key| !amended_keys.contains(key)) {
+        return Err(CliError::Invalid(format!(
+            "the cluster {} has started, and its nodes could not unseal without {key}; nothing was changed. To change the seal, use \
+             `conclave seal add` and `conclave seal remove`, and then copy a node's node.toml into {}",
+            directory.cluster.name,
+            directory.path.display()
+        )));
+    }
+    if earlier.0.get("seal") != amended.0.get("seal") {
+        format.warn(
+            "The seal settings change. Install one bundle first, and check that its node unseals. A new key also needs `conclave \
+             seal add`.",
+        );
+    }
+    Ok(())
 }
 
 /// Writes the keys that are missing, and then the settings.

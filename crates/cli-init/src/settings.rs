@@ -148,6 +148,24 @@ impl SharedSettings {
         Ok(config)
     }
 
+    /// Describes each seal key by the settings that select it, without those that only reach it.
+    pub(crate) fn seal_keys(&self) -> Result<Vec<String>, String> {
+        let seal = self.config()?.seal;
+        let mut keys = Vec::new();
+        keys.extend(seal.key_file.map(|_| "seal.key_file".to_owned()));
+        keys.extend(seal.shares.then(|| "seal.shares".to_owned()));
+        for (name, key) in &seal.awskms {
+            keys.push(format!("seal.awskms.{name} ({})", key.key));
+        }
+        for (name, key) in &seal.transit {
+            keys.push(format!("seal.transit.{name} ({}/{})", key.mount, key.key));
+        }
+        for (name, key) in &seal.command {
+            keys.push(format!("seal.command.{name} ({})", key.program.display()));
+        }
+        Ok(keys)
+    }
+
     /// The text of a node's `node.toml`. The first of `nodes` may bootstrap a cluster.
     pub(crate) fn render(
         &self,

@@ -108,7 +108,12 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
         RunningNode::start(&workstation, "b"),
         RunningNode::start(&workstation, "c"),
     );
-    workstation.succeed("init apply");
+    assert!(
+        workstation
+            .succeed("init apply")
+            .contains("a bootstraps a second")
+    );
+    assert!(!workstation.path("conclave-cluster/bundles/a.bundle").exists());
     assert_eq!(voters(&workstation), ["a", "b", "c"]);
     workstation.fail(&format!("init {SIMPLE} --hosts x --amend"), 5, "has started");
 
