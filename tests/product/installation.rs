@@ -10,6 +10,7 @@ use std::{
     os::unix::fs::PermissionsExt,
     path::PathBuf,
     process::{Child, Command, Output, Stdio},
+    time::UNIX_EPOCH,
 };
 use tempfile::TempDir;
 
@@ -114,6 +115,10 @@ impl Site {
             text.contains("was not started") && text.contains(" server --config "),
             "{text}"
         );
+        self.spawn(node);
+    }
+
+    fn spawn(&mut self, node: &str) {
         let log = File::create(self.path(&format!("{node}.log"))).expect("a log");
         let mut server = self.command(&format!("server --config {node}/node.toml"));
         let server = server.stdout(Stdio::null()).stderr(log).spawn();
@@ -174,6 +179,10 @@ fn three_nodes_pass_the_checklist_and_repeating_changes_nothing() {
     // The keys were handed out, and an operator's own root token is not for `finish` to revoke.
     fs::remove_file(site.path("conclave-cluster/recovery-keys")).expect("it exists");
     site.expect("vault root-token", 0, "");
+    let marker = File::create(site.path("conclave-cluster/finish.root-token")).expect("a file");
+    marker
+        .set_modified(UNIX_EPOCH)
+        .expect("the marker of a run that was interrupted long ago");
     let text = site.expect("init finish", 6, "1 root token");
     assert!(text.contains("verified by an earlier run"), "{text}");
 }
@@ -230,6 +239,41 @@ fn finish_initializes_and_unseals_a_shamir_seal() {
         "{text}"
     );
     assert!(text.contains("no root token from setup is valid"), "{text}");
+}
+
+#[tokio::test]
+async fn a_cluster_is_not_replaced_by_an_empty_one_unnoticed() {
+    let mut site = Site::new(1);
+    site.init(WITH_PROGRAM);
+    site.start("node-1");
+    site.expect("init finish", 6, "3 of 5 open the cluster");
+    eventually("the log is archived", TIMEOUT, async || {
+        let is_archived = site.path("audit/0000000000000000.bundle").exists();
+        is_archived.then_some(()).ok_or("no bundle".to_owned())
+    })
+    .await;
+    let amend = format!(
+        "init --amend --name prod --hosts {} --public-address none --backups none --audit-archive none --seal file",
+        site.hosts
+    );
+    site.expect(&amend, 5, "could not unseal without seal.command.main");
+    site.init(&format!("{WITH_PROGRAM} --amend --set data_dir=other"));
+    site.expect(INSTALL, 5, "the node's data is in");
+
+    // The host is wiped.
+    site.nodes[0].kill().expect("it runs");
+    site.nodes[0].wait().expect("it exits");
+    fs::remove_dir_all(site.path("node-1")).expect("it exists");
+    site.expect(INSTALL, 1, "--skip-check archive");
+    site.expect(&format!("{INSTALL} --skip-check archive"), 0, "was not started");
+    site.spawn("node-1");
+    site.expect("init finish", 5, "an earlier run set up");
+
+    fs::remove_file(site.path("conclave-cluster/finish.cluster-id")).expect("it exists");
+    fs::remove_file(site.path("conclave-cluster/recovery-keys")).expect("it exists");
+    site.expect("init finish", 6, "3 of 5 open the cluster");
+    site.eventually("doctor", "The archive is another cluster's")
+        .await;
 }
 
 #[test]

@@ -115,7 +115,8 @@ impl Setup {
 
     async fn run(mut self) -> Result<(), CliError> {
         let _lock = self.lock()?;
-        let leader_position = self.wait_for_nodes().await?;
+        let (leader_position, cluster_id) = self.wait_for_nodes().await?;
+        self.require_same_cluster(&cluster_id)?;
         // One node collects the recovery keys, so these requests must not fail over.
         let leader = self.client.at(leader_position);
         let leader = leader.with_timeout(leader.timeout() + KEY_TIMEOUT);
@@ -123,6 +124,7 @@ impl Setup {
         self.directory.mark_started()?;
         self.revoke_first_root_token().await?;
         let key_file = self.ensure_recovery_keys(&leader).await?;
+        self.record_cluster(&cluster_id)?;
         self.ensure_backup(&leader).await?;
         self.save_audit_keys().await?;
         let mut arguments: Vec<OsString> = vec!["--production".into()];
@@ -133,7 +135,7 @@ impl Setup {
             write_line("")?;
         }
         let result = self.parse_options::<Doctor>(arguments)?.run(self.format).await;
-        self.print_manual_steps(result.is_ok())?;
+        self.print_manual_steps(result.is_ok(), key_file.as_deref())?;
         result
     }
 
@@ -208,13 +210,14 @@ impl Setup {
         self.format.print(&line, || format!("{step:15}{message}"))
     }
 
-    fn print_manual_steps(&self, has_passed: bool) -> Result<(), CliError> {
+    fn print_manual_steps(&self, has_passed: bool, verified_file: Option<&Path>) -> Result<(), CliError> {
         let (directory, keys) = (self.directory.path.display(), self.file(recovery_keys::FILE));
         let mut steps = Vec::new();
         if !has_passed {
             steps.push("Correct what failed above, and repeat this command.".to_owned());
         }
-        if keys.exists() {
+        // After a rekey, the file has keys that no longer work.
+        if verified_file == Some(keys.as_path()) {
             steps.push(format!(
                 "Give each line of {} to a different person, and then delete the file.",
                 keys.display()

@@ -1,23 +1,27 @@
 //! Waits for the nodes, and initializes the seal.
 
-use super::{Poll, Setup};
+use super::{Poll, Setup, at};
 use crate::{
     CliError,
     seal::{KEYS_LOST, query_seal, read_keys, request_first_keys, unseal_with},
 };
 use conclave_client::{Client, ClientError};
+use conclave_files::durable;
 use conclave_proto::messages::Status;
 use futures::future::join_all;
 use serde_json::json;
+use std::{fs, io::ErrorKind};
 
+/// Has the ID of the cluster that an earlier run set up.
+const CLUSTER_MARKER: &str = "finish.cluster-id";
 const ABSENT: &str = "Run `conclave init install` on each missing host, and check its log and firewall. If a host name is wrong, \
                       repeat `conclave init` with the right --hosts and --amend";
 const ISOLATED: &str = "Check that the nodes reach each other's cluster port";
 
 impl Setup {
-    /// Waits until every node is a member with a leader, and returns the leader's position.
-    pub(super) async fn wait_for_nodes(&self) -> Result<usize, CliError> {
-        let leader_position = self
+    /// Waits until every node is a member with a leader, and returns the leader's position and the cluster's ID.
+    pub(super) async fn wait_for_nodes(&self) -> Result<(usize, String), CliError> {
+        let leader_and_cluster = self
             .wait_for("the nodes", async || {
                 let statuses = match self.statuses().await? {
                     Poll::Ready(statuses) => statuses,
@@ -32,13 +36,34 @@ impl Setup {
                     return Err(CliError::Invalid(message.to_owned()));
                 }
                 let position = statuses.iter().position(|status| status.node_id == status.leader_id);
-                Ok(position.map_or_else(|| Poll::Pending("no node is the leader".to_owned()), Poll::Ready))
+                let result = position.zip(statuses[0].cluster_id.clone());
+                Ok(result.map_or_else(|| Poll::Pending("no node is the leader".to_owned()), Poll::Ready))
             })
             .await?;
         let nodes = self.directory.cluster.nodes.iter();
         let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
         self.report("nodes", &format!("running: {}", names.join(", ")))?;
-        Ok(leader_position)
+        Ok(leader_and_cluster)
+    }
+
+    /// Fails if the nodes have lost the data of the cluster that an earlier run set up. An empty one would pass every step.
+    pub(super) fn require_same_cluster(&self, cluster_id: &str) -> Result<(), CliError> {
+        let path = self.file(CLUSTER_MARKER);
+        match fs::read_to_string(&path) {
+            Ok(earlier_id) if earlier_id.trim() != cluster_id => Err(CliError::Invalid(format!(
+                "the nodes run the cluster {cluster_id}, but an earlier run set up {}; nothing was changed. If they lost their data, \
+                 stop them and restore a backup. If you have restored one, or mean to start empty, delete {} and repeat the command",
+                earlier_id.trim(),
+                path.display()
+            ))),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(at(&path)(error)),
+            _ => Ok(()),
+        }
+    }
+
+    pub(super) fn record_cluster(&self, cluster_id: &str) -> Result<(), CliError> {
+        let path = self.file(CLUSTER_MARKER);
+        durable::replace(&path, format!("{cluster_id}\n").as_bytes(), 0o600).map_err(at(&path))
     }
 
     /// Initializes the seal if the cluster waits for that, and waits until every node is unsealed.
@@ -91,7 +116,10 @@ impl Setup {
 
     async fn enter_unseal_keys(&self) -> Result<(), CliError> {
         let advice = match self.may_have_first_root_token() {
-            true => KEYS_LOST,
+            true => {
+                "If key holders have them, they run `conclave seal unseal`. If the cluster was never unsealed, they were lost with the \
+                 response: stop all nodes, empty their data directories and start again"
+            }
             false => "The key holders run `conclave seal unseal`",
         };
         let directory = self.directory.path.display();

@@ -132,10 +132,15 @@ impl Setup {
         if problems.is_empty() {
             problems.push(format!("{} does not exist", self.file(FILE).display()));
         }
+        let advice = match self.file(VERIFIED_MARKER).exists() {
+            true => "After a rekey, only the new keys work",
+            false => {
+                "If they are lost and the cluster has no secrets yet, stop all nodes, empty their data directories and start them again"
+            }
+        };
         Err(CliError::Invalid(format!(
             "the cluster has recovery keys, which could not be verified ({}). They were not replaced. Give a threshold of them with \
-             --unseal-keys FILE. If they are lost and the cluster has no secrets yet, stop all nodes, empty their data directories \
-             and start them again",
+             --unseal-keys FILE. {advice}",
             problems.join("; ")
         )))
     }
