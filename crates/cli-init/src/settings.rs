@@ -158,10 +158,21 @@ impl SharedSettings {
             keys.push(format!("seal.awskms.{name} ({})", key.key));
         }
         for (name, key) in &seal.transit {
-            keys.push(format!("seal.transit.{name} ({}/{})", key.mount, key.key));
+            let path: Vec<&str> = key
+                .namespace
+                .iter()
+                .chain([&key.mount, &key.key])
+                .map(String::as_str)
+                .collect();
+            keys.push(format!("seal.transit.{name} ({})", path.join("/")));
         }
         for (name, key) in &seal.command {
-            keys.push(format!("seal.command.{name} ({})", key.program.display()));
+            // Any argument may select the key.
+            keys.push(format!(
+                "seal.command.{name} ({} {:?})",
+                key.program.display(),
+                key.args
+            ));
         }
         Ok(keys)
     }
@@ -283,5 +294,31 @@ fn visit_value(key: &str, value: &mut Value, visit: &mut dyn FnMut(&mut String, 
             }
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn arguments_and_namespaces_select_another_seal_key() {
+        let mut settings = SharedSettings::new();
+        settings.set("seal.command.main.program", "/usr/bin/seal");
+        settings.set("seal.transit.main.address", "https://vault.example");
+        settings.set("seal.transit.main.key", "conclave");
+        settings.set("seal.transit.main.token_file", "keys/token");
+        let keys_with = |key: &str, value: Value| {
+            let mut amended = settings.clone();
+            amended.set(key, value);
+            amended.seal_keys().expect("valid settings")
+        };
+        let keys = settings.seal_keys().expect("valid settings");
+        assert_ne!(keys_with("seal.command.main.args", vec!["02"].into()), keys);
+        assert_ne!(keys_with("seal.transit.main.namespace", "team".into()), keys);
+        assert_eq!(
+            keys_with("seal.transit.main.token_file", "keys/other".into()),
+            keys
+        );
     }
 }
