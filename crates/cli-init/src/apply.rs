@@ -161,14 +161,14 @@ fn retire_single_node_bundle(directory: &ClusterDirectory) -> Result<Option<Stri
         .iter()
         .filter(|node| !cluster.joining.contains(&node.name))
         .collect();
-    let is_growing = !cluster.joining.is_empty() && cluster.revoking.is_empty() && cluster.helm.is_none();
+    let is_growing = !cluster.joining.is_empty() && cluster.helm.is_none();
     let ([member], true) = (members.as_slice(), is_growing) else {
         return Ok(None);
     };
     directory.remove(&directory.node_file(&member.name, BundleKind::First))?;
     Ok(Some(format!(
-        "Add the new nodes to cluster.nodes in the node.toml of {name}, and delete any copy of its bundle. Otherwise {name} \
-         bootstraps a second, empty cluster if it loses its data.",
+        "If cluster.nodes in the node.toml of {name} lists only that node, add the new ones, and delete any copy of its bundle. \
+         Otherwise {name} bootstraps a second, empty cluster if it loses its data.",
         name = member.name
     )))
 }

@@ -102,17 +102,21 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
     workstation.write("value", "s3cret");
     wait_for(&workstation, "put app/key --file value", "version").await;
 
+    // A mistaken node leaves certificates to revoke.
+    workstation.succeed(&format!("init add {}", host("typo", 3)));
+    workstation.succeed("init remove typo");
     workstation.succeed(&format!("init add {} {}", host("b", 1), host("c", 2)));
-    workstation.fail("init apply --max-wait 1s", 6, "is its bundle installed?");
+    workstation.fail("init apply --yes --max-wait 1s", 6, "is its bundle installed?");
     let (b, c) = (
         RunningNode::start(&workstation, "b"),
         RunningNode::start(&workstation, "c"),
     );
     assert!(
         workstation
-            .succeed("init apply")
+            .succeed("init apply --yes")
             .contains("a bootstraps a second")
     );
+    let typo_certificates = revoked(&workstation);
     assert!(!workstation.path("conclave-cluster/bundles/a.bundle").exists());
     assert_eq!(voters(&workstation), ["a", "b", "c"]);
     workstation.fail(&format!("init {SIMPLE} --hosts x --amend"), 5, "has started");
@@ -129,12 +133,13 @@ async fn nodes_are_added_replaced_renewed_and_removed() {
     workstation.succeed("init replace b");
     workstation.fail("init apply", 2, "--yes");
     workstation.fail("init apply --yes", 6, "still has its old certificate");
-    assert!(revoked(&workstation).is_empty());
+    assert_eq!(revoked(&workstation), typo_certificates);
     drop(b);
     let _b = RunningNode::start(&workstation, "b");
     workstation.succeed("init apply --yes");
     assert_eq!(voters(&workstation), ["a", "b", "c"]);
     let mut revoked_certificates = revoked(&workstation);
+    revoked_certificates.retain(|certificate| !typo_certificates.contains(certificate));
     revoked_certificates.sort();
     assert_eq!(revoked_certificates, old_certificates);
 
