@@ -16,6 +16,7 @@ use std::{fs, io::ErrorKind};
 const CLUSTER_MARKER: &str = "finish.cluster-id";
 const ABSENT: &str = "Run `conclave init install` on each missing host, and check its log and firewall. If a host name is wrong, \
                       repeat `conclave init` with the right --hosts and --amend";
+const ABSENT_PODS: &str = "Check that each pod runs, and that its port forward is still open";
 const ISOLATED: &str = "Check that the nodes reach each other's cluster port";
 
 impl Setup {
@@ -156,9 +157,13 @@ impl Setup {
                 Err(error) => problems.push(format!("{name} is missing: {error}")),
             }
         }
+        let advice = match self.directory.cluster.helm {
+            Some(_) => ABSENT_PODS,
+            None => ABSENT,
+        };
         Ok(match problems.is_empty() {
             true => Poll::Ready(statuses),
-            false => Poll::Pending(format!("{}. {ABSENT}", problems.join("; "))),
+            false => Poll::Pending(format!("{}. {advice}", problems.join("; "))),
         })
     }
 }
