@@ -143,7 +143,7 @@ fn the_help_is_that_of_the_full_build_without_its_commands() {
 }
 
 /// The client that Cargo built with this test program.
-fn client() -> PathBuf {
+pub(crate) fn client() -> PathBuf {
     let test_program = env::current_exe().expect("the path of the test program");
     let profile_directory = test_program.ancestors().nth(2).expect("Cargo's target directory");
     let client = profile_directory.join("conclave-client");

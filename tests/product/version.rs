@@ -9,7 +9,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 #[test]
 fn both_binaries_print_their_commit_and_keep_the_released_output() {
     let full = Path::new(*BINARY);
-    for program in [full, &full.with_file_name("conclave-client")] {
+    for program in [full, &crate::laptop::client()] {
         let run = |arguments: &[&str]| {
             let output = Command::new(program).args(arguments).output().expect("it runs");
             assert!(output.status.success(), "{output:?}");

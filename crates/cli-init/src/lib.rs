@@ -39,3 +39,4 @@ pub use change::Change;
 pub use cluster::{ClusterRecord, HelmRelease, Node};
 pub use create::Create;
 pub use directory::{ClusterDirectory, DEFAULT_DIRECTORY};
+pub use storage::HIDDEN_DIRECTORIES;

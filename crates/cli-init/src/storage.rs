@@ -16,7 +16,7 @@ const DEFAULT_BACKUP_INTERVAL: &str = "1h";
 const DEFAULT_BACKUPS_KEPT: u32 = 48;
 const CREDENTIAL_SOURCES: [&str; 5] = ["instance", "file", "environment", "web-identity", "container"];
 /// The service's sandbox hides these directories, or replaces them with temporary ones.
-const HIDDEN_DIRECTORIES: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
+pub const HIDDEN_DIRECTORIES: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 
 pub(crate) fn choose(answers: &Answers, prompter: &mut Prompter, draft: &mut Draft) -> Result<(), CliError> {
     let options = &answers.storage;

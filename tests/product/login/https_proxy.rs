@@ -6,11 +6,10 @@ use super::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use conclave_pki::{CaKind, CertificateAuthority, ClientName, Validity};
-use conclave_testkit::{BINARY, TestCluster};
+use conclave_testkit::TestCluster;
 use std::{
     fs,
     net::SocketAddr,
-    path::Path,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -223,7 +222,7 @@ async fn with_a_ca_file_the_proxy_is_used_only_on_request() {
     assert_eq!(proxy.take_count(), 0);
 
     // The laptop client needs no request.
-    let mut laptop = Command::new(Path::new(*BINARY).with_file_name("conclave-client"));
+    let mut laptop = Command::new(crate::laptop::client());
     laptop.env_clear().env("HOME", user.home.path());
     laptop.env("HTTPS_PROXY", proxy.url(PROXY_PASSWORD));
     let output = laptop.args(["whoami", "--context", "default"]).output().await;

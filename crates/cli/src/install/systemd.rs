@@ -2,6 +2,7 @@
 
 use super::{at, plan::rejection};
 use crate::CliError;
+use conclave_cli_init::HIDDEN_DIRECTORIES;
 use conclave_files::durable;
 use std::{
     fs::{self, Permissions},
@@ -16,8 +17,6 @@ const DROP_IN_DIRECTORY: &str = "/etc/systemd/system/conclave.service.d";
 const DROP_IN: &str = "init-directories.conf";
 /// The unit's `StateDirectory`, which is always writable.
 const STATE_DIRECTORY: &str = "/var/lib/conclave";
-/// What `ProtectHome` and `PrivateTmp` hide from the service.
-const HIDDEN_DIRECTORIES: [&str; 5] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp"];
 
 /// Whether systemd manages this host, by the test of `sd_booted`.
 pub(super) fn is_running() -> bool {
