@@ -427,6 +427,7 @@ mod tests {
             toml::Value::String(text) if !text.is_empty() => {
                 vec![format!("default `{text}`"), format!("`{text}` (default")]
             }
+            toml::Value::Array(items) if !items.is_empty() => vec![format!("default `{value}`")],
             _ => ["required.", "default none", "default:"]
                 .map(str::to_owned)
                 .into(),

@@ -34,7 +34,8 @@ async fn a_file_device_writes_from_its_enabling_to_its_disabling() {
         "file_path already in use",
     );
     let options = json!({"file_path": plain_file, "hmac_accessor": false, "mode": "0640"});
-    enable(&root, "plain", "file", options).await.expect(204);
+    let device = json!({"type": "file", "options": options});
+    root.post("sys/audit/plain", device).await.expect(204);
     assert_eq!(
         [&file, &plain_file].map(|file| file.metadata().unwrap().mode() & 0o7777),
         [0o600, 0o640]
