@@ -113,10 +113,10 @@ async fn a_corrupt_snapshot_is_never_used() {
     let leader = cluster.leader().await;
 
     // A node names and discards its own corrupt snapshot, and takes a new one later.
-    for (node, (begins, contains), damage, said_of_it) in [
+    for (node, locate, damage, message) in [
         (
             (leader + 1) % 3,
-            ("snapshots/current", ""),
+            snapshot_record as fn(&Path) -> PathBuf,
             Corruption::FlipEarly,
             "the record of the snapshot",
         ),
@@ -124,27 +124,26 @@ async fn a_corrupt_snapshot_is_never_used() {
         // alone.
         (
             (leader + 2) % 3,
-            ("snapshots/snapshot", "MANIFEST"),
+            snapshot_manifest,
             Corruption::CutHalf,
             "should have",
         ),
     ] {
         cluster.kill(node).await;
-        let file = largest_file(&cluster.node(node).data_dir, begins, contains);
+        let file = locate(&cluster.node(node).data_dir);
         damage.apply(&file);
         cluster.restart(node).await;
         let log = log_of(&cluster, node);
         let is_logged = log
             .lines()
-            .any(|line| line.contains(said_of_it) && line.contains("snapshots"));
+            .any(|line| line.contains(message) && line.contains("snapshots"));
         assert!(is_logged, "the corruption of {} was not logged", file.display());
     }
 
     // Corrupt the snapshot that the leader sends, in a file that it does not share with the database.
     let leader = cluster.leader().await;
     let node = (leader + 1) % 3;
-    let snapshots = cluster.node(leader).data_dir.clone();
-    let file = largest_file(&snapshots, "snapshots/", "MANIFEST");
+    let file = snapshot_manifest(&cluster.node(leader).data_dir);
     Corruption::FlipEarly.apply(&file);
     cluster.kill(node).await;
     fs::remove_dir_all(&cluster.node(node).data_dir).expect("the disk is wiped");
@@ -325,6 +324,29 @@ fn largest_file(data_dir: &Path, begins: &str, contains: &str) -> PathBuf {
     candidates
         .max_by_key(size)
         .unwrap_or_else(|| panic!("{}: no {begins}…{contains}", data_dir.display()))
+}
+
+fn snapshot_record(data_dir: &Path) -> PathBuf {
+    data_dir.join("snapshots/current")
+}
+
+/// The manifest of the snapshot that the record names. A kill can leave an unfinished one beside it, which is never read.
+fn snapshot_manifest(data_dir: &Path) -> PathBuf {
+    let record = fs::read(snapshot_record(data_dir)).expect("the snapshot's record");
+    let record = String::from_utf8_lossy(&record);
+    let entries = fs::read_dir(data_dir.join("snapshots")).expect("the snapshots");
+    let name = entries
+        .map(|entry| {
+            entry
+                .expect("an entry")
+                .file_name()
+                .to_string_lossy()
+                .into_owned()
+        })
+        .filter(|name| name.starts_with("snapshot-") && record.contains(name))
+        .max_by_key(String::len)
+        .expect("the record names a snapshot");
+    largest_file(data_dir, &format!("snapshots/{name}/"), "MANIFEST")
 }
 
 pub(crate) fn log_of(cluster: &TestCluster, node: usize) -> String {
