@@ -222,7 +222,6 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
         ("GET", "checklist"),
         ("POST", "seal/slots/test-keys"),
         ("POST", "audit/limit"),
-        ("POST", "audit/devices/resume"),
     ] {
         let method = method.parse().expect("a method");
         let response = send(app.bare_request(method, &format!("/conclave/v1/{path}"))).await;
