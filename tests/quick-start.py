@@ -271,6 +271,8 @@ class Site:
             assert host.run("command -v conclave || ls -d /etc/conclave")[0] != 0, "this host already has Conclave installed"
             # Either file may be a link out of the overlays.
             host.succeed(f"rm -f /etc/hosts /etc/resolv.conf && printf %s {shlex.quote(names)} >/etc/hosts")
+            # The hosts reach no package mirror, so apt must not fetch what the package only recommends.
+            host.succeed("echo 'APT::Install-Recommends \"false\";' >/etc/apt/apt.conf.d/99-offline")
         cases = ""
         for node, host in self.nodes.items():
             link = f"ip link add name {node} type veth peer name eth0 netns {host.holder.pid}"
