@@ -206,6 +206,11 @@ pub(crate) fn read_text(path: &Path) -> Result<String, CliError> {
     text::read(path, TEXT_BYTES_MAX).map_err(|error| CliError::Invalid(error.to_string()))
 }
 
+/// For `map_err`: converts an error into one that names the file.
+pub fn at(path: &Path) -> impl Fn(io::Error) -> CliError {
+    move |error| file_error(path, &error)
+}
+
 pub(crate) fn file_error(path: &Path, error: &io::Error) -> CliError {
     CliError::Other(format!("{}: {error}", path.display()))
 }

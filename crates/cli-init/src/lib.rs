@@ -38,5 +38,5 @@ pub use bundle::{Bundle, BundleFile, BundleKind};
 pub use change::Change;
 pub use cluster::{ClusterRecord, HelmRelease, Node};
 pub use create::Create;
-pub use directory::{ClusterDirectory, DEFAULT_DIRECTORY};
+pub use directory::{ClusterDirectory, DEFAULT_DIRECTORY, at};
 pub use storage::HIDDEN_DIRECTORIES;

@@ -21,7 +21,7 @@ mod systemd;
 use crate::{CliError, location::shell_word, output::Format};
 use account::Account;
 use clap::{Args, ValueEnum};
-use conclave_cli_init::{Bundle, BundleKind};
+use conclave_cli_init::{Bundle, BundleKind, at};
 use conclave_config::Config;
 use conclave_files::pem;
 use plan::Plan;
@@ -332,11 +332,6 @@ fn lock_directory(directory: &Path) -> Result<File, CliError> {
         // Not every file system has locks.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(file),
     }
-}
-
-/// Converts an error into one that names the file.
-fn at(path: &Path) -> impl Fn(io::Error) -> CliError {
-    move |error| CliError::Other(format!("{}: {error}", path.display()))
 }
 
 /// `None` if the file does not exist.

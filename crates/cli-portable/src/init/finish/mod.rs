@@ -24,13 +24,12 @@ use crate::{
 };
 use clap::{Args, FromArgMatches, value_parser};
 use conclave_backoff::Backoff;
-use conclave_cli_init::{ClusterDirectory, DEFAULT_DIRECTORY};
+use conclave_cli_init::{ClusterDirectory, DEFAULT_DIRECTORY, at};
 use conclave_client::{Client, ClientError};
 use serde_json::json;
 use std::{
     ffi::OsString,
     fs::{File, TryLockError},
-    io,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -240,11 +239,6 @@ impl Setup {
 fn incomplete(reason: &str) -> CliError {
     let reason = reason.trim_end_matches('.');
     ClientError::Unavailable(format!("{reason}. Repeat `conclave init finish` to continue")).into()
-}
-
-/// Converts an error into one that names the file.
-fn at(path: &Path) -> impl Fn(io::Error) -> CliError {
-    move |error| CliError::Other(format!("{}: {error}", path.display()))
 }
 
 /// `--NAME=PATH`, which also works for a path that starts with a dash.
