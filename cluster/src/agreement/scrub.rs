@@ -31,13 +31,20 @@ const TRIGGERED_SCRUB_INTERVAL: Duration = Duration::from_secs(60);
 /// CPU.
 const VERIFICATION_BYTES_PER_S: u64 = 128 * 1024 * 1024;
 
+/// The time in which a failed verification's response, which names the fault, goes out before the node halts.
+const RESPONSE_DELAY: Duration = Duration::from_millis(500);
+
+/// How long a halt waits for a verification that is running.
+const VERIFICATION_WAIT_MAX: Duration = Duration::from_secs(5);
+
 /// A node's scrubber. At most one background scrub and one verification run concurrently.
 pub(crate) struct Scrubber {
     halt: Box<dyn Fn(Fault) -> BoxFuture<'static, ()> + Send + Sync>,
     store: Arc<Store>,
     repairer: Option<SegmentRepairer>,
     bytes_per_s: u64,
-    one_verification: Mutex<()>,
+    /// Held by a verification, and by a failed one until its response has gone out.
+    one_verification: Arc<Mutex<()>>,
     /// Progress of the running verification.
     progress: Arc<std::sync::Mutex<Option<ScanProgress>>>,
 }
@@ -54,7 +61,7 @@ impl Scrubber {
             store,
             repairer: None,
             bytes_per_s,
-            one_verification: Mutex::new(()),
+            one_verification: Arc::default(),
             progress: Arc::default(),
         }
     }
@@ -83,9 +90,15 @@ impl Scrubber {
             if let Err(fault) = self.check_at_disk_speed().await
                 && let Err(fault) = self.try_repair(fault).await
             {
-                return (self.halt)(fault).await;
+                return self.halt_after_verification(fault).await;
             }
         }
+    }
+
+    /// Halts, but lets a verification report the fault first. Its own reads start a second scan, which can end sooner.
+    async fn halt_after_verification(&self, fault: Fault) {
+        drop(tokio::time::timeout(VERIFICATION_WAIT_MAX, self.one_verification.lock()).await);
+        (self.halt)(fault).await;
     }
 
     /// Repairs the corrupt audit segments. Returns the fault that remains, if any.
@@ -128,7 +141,7 @@ impl Scrubber {
             if let Err(fault) = scan_result.and_then(check_digest)
                 && let Err(fault) = self.try_repair(fault).await
             {
-                return (self.halt)(fault).await;
+                return self.halt_after_verification(fault).await;
             }
         }
     }
@@ -136,8 +149,8 @@ impl Scrubber {
     /// Verifies the state, rescanning once on corruption. If the state is unreadable or corrupt, the node
     /// repairs it or halts shortly after this returns.
     pub(crate) async fn verify(self: Arc<Self>) -> Result<ScannedDigest, String> {
+        let verification_guard = self.one_verification.clone().lock_owned().await;
         let scan_result = {
-            let _guard = self.one_verification.lock().await;
             let progress_guard = ProgressGuard::begin(&self.progress, self.store.view().approximate_bytes());
             let on_progress = progress_guard.progress_callback();
             let bytes_per_s = VERIFICATION_BYTES_PER_S.max(self.bytes_per_s);
@@ -145,8 +158,8 @@ impl Scrubber {
         };
         if let Err(fault) = scan_result.clone().and_then(check_digest) {
             Runtime::spawn(async move {
-                // Let the response, which identifies the faulty node, go out first.
-                tokio::time::sleep(Duration::from_millis(500)).await;
+                tokio::time::sleep(RESPONSE_DELAY).await;
+                drop(verification_guard);
                 if let Err(fault) = self.try_repair(fault).await {
                     (self.halt)(fault).await;
                 }
@@ -276,7 +289,7 @@ mod tests {
     use conclave_raft::state_machine::{CommittedEntry, CommittedPayload, LogPosition, StateMachine};
     use futures::FutureExt;
     use rocksdb::{DB, Options, WriteOptions};
-    use std::path::PathBuf;
+    use std::path::{Path, PathBuf};
     use tokio::sync::mpsc;
 
     #[test]
@@ -334,13 +347,7 @@ mod tests {
     #[tokio::test]
     async fn the_background_scrub_halts_on_a_changed_pair() {
         let directory = tempfile::tempdir().unwrap();
-        let store = Arc::new(Store::open(&directory.path().join("state")).unwrap());
-        let entry = CommittedEntry {
-            position: LogPosition { term: 1, index: 1 },
-            payload: CommittedPayload::Blank,
-            answered: false,
-        };
-        store.apply(vec![entry]).unwrap();
+        let store = store_with_one_entry(directory.path());
         let (halted, mut reasons) = mpsc::unbounded_channel();
         let halt = move |fault| {
             halted.send(fault).expect("the test waits for it");
@@ -356,6 +363,37 @@ mod tests {
         let fault = reasons.recv().await.expect("it halts");
         assert!(matches!(&fault, Fault::Corrupt(reason) if reason.contains("not what was written")));
         running.await.expect("it ends");
+    }
+
+    #[tokio::test]
+    async fn a_background_scrub_lets_a_verification_respond_before_it_halts() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = store_with_one_entry(directory.path());
+        add_pair_outside_digest(&store, directory.path().join("copy"));
+        let (halted, mut halt_times) = mpsc::unbounded_channel();
+        let halt = move |_| {
+            let _ = halted.send(Instant::now());
+            std::future::ready(()).boxed()
+        };
+        let scrub = Arc::new(Scrubber::new(halt, store, u64::MAX));
+        let started = Instant::now();
+        let digest = scrub.clone().verify().await.expect("the state is readable");
+        assert_ne!(digest.scanned, digest.running);
+        let corruption_reports = watch::Sender::new(0);
+        scrub.run(Duration::ZERO, corruption_reports.subscribe()).await;
+        let first_halt = halt_times.recv().await.expect("it halts");
+        assert!(first_halt >= started + RESPONSE_DELAY);
+    }
+
+    fn store_with_one_entry(directory: &Path) -> Arc<Store> {
+        let store = Arc::new(Store::open(&directory.join("state")).unwrap());
+        let entry = CommittedEntry {
+            position: LogPosition { term: 1, index: 1 },
+            payload: CommittedPayload::Blank,
+            answered: false,
+        };
+        store.apply(vec![entry]).unwrap();
+        store
     }
 
     /// Replaces the state with a copy that has a pair which its digest lacks.
