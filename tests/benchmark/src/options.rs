@@ -8,6 +8,7 @@ use std::path::PathBuf;
 pub(crate) const TARGET_CLIENTS: u32 = 64;
 const TARGET_SECRETS: u32 = 20_000;
 const TARGET_SECONDS: u32 = 60;
+pub(crate) const TARGET_TRANSIT_MINUTES: u32 = 10;
 pub(crate) const TARGET_MANY_SECRETS: u32 = 1_000_000;
 
 /// Compares Conclave with etcd, Vault and a bare HTTP handler, and writes docs/dev/benchmark-report.md.
@@ -47,6 +48,10 @@ pub(crate) enum Part {
     /// Puts, gets and logins through Vault's API, compared with OpenBao. Needs --openbao.
     #[value(name = "openbao")]
     OpenBao,
+    /// Encrypting, decrypting and signing, compared with Vault. Needs --vault.
+    Transit,
+    /// The audit log's growth during sustained encryption.
+    TransitAudit,
     /// Unchanged polls on a follower, compared with a bare HTTP handler.
     Poll,
     /// Latency in the steady state at half of the maximum throughput.
@@ -93,6 +98,9 @@ pub(crate) struct Options {
     /// default is 4096.
     #[arg(long, default_value_t = 512, value_parser = clap::value_parser!(u32).range(1..=65_536))]
     pub audit_mib: u32,
+    /// The duration of the "transit-audit" benchmark.
+    #[arg(long, default_value_t = TARGET_TRANSIT_MINUTES, value_parser = clap::value_parser!(u32).range(1..=600))]
+    pub transit_minutes: u32,
     /// How often the leader is killed.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     pub kills: u32,
@@ -209,7 +217,7 @@ pub(crate) struct Setup {
     /// A second `etcd` binary to compare with in "put" and "get".
     #[arg(long)]
     pub newer_etcd: Option<PathBuf>,
-    /// The `vault` binary (Vault 2.0) to compare with in "put" and "get".
+    /// The `vault` binary (Vault 2.0) to compare with in "put", "get" and "transit".
     #[arg(long)]
     pub vault: Option<PathBuf>,
     /// The `bao` binary (OpenBao 2.6). Without it, the "openbao" benchmark is skipped.

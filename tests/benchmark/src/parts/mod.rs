@@ -10,6 +10,7 @@
 //! | `flood` | get latency while unauthenticated clients flood a route |
 //! | `scaleway` | Scaleway API keys compared with client certificates |
 //! | `openbao` | Vault's API, compared with OpenBao |
+//! | `transit` | the transit engine, compared with Vault's, and its audit volume |
 //! | `syncs` | disk syncs, counted with strace |
 //! | `leader_killed` | failover time |
 //! | `rolling_restart` | a rolling restart under load |
@@ -37,6 +38,7 @@ mod scaleway;
 mod steady;
 mod streams;
 mod syncs;
+mod transit;
 mod workload;
 mod write_breakdown;
 
@@ -50,7 +52,7 @@ use conclave_load::Secrets;
 
 /// The names of all report sections.
 #[cfg(test)]
-pub(crate) const SECTIONS: [&str; 19] = [
+pub(crate) const SECTIONS: [&str; 21] = [
     crate::report::SUMMARY,
     "machine",
     "put",
@@ -58,6 +60,8 @@ pub(crate) const SECTIONS: [&str; 19] = [
     "flood",
     "scaleway",
     "openbao",
+    "transit",
+    "transit-audit",
     "poll",
     "half",
     "syncs",
@@ -118,6 +122,14 @@ async fn run_parts(options: &Options, report: &Report<'_>) -> Result<(), Benchma
         && options.is_selected(Part::OpenBao)
     {
         report.write(&openbao::run(options, program).await?)?;
+    }
+    if let Some(program) = &setup.vault
+        && options.is_selected(Part::Transit)
+    {
+        report.write(&transit::compare(options, program).await?)?;
+    }
+    if options.is_selected(Part::TransitAudit) {
+        report.write(&transit::audit_growth(options).await?)?;
     }
     if options.is_selected(Part::Syncs) {
         report.write(&syncs::run(options).await?)?;

@@ -42,7 +42,19 @@ impl Conclave {
         folder: &Path,
         settings: &[(&str, &str)],
     ) -> Result<Self, BenchmarkError> {
-        let site = ClusterFiles::generate(folder, NODES, &[&SETTINGS, settings].concat())?;
+        Self::start_with_only(program, folder, &[&SETTINGS, settings].concat()).await
+    }
+
+    /// Like [`Self::start`], without raising any limit.
+    ///
+    /// # Errors
+    /// Fails if the nodes do not become ready.
+    pub(crate) async fn start_with_only(
+        program: &Path,
+        folder: &Path,
+        settings: &[(&str, &str)],
+    ) -> Result<Self, BenchmarkError> {
+        let site = ClusterFiles::generate(folder, NODES, settings)?;
         let mut cluster = Self {
             label: "conclave",
             program: program.to_owned(),

@@ -11,6 +11,7 @@
 //! | `audit_gauges` | the metrics of a Conclave node's audit log |
 //! | `vault_server` | a Vault or OpenBao cluster |
 //! | `vault` | clients of Vault's API, which Conclave, Vault and OpenBao serve |
+//! | `transit` | clients of the transit engine |
 //! | `scaleway` | clients of Scaleway's API |
 //! | `tailnet` | clients of Tailscale's API, and device enrollment |
 //! | `etcd` | an etcd cluster |
@@ -28,6 +29,7 @@ mod process;
 mod protobuf;
 mod scaleway;
 mod tailnet;
+mod transit;
 mod vault;
 mod vault_server;
 
@@ -37,6 +39,7 @@ pub(crate) use bare::{BareHandler, BareServer};
 pub(crate) use etcd::Etcd;
 pub(crate) use scaleway::{ScalewayCredentials, ScalewayLister};
 pub(crate) use tailnet::{EnrolledDevice, Joiner, TAG as MACHINES_TAG, Tailnet};
+pub(crate) use transit::{TRANSIT_KEYS, TransitCaller, TransitMount, TransitWorkload};
 pub(crate) use vault::{Application, VaultClient, VaultCluster, VaultWorkload};
 pub(crate) use vault_server::{VaultFlavor, VaultServer};
 

@@ -108,10 +108,8 @@ impl Application {
     pub(crate) async fn create(root: &mut VaultClient) -> Result<Self, BenchmarkError> {
         let policy = json!({ "policy": Self::POLICY }).to_string();
         root.post("sys/policies/acl/bench", policy).await?;
-        let body = json!({ "policies": ["bench"], "no_parent": true, "ttl": "24h" });
-        let response = root.post("auth/token/create", body.to_string()).await?;
         Ok(Self {
-            token: text(&response, "/auth/client_token")?,
+            token: create_token(root, "bench").await?,
             login: None,
         })
     }
@@ -185,8 +183,15 @@ impl Driver for VaultCaller {
     }
 }
 
+/// Creates a service token with `default` and this policy.
+pub(super) async fn create_token(root: &mut VaultClient, policy: &str) -> Result<String, BenchmarkError> {
+    let body = json!({ "policies": [policy], "no_parent": true, "ttl": "24h" });
+    let response = root.post("auth/token/create", body.to_string()).await?;
+    text(&response, "/auth/client_token")
+}
+
 /// Extracts a string from a JSON response.
-fn text(response: &[u8], pointer: &str) -> Result<String, BenchmarkError> {
+pub(super) fn text(response: &[u8], pointer: &str) -> Result<String, BenchmarkError> {
     let response: Value = serde_json::from_slice(response)?;
     let field = response.pointer(pointer).and_then(Value::as_str);
     Ok(field
