@@ -1,8 +1,13 @@
 //! The types of request fields, and how a value of each type is read. Handlers and the policy engine share these
 //! functions, so a rule about a parameter sees the value that the handler will use.
 
-use conclave_types::object;
+use base64::{
+    Engine as _, alphabet,
+    engine::{GeneralPurpose, GeneralPurposeConfig},
+};
+use conclave_types::object::{self, Object};
 use jiff::SignedDuration;
+use serde_json::value::RawValue;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -26,6 +31,10 @@ pub enum Kind {
     Versions,
     /// Any JSON value. The handler validates it.
     Any,
+    /// Bytes, as [`decode_base64`] reads them.
+    Base64,
+    /// A list of objects. Each has its own values for these fields, in place of the request's.
+    Batch(&'static [&'static str]),
 }
 
 /// The text of a JSON scalar. `None` for an array or an object.
@@ -34,6 +43,31 @@ pub fn scalar_text(text: &str) -> Option<Zeroizing<String>> {
         Some(text) => Some(text),
         None => (!text.starts_with(['{', '['])).then(|| Zeroizing::new(text.to_owned())),
     }
+}
+
+/// Decodes base64 as Go does. It skips line breaks, which the `base64` command inserts, and ignores unused bits.
+pub fn decode_base64(text: &str) -> Option<Zeroizing<Vec<u8>>> {
+    const LENIENT: GeneralPurpose = GeneralPurpose::new(
+        &alphabet::STANDARD,
+        GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+    );
+    let decode = |encoded: &[u8]| {
+        // Reserve the full length, because a reallocation would leave a copy in freed memory.
+        let mut bytes = Zeroizing::new(Vec::with_capacity(base64::decoded_len_estimate(encoded.len())));
+        LENIENT.decode_vec(encoded, &mut bytes).ok().map(|()| bytes)
+    };
+    decode(text.as_bytes()).or_else(|| {
+        let mut line = Zeroizing::new(Vec::with_capacity(text.len()));
+        line.extend(text.bytes().filter(|byte| !matches!(byte, b'\r' | b'\n')));
+        decode(&line)
+    })
+}
+
+/// The items of a batch, from its JSON. `None` unless it is a list of objects.
+pub fn batch_items(json: &str) -> Option<Vec<Object>> {
+    let items: Vec<&RawValue> = serde_json::from_str(json).ok()?;
+    let parse = |item: &RawValue| Object::parse(item.get().as_bytes()).ok();
+    items.into_iter().map(parse).collect()
 }
 
 /// Parses a boolean as Go does. An empty string is false.

@@ -1,12 +1,14 @@
 //! Merges the rules for one path, and checks a request against their capabilities and constraints.
 
 use super::{
+    field_types::{Kind, batch_items},
     keys_filter::KeysFilter,
-    parameters::Parameters,
+    parameters::{ParameterValue, Parameters},
     parser::Value,
     request::{AllowedRequest, Operation, Request},
     values::{is_allowed, is_denied},
 };
+use conclave_types::object::Object;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -78,11 +80,7 @@ impl Rule {
     pub(super) fn restricts_parameters(&self) -> bool {
         match self {
             Self::Deny => false,
-            Self::Permit(permissions) => {
-                !(permissions.allowed_parameters.is_empty()
-                    && permissions.denied_parameters.is_empty()
-                    && permissions.required_parameters.is_empty())
-            }
+            Self::Permit(permissions) => permissions.restricts_parameters(),
         }
     }
 
@@ -143,26 +141,51 @@ impl Permissions {
 
     /// Whether the parameters satisfy the required, allowed and denied lists.
     fn allows_parameters(&self, parameters: &Parameters<'_>) -> bool {
-        if !self.required_parameters.iter().all(|name| parameters.has(name)) {
-            return false;
-        }
-        if self.denied_parameters.is_empty() && self.allowed_parameters.is_empty() {
+        if !self.restricts_parameters() {
             return true;
         }
-        let allows_others =
-            self.allowed_parameters.is_empty() || self.allowed_parameters.contains_key(ANY_PARAMETER);
-        let denies_all = self.denied_parameters.contains_key(ANY_PARAMETER);
-        parameters.all(|name, value| {
-            let name = name.to_lowercase();
-            let kind = parameters.kind(&name);
-            let (denied_values, allowed_values) = (
-                self.denied_parameters.get(&name),
-                self.allowed_parameters.get(&name),
-            );
-            !denies_all
-                && !denied_values.is_some_and(|values| is_denied(&value, kind, values))
-                && allowed_values.map_or(allows_others, |values| is_allowed(&value, kind, values))
-        })
+        self.required_parameters.iter().all(|name| parameters.has(name))
+            && parameters.all(|name, value| {
+                let name = name.to_lowercase();
+                let kind = parameters.kind(&name);
+                self.allows_parameter(&name, &value, kind)
+                    && match (kind, value) {
+                        (Some(Kind::Batch(item_fields)), ParameterValue::Json(json)) => {
+                            self.allows_batch(json, item_fields, parameters)
+                        }
+                        _ => true,
+                    }
+            })
+    }
+
+    fn restricts_parameters(&self) -> bool {
+        !(self.allowed_parameters.is_empty()
+            && self.denied_parameters.is_empty()
+            && self.required_parameters.is_empty())
+    }
+
+    /// `name` is in lowercase.
+    fn allows_parameter(&self, name: &str, value: &ParameterValue<'_>, kind: Option<Kind>) -> bool {
+        let (allowed, denied) = (&self.allowed_parameters, &self.denied_parameters);
+        let allows_others = allowed.is_empty() || allowed.contains_key(ANY_PARAMETER);
+        !denied.contains_key(ANY_PARAMETER)
+            && !denied
+                .get(name)
+                .is_some_and(|values| is_denied(value, kind, values))
+            && allowed
+                .get(name)
+                .map_or(allows_others, |values| is_allowed(value, kind, values))
+    }
+
+    /// Applies the lists to each item, so that a batch cannot do what a single request may not.
+    fn allows_batch(&self, json: &str, item_fields: &[&str], parameters: &Parameters<'_>) -> bool {
+        let allows_item = |item: &Object| {
+            item_fields.iter().all(|name| match item.field(name) {
+                Some(json) => self.allows_parameter(name, &ParameterValue::Json(json), parameters.kind(name)),
+                None => !self.required_parameters.contains(*name),
+            })
+        };
+        json == "null" || batch_items(json).is_some_and(|items| items.iter().all(allows_item))
     }
 
     /// Applies `pagination_limit`. `None` denies the request, and an inner `Some` replaces its `limit`.

@@ -9,6 +9,7 @@ use super::{
     parameters::{ParameterValue, matches},
     parser::Value,
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::value::RawValue;
 use std::{collections::BTreeSet, iter};
 use zeroize::Zeroizing;
@@ -43,6 +44,11 @@ pub(super) fn is_allowed(parameter: &ParameterValue<'_>, kind: Option<Kind>, val
 pub(super) fn is_denied(parameter: &ParameterValue<'_>, kind: Option<Kind>, values: &[Value]) -> bool {
     if parameter.matches_any(values) {
         return true;
+    }
+    if kind == Some(Kind::Base64) {
+        let bytes = parameter_text(parameter, None).and_then(|text| field_types::decode_base64(&text));
+        let canonical = bytes.map(|bytes| Zeroizing::new(STANDARD.encode(bytes.as_slice())));
+        return canonical.is_some_and(|text| ParameterValue::Text(&text).matches_any(values));
     }
     let elements = elements(parameter).unwrap_or_else(|| vec![*parameter]);
     if elements.iter().any(|element| element.matches_any(values)) {
@@ -171,6 +177,9 @@ mod tests {
             (Some(Kind::Flag), "[true]", "false", false),
             (Some(Kind::Duration), r#"["1h"]"#, "3600", true),
             (Some(Kind::Duration), r#"["1h"]"#, r#""59m""#, false),
+            (Some(Kind::Base64), r#"["YQ=="]"#, r#""Y\r\nQ==\n""#, true),
+            (Some(Kind::Base64), r#"["YQ=="]"#, r#""YR==""#, true),
+            (Some(Kind::Base64), r#"["YQ=="]"#, r#""yQ==""#, false),
             (None, r#"["a"]"#, r#""b,a""#, true),
             (None, r#"["a"]"#, r#""A""#, false),
             (None, "[]", "{}", true),

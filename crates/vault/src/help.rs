@@ -150,5 +150,7 @@ fn type_name(kind: Kind) -> &'static str {
         Kind::Object => "object",
         Kind::Versions => "list of versions",
         Kind::Any => "anything",
+        Kind::Base64 => "base64",
+        Kind::Batch(_) => "list of objects",
     }
 }

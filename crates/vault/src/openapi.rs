@@ -209,5 +209,7 @@ fn type_schema(kind: Kind) -> Value {
         Kind::Object => json!({ "type": "object" }),
         Kind::Versions => json!({ "type": "array", "items": { "type": "integer" } }),
         Kind::Any => json!({}),
+        Kind::Base64 => json!({ "type": "string" }),
+        Kind::Batch(_) => json!({ "type": "array", "items": { "type": "object" } }),
     }
 }

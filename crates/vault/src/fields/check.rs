@@ -73,7 +73,7 @@ impl Fields {
     fn check_type(&self, field: &Field) -> Result<(), VaultError> {
         let name = field.name;
         match field.kind {
-            Kind::Text => self.string(name).map(drop),
+            Kind::Text | Kind::Base64 => self.string(name).map(drop),
             Kind::Texts => self.strings(name).map(drop),
             Kind::Integer => self.integer(name).map(drop),
             Kind::Flag => self.flag(name).map(drop),
@@ -85,7 +85,8 @@ impl Fields {
                 Ok(_) | Err(VaultError::NoVersions) => Ok(()),
                 Err(error) => Err(error),
             },
-            Kind::Any => Ok(()),
+            // The handler checks a batch's items, which saves parsing them twice.
+            Kind::Any | Kind::Batch(_) => Ok(()),
         }
     }
 

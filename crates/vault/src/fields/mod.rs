@@ -22,7 +22,9 @@ mod hints;
 mod table;
 
 pub use collections::Pairs;
-pub use conclave_vault_policy::field_types::{Kind, parse_flag, parse_integer, scalar_text};
+pub use conclave_vault_policy::field_types::{
+    Kind, batch_items, decode_base64, parse_flag, parse_integer, scalar_text,
+};
 pub use field::{Class, Field, Location, SNAPSHOT_FIELDS, field};
 pub use table::{Setting, Table, setting};
 
@@ -103,6 +105,11 @@ impl Fields {
         selection.map(Self::from)
     }
 
+    /// Each field's name and raw JSON. A lookup by name scans the body, so this is faster for reading many fields.
+    pub fn entries(&self) -> impl Iterator<Item = (Zeroizing<String>, &str)> {
+        self.0.iter().flat_map(|object| object.fields())
+    }
+
     /// The raw JSON of a field.
     fn raw_json(&self, name: &str) -> Option<&str> {
         self.0.as_ref()?.field(name)
@@ -175,11 +182,7 @@ impl Fields {
 
     /// Returns a warning that names the fields that are not in `known_names`, if there are any.
     pub fn unknown_field_warnings(&self, known_names: &[&str]) -> Vec<String> {
-        let names = self
-            .0
-            .iter()
-            .flat_map(|object| object.fields())
-            .map(|(name, _)| name);
+        let names = self.entries().map(|(name, _)| name);
         let mut unknown: Vec<Zeroizing<String>> = names
             .filter(|name| !known_names.contains(&name.as_str()))
             .collect();
