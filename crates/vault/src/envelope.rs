@@ -1,6 +1,7 @@
 //! Vault's JSON response envelope, and the functions that build responses with it.
 
 use super::{times, tokens::Auth};
+use axum::response::{IntoResponse, Response};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::VersionState;
 use conclave_service::operations::{Caller, SecretFacts, VersionFacts};
@@ -102,6 +103,22 @@ pub fn ok_with_lease(caller: &Caller, data: &impl Serialize, lease: Duration) ->
 /// A 200 with `data` and warnings.
 pub fn ok_with_warnings(caller: &Caller, data: &impl Serialize, warnings: &[String]) -> ApiResponse {
     envelope_response(StatusCode::OK, caller, Some(data), warnings)
+}
+
+/// Marks a response that has results although its status may be an error. Wrapping must not let it pass as an error.
+#[derive(Clone, Copy)]
+pub(super) struct HasResults;
+
+/// A response with `data`, whatever its status: the results of a batch in which some items failed.
+pub fn with_status(
+    status: StatusCode,
+    caller: &Caller,
+    data: &impl Serialize,
+    warnings: &[String],
+) -> Response {
+    let mut response = envelope_response(status, caller, Some(data), warnings).into_response();
+    response.extensions_mut().insert(HasResults);
+    response
 }
 
 /// A 404 with the metadata that remains of something deleted.

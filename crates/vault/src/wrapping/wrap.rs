@@ -121,7 +121,8 @@ impl WrapRequest {
     /// Stores a response and returns its wrapping token instead. Errors and empty responses pass through.
     pub async fn wrap_response(&self, app: &AppState, response: Response) -> Response {
         let is_wrapped = response.extensions().get::<WrappedMarker>().is_some();
-        if !response.status().is_success() || is_wrapped {
+        let has_results = response.extensions().get::<envelope::HasResults>().is_some();
+        if !(response.status().is_success() || has_results) || is_wrapped {
             return response;
         }
         let (parts, body) = response.into_parts();
