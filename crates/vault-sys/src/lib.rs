@@ -15,7 +15,6 @@
 //! | `host` | host information, metrics and counters |
 //! | `cors` | shows the CORS configuration |
 //! | `audit` | the audit devices and their hashes |
-//! | `tools` | random bytes and hashes |
 //! | `password_policies` | password generation |
 //! | `capabilities` | a token's capabilities on paths |
 //! | `import` | the routes that `conclave import vault --all` needs |
@@ -43,7 +42,6 @@ mod remount;
 mod revoke_prefix;
 mod seal;
 mod status;
-mod tools;
 mod ui;
 
 pub use status::is_health_check;
@@ -57,7 +55,7 @@ use conclave_vault::{
     logins::lockout,
     openapi, policies, quotas,
     routes::{RouteOptions, RouteSpec},
-    wrapping,
+    tools, wrapping,
 };
 use std::sync::Arc;
 
@@ -119,7 +117,12 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
     paths.extend(raft::routes());
     paths.extend(cors::routes());
     paths.extend(audit::routes());
-    paths.extend(tools::routes());
+    paths.extend([
+        ("/sys/tools/random", tools::random_route()),
+        ("/sys/tools/random/{*wanted}", tools::random_route()),
+        ("/sys/tools/hash", tools::hash_route()),
+        ("/sys/tools/hash/{*algorithm}", tools::hash_route()),
+    ]);
     paths.extend(password_policies::routes());
     paths.extend(quotas::routes());
     paths.extend(lockout::routes());

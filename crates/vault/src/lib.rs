@@ -24,6 +24,7 @@
 //! | `envelope`, `listing`, `errors` | responses |
 //! | `search` | the bounds of lists with filters |
 //! | `times` | times and durations in Go's formats |
+//! | `tools` | the routes for random bytes and hashes |
 //! | `wrapping` | response wrapping |
 //! | `logins` | what all auth methods share |
 //! | `identity` | entities, aliases and groups |
@@ -72,6 +73,7 @@ pub mod times;
 mod token_cache;
 pub mod token_namespace;
 pub mod tokens;
+pub mod tools;
 pub mod version;
 pub mod wrapping;
 

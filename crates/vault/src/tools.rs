@@ -1,10 +1,6 @@
-//! `sys/tools`: random bytes and hashes. Neither is stored or audited.
+//! The routes for random bytes and hashes, which `sys/tools` and secrets engines share. Neither is stored or audited.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
-use conclave_api::ApiResponse;
-use conclave_cluster::model::Action;
-use conclave_types::random::random_bytes;
-use conclave_vault::{
+use crate::{
     body::Body,
     call::Call,
     envelope,
@@ -12,17 +8,21 @@ use conclave_vault::{
     fields::Fields,
     routes::{Field, Kind, RouteOptions, RouteSpec, field},
 };
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use conclave_api::ApiResponse;
+use conclave_cluster::model::Action;
+use conclave_types::random::random_bytes;
+use conclave_vault_policy::field_types::decode_base64;
 use serde::Serialize;
 use sha2::{Digest, Sha224, Sha256, Sha384, Sha512};
 use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
 use std::fmt::Write;
 use zeroize::Zeroizing;
 
-const RANDOM: &str = "tools/random";
-const HASH: &str = "tools/hash";
+const FORMAT: Field = field("format", Kind::Text, "The output encoding: `hex` or `base64`.");
 
-pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
-    const FORMAT: Field = field("format", Kind::Text, "The output encoding: `hex` or `base64`.");
+/// The route for paths that end in `random` or `random/{*wanted}`.
+pub fn random_route() -> RouteSpec {
     const BYTES: Field = field(
         "bytes",
         Kind::Integer,
@@ -34,30 +34,24 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         "The bytes always come from the operating system's generator.",
     )
     .informational();
-    const INPUT: Field = field("input", Kind::Text, "The data to hash, in base64.");
+    RouteSpec::new("Generates random bytes. The path may give the source and the count: `platform/32`.")
+        .write(Action::Info, random)
+        .fields(&[BYTES, FORMAT, DRBG])
+        .with_options(RouteOptions::UNAUDITED)
+}
+
+/// The route for paths that end in `hash` or `hash/{*algorithm}`.
+pub fn hash_route() -> RouteSpec {
+    const INPUT: Field = field("input", Kind::Base64, "The data to hash, in base64.");
     const ALGORITHM: Field = field(
         "algorithm",
         Kind::Text,
         "`sha2-` or `sha3-`, then 224, 256, 384 or 512, unless the path gives it. Default: `sha2-256`.",
     );
-    let random = || {
-        RouteSpec::new("Generates random bytes. The path may give the source and the count: `platform/32`.")
-            .write(Action::Info, random)
-            .fields(&[BYTES, FORMAT, DRBG])
-            .with_options(RouteOptions::UNAUDITED)
-    };
-    let hash = || {
-        RouteSpec::new("Hashes data. The path may give the algorithm.")
-            .write(Action::Info, hash)
-            .fields(&[INPUT, ALGORITHM, FORMAT])
-            .with_options(RouteOptions::UNAUDITED)
-    };
-    vec![
-        ("/sys/tools/random", random()),
-        ("/sys/tools/random/{*wanted}", random()),
-        ("/sys/tools/hash", hash()),
-        ("/sys/tools/hash/{*algorithm}", hash()),
-    ]
+    RouteSpec::new("Hashes data. The path may give the algorithm.")
+        .write(Action::Info, hash)
+        .fields(&[INPUT, ALGORITHM, FORMAT])
+        .with_options(RouteOptions::UNAUDITED)
 }
 
 /// The default number of random bytes.
@@ -72,7 +66,7 @@ async fn random(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     }
     let fields = Fields::read(&body)?;
     let format = Format::parse(&fields, Format::Base64)?;
-    let (source, path_count) = parse_random_path(path_after_tool(&call, RANDOM))?;
+    let (source, path_count) = parse_random_path(path_after_tool(&call, "random"))?;
     let bytes = match path_count {
         Some(count) => count,
         None => fields.integer("bytes")?.unwrap_or(BYTES),
@@ -158,11 +152,10 @@ async fn hash(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     }
     let fields = Fields::read(&body)?;
     let input = fields.string("input")?.unwrap_or_default();
-    let input = STANDARD.decode(input.as_bytes()).map(Zeroizing::new);
-    let input = input.map_err(|error| invalid(format!("unable to decode input as base64: {error}")))?;
+    let input = decode_base64(&input).ok_or_else(|| invalid("unable to decode input as base64"))?;
     let format = Format::parse(&fields, Format::Hexadecimal)?;
     let body_algorithm = fields.string("algorithm")?.filter(|name| !name.is_empty());
-    let algorithm = match (path_after_tool(&call, HASH), &body_algorithm) {
+    let algorithm = match (path_after_tool(&call, "hash"), &body_algorithm) {
         ("", Some(name)) => name.as_str(),
         ("", None) => "sha2-256",
         (path_algorithm, _) => path_algorithm,
@@ -193,7 +186,7 @@ fn compute_hash(algorithm: &str, input: &[u8]) -> Option<Vec<u8>> {
 
 /// The part of the path after the tool's name.
 fn path_after_tool<'c>(call: &'c Call, tool: &str) -> &'c str {
-    let suffix = call.address.rest().strip_prefix(tool).unwrap_or_default();
+    let (_, suffix) = call.address.rest().split_once(tool).unwrap_or_default();
     suffix.trim_matches('/')
 }
 
