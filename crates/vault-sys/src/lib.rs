@@ -8,6 +8,7 @@
 //! | `ui` | the preflight requests of clients |
 //! | `mounts`, `mount_request`, `mount_config` | enables, tunes and disables mounts |
 //! | `remount` | moves a mount |
+//! | `plugins` | the reload of backends, which has nothing to do |
 //! | `namespaces` | creates, lists and deletes namespaces |
 //! | `leases`, `revoke_prefix`, `lease_lookup` | looks up and revokes leases |
 //! | `high_availability` | HA status and step-down |
@@ -37,6 +38,7 @@ mod mounts;
 mod namespaces;
 mod node_state;
 mod password_policies;
+mod plugins;
 mod raft;
 mod remount;
 mod revoke_prefix;
@@ -109,6 +111,7 @@ fn routes() -> Vec<(&'static str, RouteSpec)> {
     paths.extend(status::routes());
     paths.extend(mounts::routes());
     paths.extend(remount::routes());
+    paths.push(plugins::route());
     paths.extend(namespaces::routes());
     paths.extend(leases::routes());
     paths.extend(seal::routes());
