@@ -1,7 +1,7 @@
 //! Creates a node's components above the replication layer, and connects them. It starts no task: `tasks` does.
 
 use super::{ConfigSource, RunError, reload::Reloader, start_error};
-use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, ReloadErrors};
+use conclave_api::{AppState, FailedAuthLimiter, MetricsRenderer, MountStates, ReloadErrors};
 use conclave_audit_devices::AuditDevices;
 use conclave_audit_search::AuditSearch;
 use conclave_backup::{BackupTester, ScheduledBackups};
@@ -225,6 +225,9 @@ impl Foundation {
             config,
             &source.path,
         );
+        let mount_states = Arc::new(MountStates::default());
+        let cache: Weak<MountStates> = Arc::downgrade(&mount_states);
+        sealer.register_cache(cache);
         Ok(AppState {
             audit_devices,
             audit_search: Arc::new(audit_search),
@@ -234,6 +237,7 @@ impl Foundation {
             leases: operator.leases.clone(),
             devices: operator.devices.clone(),
             mounts: operator.mounts.clone(),
+            mount_states,
             key_files: operator.key_files.clone(),
             revocations: operator.revocations.clone(),
             scaleway: operator.scaleway.clone(),

@@ -6,6 +6,7 @@ use conclave_catalog::registry::Record;
 use conclave_client::KeyedClient;
 use conclave_cluster::{apply::NEWEST_STATE_MACHINE_VERSION, model::Action};
 use conclave_dev::{ClusterDirectory, Layout, LayoutOptions, PortChoice, Ports, Seal, wait_until_ready};
+use conclave_jobs::JobSchedule;
 use conclave_service::{
     mounts::{Engine, EngineType, Mount, Namespace},
     operations::{Caller, OperationError, Operations},
@@ -14,22 +15,30 @@ use conclave_types::{grants::Grants, name::NamespacePath};
 use conclave_vault::{
     backend::{Backend, Backends},
     body::Body,
-    call::Call,
+    call::{Call, PublicCall},
     envelope,
     errors::VaultError,
     fields::{Fields, Kind, field},
-    logins::records,
+    logins::{names::record_name, records},
+    mount_jobs::{MountJob, MountRun},
     paths::PathParameter,
     routes::RouteSpec,
 };
+use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU32, Ordering},
+    },
     time::Duration,
 };
 use tempfile::TempDir;
-use tokio::runtime::Handle;
+use tokio::{
+    runtime::Handle,
+    time::{sleep, timeout},
+};
 use zeroize::Zeroizing;
 
 /// Long enough that only a hang reaches it.
@@ -41,7 +50,17 @@ static NOTES_TYPE: EngineType = EngineType {
     min_rules_version: NEWEST_STATE_MACHINE_VERSION,
     clean_up: Some(clean_up),
 };
-static NOTES: Backend = Backend::new(Engine::Registered(&NOTES_TYPE), "notes", routes);
+static NOTES: Backend = Backend {
+    jobs: &[MountJob {
+        name: "notes-sweep",
+        schedule: JobSchedule {
+            interval: Duration::from_millis(50),
+            takeover_delay: Duration::from_secs(1),
+        },
+        run: delete_draft,
+    }],
+    ..Backend::new(Engine::Registered(&NOTES_TYPE), "notes", routes)
+};
 
 /// A type that needs a state machine version which is never in effect.
 static PREMATURE_TYPE: EngineType = EngineType {
@@ -80,12 +99,45 @@ impl Record for Note {
     }
 }
 
+/// How often this node has served a mount's banner.
+#[derive(Default)]
+struct Visits(AtomicU32);
+
 fn routes() -> Vec<(&'static str, RouteSpec)> {
     let note = RouteSpec::new("A note.")
         .read(Action::Info, read)
         .write(Action::Put, write)
         .fields(&[field("text", Kind::Text, "The text of the note.")]);
-    vec![("/notes/note/{name}", note)]
+    let banner = RouteSpec::new("A count of visits, as plain text.")
+        .read(Action::Info, read_banner)
+        .write(Action::Put, reset_banner)
+        .public_for(&[Operation::Read]);
+    vec![("/notes/note/{name}", note), ("/notes/banner", banner)]
+}
+
+async fn read_banner(call: PublicCall) -> ApiResponse {
+    let visits = call.mount_state::<Visits>().0.fetch_add(1, Ordering::Relaxed) + 1;
+    envelope::raw("text/plain", format!("visit {visits}").into_bytes())
+}
+
+async fn reset_banner(call: Call) -> ApiResponse {
+    call.mount_state::<Visits>().0.store(0, Ordering::Relaxed);
+    envelope::raw("text/plain", b"reset".to_vec())
+}
+
+/// The periodic job. It deletes the note named `draft`.
+fn delete_draft(run: &MountRun) -> BoxFuture<'_, Result<(), VaultError>> {
+    Box::pin(async move {
+        let (operations, deadline) = (&run.app.operations, run.app.deadline());
+        let (home, name) = (run.address.namespace_path(), record_name(&run.address, "draft"));
+        let lookup = operations.registry().lookup::<Note>(home, &name, deadline).await;
+        if lookup.map_err(OperationError::from)?.record.is_some() && run.is_due(0) && !run.is_due(u64::MAX) {
+            operations
+                .change_record::<Note>(&run.caller, home, &name, &|_| Ok(None), deadline)
+                .await?;
+        }
+        Ok(())
+    })
 }
 
 async fn read(call: Call, name: PathParameter) -> Result<ApiResponse, VaultError> {
@@ -149,11 +201,15 @@ impl TestNode {
         }
     }
 
-    /// A client with the root token. It retries a 503 until `timeout` has passed.
-    fn client(&self, timeout: Duration) -> KeyedClient {
+    /// A client without a token. It retries a 503 until `timeout` has passed.
+    fn anonymous_client(&self, timeout: Duration) -> KeyedClient {
         let (address, authority) = (self.layout.nodes()[0].api(), self.layout.ca_certificate());
-        let client = KeyedClient::of_server(&address, Some(authority.as_path()), false, timeout).unwrap();
-        client
+        KeyedClient::of_server(&address, Some(authority.as_path()), false, timeout).unwrap()
+    }
+
+    /// Such a client with the root token.
+    fn client(&self, timeout: Duration) -> KeyedClient {
+        self.anonymous_client(timeout)
             .presenting("x-vault-token", &self.layout.root_token().unwrap())
             .unwrap()
     }
@@ -233,4 +289,62 @@ async fn a_registered_engine_is_mounted_routed_tuned_and_cleaned_up() {
     assert!(after.unwrap().record.is_none());
 
     test.node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_engine_has_jobs_state_raw_responses_and_public_methods() {
+    let test = TestNode::start().await;
+    let app = test.node.components.app.clone();
+    assert!(test.post("sys/namespaces/team", json!({})).await);
+    for path in ["sys/mounts/notes", "team/sys/mounts/notes"] {
+        assert!(test.post(path, json!({ "type": "notes" })).await);
+    }
+
+    for mount in ["notes", "team/notes"] {
+        let path = format!("{mount}/note/draft");
+        assert!(test.post(&path, json!({ "text": "soon gone" })).await);
+        wait_until(async || test.get(&path).await.0 == 404).await;
+    }
+
+    let anonymous = test.anonymous_client(TIMEOUT);
+    for (mount, expected) in [
+        ("notes", "visit 1"),
+        ("notes", "visit 2"),
+        ("team/notes", "visit 1"),
+    ] {
+        let response = anonymous.get(&format!("/v1/{mount}/banner")).await.unwrap();
+        assert_eq!(response.body(), expected.as_bytes());
+    }
+    let denied = anonymous.post("/v1/notes/banner", &json!({})).await.unwrap();
+    assert_eq!(denied.status.as_u16(), 403);
+    assert!(test.post("notes/banner", json!({})).await);
+    let wrapping = test.client(TIMEOUT).presenting("x-vault-wrap-ttl", "60").unwrap();
+    let unwrappable = wrapping.post("/v1/notes/banner", &json!({})).await.unwrap();
+    assert_eq!(unwrappable.status.as_u16(), 400);
+
+    let mut states = Vec::new();
+    for path in ["notes/", "team/notes/"] {
+        let resolution = app.mounts.find("", path, app.deadline()).await.unwrap().unwrap();
+        states.push(Arc::downgrade(
+            &app.mount_states.get::<Visits>(&resolution.mounted.unwrap()),
+        ));
+    }
+    test.client(TIMEOUT).delete("/v1/sys/mounts/notes").await.unwrap();
+    wait_until(async || states[0].strong_count() == 0).await;
+    assert_eq!(states[1].strong_count(), 1);
+    app.sealer.seal_node().await;
+    wait_until(async || states[1].strong_count() == 0).await;
+
+    test.node.stop().await.unwrap();
+}
+
+async fn wait_until(condition: impl AsyncFn() -> bool) {
+    let polling = async {
+        while !condition().await {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    timeout(TIMEOUT, polling)
+        .await
+        .expect("the condition holds in time");
 }

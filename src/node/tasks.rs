@@ -12,7 +12,7 @@ use conclave_config::Config;
 use conclave_jobs::{Supervisor, Task, TaskFuture};
 use conclave_server::RequestGuard;
 use conclave_service::{devices, metric_definitions as metrics, mounts};
-use conclave_vault::backend::Backends;
+use conclave_vault::{backend::Backends, mount_jobs};
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
@@ -33,6 +33,9 @@ pub(super) fn spawn_all(
         monitoring_tasks,
     ];
     for task in groups.into_iter().flat_map(|group| group(node)) {
+        supervisor.spawn(task);
+    }
+    for task in mount_jobs::tasks(&node.app, backends) {
         supervisor.spawn(task);
     }
     for task in listeners(node, sockets, backends) {
@@ -122,6 +125,10 @@ fn storage_tasks(node: &Arc<Components>) -> Vec<Task> {
             ))
         })
         .with_rounds(),
+        restarting("mount-states", node, |node| {
+            let mounts = Arc::downgrade(&node.app.mounts);
+            node.app.mount_states.clone().eviction_task(mounts)
+        }),
         restarting("device-sweep", node, |node| {
             let (cluster_name, node_name) = (node.app.cluster_name.clone(), node.app.node_name.clone());
             Box::pin(devices::sweep(

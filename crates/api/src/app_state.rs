@@ -1,6 +1,6 @@
 //! The router state that the handlers of all APIs share.
 
-use super::{FailedAuthLimiter, MetricsRenderer, token_auth::TokenAuthenticator};
+use super::{FailedAuthLimiter, MetricsRenderer, MountStates, token_auth::TokenAuthenticator};
 use conclave_audit_devices::AuditDevices;
 use conclave_audit_search::AuditSearch;
 use conclave_backup::{BackupTester, ScheduledBackups};
@@ -34,6 +34,8 @@ pub struct AppState {
     pub devices: Arc<Devices>,
     /// Mounts and namespaces.
     pub mounts: Arc<Mounts>,
+    /// What secrets engines hold in memory for each mount.
+    pub mount_states: Arc<MountStates>,
     /// Operator actions.
     pub operator: Operator,
     /// Streams of audit entries and changes.

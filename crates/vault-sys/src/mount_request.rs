@@ -16,7 +16,7 @@ const OWN_FIELDS: [Field; 8] = [
     field(
         "type",
         Kind::Text,
-        "The secrets engine, which must be `kv`, or the auth method.",
+        "The secrets engine, `kv` or `transit`, or the auth method.",
     )
     .required()
     .create_only(),
@@ -299,8 +299,8 @@ mod tests {
             (false, "", "backend type must be specified"),
             (
                 false,
-                r#"{"type":"transit"}"#,
-                "plugin not found in the catalog: transit",
+                r#"{"type":"totp"}"#,
+                "plugin not found in the catalog: totp",
             ),
             (
                 false,

@@ -124,6 +124,15 @@ impl Bearer {
         self.acl.as_deref()
     }
 
+    /// Whether the request would be allowed to create what its path names. A handler that finds nothing there asks before it
+    /// creates it, because the existence check may have run before a deletion.
+    pub fn may_create(&self) -> bool {
+        let (Some(acl), Some(request)) = (&self.acl, &self.request) else {
+            return true;
+        };
+        acl.decide(&request.request(Operation::Create)).is_some()
+    }
+
     /// Whether the token has `audit`. The request then also needs it whenever it is authorized again.
     pub fn require_audit(&self) -> bool {
         if let Some(authorizer) = &self.authorizer {

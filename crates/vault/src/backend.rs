@@ -6,6 +6,7 @@ use crate::{
     address::MountAddress,
     fields::Fields,
     logins::{Renewal, RenewalFuture, RoleListing, RolesFuture},
+    mount_jobs::MountJob,
     routes::RouteSpec,
 };
 use conclave_api::AppState;
@@ -30,6 +31,8 @@ pub struct Backend {
     pub trailing_slash_is_significant: bool,
     /// The field of a response's `data` that becomes `wrapped_accessor` when the response is wrapped.
     pub accessor_field: Option<&'static str>,
+    /// Its periodic jobs.
+    pub jobs: &'static [MountJob],
     /// Set for auth methods only.
     pub auth: Option<AuthMethod>,
 }
@@ -71,6 +74,7 @@ impl Backend {
             has_secret_value: |response| response.object_in("data").is_some(),
             trailing_slash_is_significant: false,
             accessor_field: None,
+            jobs: &[],
             auth: None,
         }
     }

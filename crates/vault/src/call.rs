@@ -80,6 +80,11 @@ impl<B> Call<B> {
         self.address.namespace_path()
     }
 
+    /// This node's state of this type for the mount. See [`MountStates`](conclave_api::MountStates).
+    pub fn mount_state<T: Default + Send + Sync + 'static>(&self) -> Arc<T> {
+        self.app.mount_states.get(&self.address.mounted)
+    }
+
     /// The query string, still percent-encoded.
     pub fn query(&self) -> Option<&str> {
         self.uri.query()

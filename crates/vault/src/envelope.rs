@@ -6,7 +6,10 @@ use conclave_api::ApiResponse;
 use conclave_cluster::model::VersionState;
 use conclave_service::operations::{Caller, SecretFacts, VersionFacts};
 use conclave_types::{object::Object, plaintext};
-use hyper::StatusCode;
+use hyper::{
+    StatusCode,
+    header::{CONTENT_TYPE, HeaderValue},
+};
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::{collections::BTreeMap, time::Duration};
@@ -138,6 +141,11 @@ pub fn no_content(caller: &Caller, warnings: &[String]) -> ApiResponse {
     } else {
         envelope_response::<()>(StatusCode::OK, caller, None, warnings)
     }
+}
+
+/// A 200 without the envelope, for clients that expect a file such as a certificate. It cannot be wrapped.
+pub fn raw(content_type: &'static str, body: Vec<u8>) -> ApiResponse {
+    ApiResponse::bytes(body).with_header(CONTENT_TYPE, HeaderValue::from_static(content_type))
 }
 
 /// A 202 with a warning.

@@ -7,6 +7,7 @@
 //! | `entry` | the entry point, [`responder`] |
 //! | `cors`, `quotas` | the middleware in front of all backends |
 //! | `backend` | descriptors of secrets engines and auth methods |
+//! | `mount_jobs` | their periodic jobs |
 //! | `paths`, `address` | cleans a request's path, and resolves its namespace and mount |
 //! | `routes` | the route table and the request pipeline |
 //! | `help`, `openapi` | path help and the OpenAPI document |
@@ -60,6 +61,7 @@ pub mod identity;
 pub mod lease_id;
 pub mod listing;
 pub mod logins;
+pub mod mount_jobs;
 pub mod native_tokens;
 pub mod openapi;
 mod other_spellings;

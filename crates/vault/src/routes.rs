@@ -44,6 +44,8 @@ pub struct RouteSpec {
     patch: Option<RouteHandler>,
     delete: Option<RouteHandler>,
     options: RouteOptions,
+    /// The operations that need no token, whatever `options` requires of the others.
+    public_operations: &'static [Operation],
     /// The route affects the whole cluster, so a namespace's administrator must not reach it.
     is_only_in_root: bool,
     /// The body is the caller's own JSON, which may have any number of values.
@@ -101,7 +103,7 @@ pub enum AllowedCallers {
 }
 
 impl RouteOptions {
-    pub(crate) const DEFAULT: Self = Self {
+    pub const DEFAULT: Self = Self {
         callers: AllowedCallers::Holders,
         requires_sudo: false,
         requires_root: false,
@@ -158,6 +160,12 @@ impl RouteOptions {
     pub const LOGIN: Self = Self {
         callers: AllowedCallers::Anybody,
         ..Self::DEFAULT
+    };
+
+    /// The options of an operation that [`RouteSpec::public_for`] names.
+    const PUBLIC: Self = Self {
+        callers: AllowedCallers::Anybody,
+        ..Self::UNAUDITED
     };
 
     /// Whether an operation on this route requires `sudo`.
@@ -270,6 +278,7 @@ impl RouteSpec {
             patch: None,
             delete: None,
             options: RouteOptions::DEFAULT,
+            public_operations: &[],
             is_only_in_root: false,
             has_data_body: false,
             is_catch_all: false,
@@ -306,6 +315,15 @@ impl RouteSpec {
         Self { options, ..self }
     }
 
+    /// Admits anyone to these operations, whose handlers take a [`PublicCall`](crate::call::PublicCall). They run after a
+    /// read barrier and must not write audit entries, because callers without a token share one small budget.
+    pub fn public_for(self, public_operations: &'static [Operation]) -> Self {
+        Self {
+            public_operations,
+            ..self
+        }
+    }
+
     /// Restricts the route to the root namespace.
     pub fn only_in_root(self) -> Self {
         Self {
@@ -336,9 +354,19 @@ impl RouteSpec {
             .filter(|operation| self.route_handler(*operation).is_some())
     }
 
-    /// Whether the route admits callers without a token.
+    /// Whether all operations of the route admit callers without a token.
     pub(super) fn is_public(&self) -> bool {
+        let is_public = |operation| self.public_operations.contains(&operation);
         self.options.callers != AllowedCallers::Holders
+            || (!self.public_operations.is_empty() && self.operations().all(is_public))
+    }
+
+    fn options_for(&self, operation: Operation) -> RouteOptions {
+        if self.public_operations.contains(&operation) {
+            RouteOptions::PUBLIC
+        } else {
+            self.options
+        }
     }
 
     pub(super) fn requires_sudo(&self) -> bool {
@@ -382,13 +410,13 @@ impl Route {
         if operation == Operation::Patch {
             check_patch(&parts.headers)?;
         }
-        let route_handler = spec.route_handler(operation);
+        let (route_handler, options) = (spec.route_handler(operation), spec.options_for(operation));
         let route_operation = RouteOperation {
             operation,
             action: route_handler.map_or(Action::Info, |route_handler| route_handler.action),
-            options: spec.options,
+            options,
         };
-        let is_public = match spec.options.callers {
+        let is_public = match options.callers {
             AllowedCallers::Holders | AllowedCallers::ShareHolders(_) => false,
             AllowedCallers::Anybody => true,
             AllowedCallers::WithOrWithoutToken => match authenticate::token_from_headers(&parts.headers) {
@@ -399,7 +427,7 @@ impl Route {
         let format = self.body_format(&parts, operation, is_public);
         parts.extensions.insert(format);
         // The rare cases are boxed, because every request allocates and moves this whole future.
-        match spec.options.callers {
+        match options.callers {
             _ if is_public => {
                 authenticate::admit_anonymous(&app, &mut parts, route_operation)
                     .boxed()

@@ -24,7 +24,7 @@ use conclave_service::{
 };
 use conclave_types::{grants::PrincipalKind, name::NamespacePath, object::Object};
 use http_body_util::BodyExt;
-use hyper::{HeaderMap, http::request::Parts};
+use hyper::{HeaderMap, header::CONTENT_TYPE, http::request::Parts};
 use std::time::Duration;
 
 const HEADER: &str = "X-Vault-Wrap-TTL";
@@ -132,6 +132,13 @@ impl WrapRequest {
         let body = body.to_bytes();
         if body.is_empty() {
             return Response::from_parts(parts, Sent::empty());
+        }
+        if parts
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|content_type| content_type != "application/json")
+        {
+            return invalid("the response cannot be wrapped, because it is not JSON").into_response();
         }
         let Ok(payload) = Object::parse_around(VALUE_NESTING_DEPTH, &body) else {
             return corruption_error("a response to be wrapped is not a JSON object").into_response();

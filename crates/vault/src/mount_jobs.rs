@@ -1,0 +1,135 @@
+//! The periodic jobs of backends. Each is a supervised task that visits every mount of its backend, in all namespaces.
+
+use crate::{
+    address::{MountAddress, RequestTarget},
+    backend::Backends,
+    errors::VaultError,
+};
+use conclave_api::AppState;
+use conclave_jobs::{JobRunner, JobSchedule, Task, record_success};
+use conclave_service::{
+    mounts::{Engine, LocatedMount, MountUnchanged, Namespace},
+    operations::{Caller, OperationError},
+};
+use conclave_types::grants::Grants;
+use futures::{FutureExt, future::BoxFuture};
+use std::{iter, sync::Arc, time::Duration};
+
+const LOG_TARGET: &str = "conclave::api::vault::mount_jobs";
+
+/// Work that a backend does for each of its mounts. Every unsealed node runs it, so it must be safe to run concurrently.
+#[derive(Clone, Copy)]
+pub struct MountJob {
+    /// The task's name. It is a metric label, so it must not change.
+    pub name: &'static str,
+    pub schedule: JobSchedule,
+    /// Does the work that is due. An error is logged, so it must not name a secret.
+    pub run: fn(&MountRun) -> BoxFuture<'_, Result<(), VaultError>>,
+}
+
+/// One run of a job for one mount.
+pub struct MountRun {
+    pub app: Arc<AppState>,
+    /// The node itself. Its commands are rejected once the mount is disabled or moved.
+    pub caller: Caller,
+    pub address: MountAddress,
+    /// The state time, less how long this node leaves work to the leader.
+    due_until_ms: u64,
+}
+
+impl MountRun {
+    /// Whether this node should now do work that is due at this state time.
+    pub fn is_due(&self, due_ms: u64) -> bool {
+        due_ms <= self.due_until_ms
+    }
+}
+
+/// A task for each job of these backends.
+pub fn tasks(app: &Arc<AppState>, backends: Backends) -> Vec<Task> {
+    let mut tasks = Vec::new();
+    for backend in backends.0 {
+        for job in backend.jobs {
+            let runner = MountJobRunner {
+                app: app.clone(),
+                backends,
+                engine: backend.engine,
+                job,
+            };
+            tasks.push(Task::restarting(job.name, move || runner.clone().run().boxed()).with_rounds());
+        }
+    }
+    tasks
+}
+
+/// The mounts of one type in all namespaces, from this node's applied state.
+pub async fn mounts_of_type(
+    app: &AppState,
+    engine: Engine,
+) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+    let root = Namespace::root();
+    let descendants = app.mounts.namespaces(&root, app.deadline()).await?;
+    let mut located_mounts = Vec::new();
+    for namespace in iter::once(root).chain(descendants) {
+        let mut all_mounts = app.mounts.all(&namespace, app.deadline()).await?;
+        all_mounts.retain(|located_mount| located_mount.mount.engine == engine);
+        located_mounts.append(&mut all_mounts);
+    }
+    Ok(located_mounts)
+}
+
+#[derive(Clone)]
+struct MountJobRunner {
+    app: Arc<AppState>,
+    backends: Backends,
+    engine: Engine,
+    job: &'static MountJob,
+}
+
+impl MountJobRunner {
+    async fn run(self) {
+        let mut runner = JobRunner::new(Arc::downgrade(&self.app.mounts), self.job.schedule);
+        while let Some(run) = runner.next_run().await {
+            match self.visit_all(run.delay).await {
+                Ok(()) => record_success(),
+                Err(error) => {
+                    let (job, error) = (self.job.name, error.message());
+                    tracing::warn!(target: LOG_TARGET, job, error, "a job of a secrets engine failed; will retry");
+                }
+            }
+        }
+    }
+
+    async fn visit_all(&self, delay: Duration) -> Result<(), VaultError> {
+        let mut result = Ok(());
+        for located_mount in mounts_of_type(&self.app, self.engine).await? {
+            // One mount's failure must not block the others.
+            let mount_result = self.visit(&located_mount, delay).await;
+            result = result.and(mount_result);
+        }
+        result
+    }
+
+    async fn visit(&self, located_mount: &LocatedMount, delay: Duration) -> Result<(), VaultError> {
+        let app = &self.app;
+        let barrier = app.cluster.read_barrier(app.deadline()).await;
+        let now_ms = barrier.map_err(OperationError::from)?.now_ms();
+        let namespace = located_mount.namespace.path.as_str();
+        let target =
+            Arc::new(RequestTarget::resolve(app, self.backends, namespace, &located_mount.path).await?);
+        let address = MountAddress::from_target(&target);
+        let Some(address) = address.filter(|address| address.mounted.mount.engine == self.engine) else {
+            return Ok(());
+        };
+        let node = Caller {
+            grants: Arc::new(Grants::all()),
+            ..Caller::node_itself(&app.cluster_name, &app.node_name)
+        };
+        let run = MountRun {
+            app: app.clone(),
+            caller: MountUnchanged::require(&app.mounts, target.clone(), target.preconditions.clone(), node),
+            address,
+            due_until_ms: now_ms.saturating_sub(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX)),
+        };
+        (self.job.run)(&run).await
+    }
+}
