@@ -6,7 +6,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `schedule` | the background job: when this node takes a backup, and its status |
+//! | `schedule` | the background job: when this node takes a backup, also for new keys, and its status |
 //! | `record` | the replicated record of the last backup and of the one in progress |
 //! | `history` | which files this cluster's own history wrote |
 //! | `data_directory` | notices that a node runs on a copy of its data |

@@ -9,7 +9,10 @@ use conclave_service::{
     operations::OperationError,
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use tokio::time::Instant;
 
 /// What all nodes know about scheduled backups.
@@ -21,6 +24,13 @@ pub(crate) struct BackupRecord {
     pub(crate) last_success: Option<VerifiedBackup>,
     /// The Raft indexes of the newest verified backups, ascending.
     verified: Vec<u64>,
+    /// Those among them that were taken only for new keys. From state machine version 14, like the next two fields.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    extra: BTreeSet<u64>,
+    /// The time of the newest backup that is not one of those.
+    scheduled_ms: u64,
+    /// When the budget of extra backups is full again.
+    pub(crate) budget_full_ms: u64,
     pub(crate) claim: Option<Claim>,
     /// From state machine version 13.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,12 +61,14 @@ pub(crate) struct RecordStore {
 const VERIFIED_MAX: usize = 1024;
 
 impl BackupRecord {
-    pub(crate) fn add(&mut self, backup: &VerifiedBackup) {
-        if self
-            .last_success
-            .as_ref()
-            .is_none_or(|last| last.entry < backup.entry)
-        {
+    /// Adds a verified backup. It can be repeated.
+    pub(crate) fn add(&mut self, backup: &VerifiedBackup, is_extra: bool) {
+        let last = self.last_success.as_ref();
+        if last.is_none_or(|last| last.entry < backup.entry) {
+            self.scheduled_ms = match is_extra {
+                true => last.map_or(0, |last| self.last_scheduled_ms(last)),
+                false => backup.time_ms,
+            };
             self.last_success = Some(backup.clone());
         }
         if let Err(position) = self.verified.binary_search(&backup.entry) {
@@ -64,6 +76,23 @@ impl BackupRecord {
         }
         self.verified
             .drain(..self.verified.len().saturating_sub(VERIFIED_MAX));
+        self.extra.extend(is_extra.then_some(backup.entry));
+        let oldest = self.verified[0];
+        self.extra.retain(|entry| *entry >= oldest);
+    }
+
+    /// The time from which the schedule's interval counts, given the last success.
+    pub(crate) fn last_scheduled_ms(&self, last: &VerifiedBackup) -> u64 {
+        if self.is_extra(last.entry) {
+            self.scheduled_ms
+        } else {
+            last.time_ms
+        }
+    }
+
+    /// Whether the backup with this Raft index was verified, and taken only for new keys.
+    pub(crate) fn is_extra(&self, entry: u64) -> bool {
+        self.extra.contains(&entry)
     }
 
     /// The Raft index of the newest backup that was verified.
@@ -127,7 +156,7 @@ mod tests {
 
     fn backup(entry: u64) -> VerifiedBackup {
         let mut backup = VerifiedBackup::default();
-        backup.entry = entry;
+        (backup.entry, backup.time_ms) = (entry, entry);
         backup
     }
 
@@ -135,7 +164,7 @@ mod tests {
     fn a_slow_older_backup_does_not_replace_the_last_success() {
         let mut record = BackupRecord::default();
         for entry in [20, 10, 20] {
-            record.add(&backup(entry));
+            record.add(&backup(entry), false);
         }
         assert_eq!(
             [5, 10, 15, 20].map(|entry| record.is_verified(entry)),
@@ -145,10 +174,21 @@ mod tests {
     }
 
     #[test]
+    fn extra_backups_do_not_postpone_the_schedule() {
+        let mut record = BackupRecord::default();
+        for (entry, is_extra, scheduled_ms) in
+            [(10, false, 10), (20, true, 10), (30, true, 10), (40, false, 40)]
+        {
+            record.add(&backup(entry), is_extra);
+            assert_eq!(record.last_scheduled_ms(&backup(entry)), scheduled_ms);
+        }
+    }
+
+    #[test]
     fn the_list_is_bounded_and_older_backups_still_count() {
         let mut record = BackupRecord::default();
         for number in 0..2 * VERIFIED_MAX as u64 {
-            record.add(&backup(2 * number));
+            record.add(&backup(2 * number), false);
         }
         assert_eq!(record.verified.len(), VERIFIED_MAX);
         assert!(record.is_verified(0) && !record.is_verified(3_001));

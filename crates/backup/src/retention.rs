@@ -3,6 +3,9 @@
 //! Invariant: a file is deleted only if `keep` newer ones were verified, so the newest verified backup never is. A file
 //! that was never verified does not count, because it may be corrupt. The newest backup from before a recent restart of the
 //! whole cluster also stays, because this cluster may be a snapshot of the one that wrote it.
+//!
+//! An extra backup for new keys does not count either, so that rotations cannot shorten the period that `keep` covers. It is
+//! deleted as soon as one newer backup was verified.
 
 use crate::{catalog::ScheduledFile, history::Restart};
 use conclave_object_storage::Storage;
@@ -16,6 +19,7 @@ pub(crate) fn prune(
     keep: u32,
     restarts: &[Restart],
     is_verified: &dyn Fn(u64) -> bool,
+    is_extra: &dyn Fn(u64) -> bool,
 ) -> io::Result<()> {
     let mut backups: Vec<(u64, String)> = files
         .into_iter()
@@ -23,9 +27,12 @@ pub(crate) fn prune(
         .collect();
     backups.sort_unstable();
     let entries: Vec<u64> = backups.iter().map(|(entry, _)| *entry).collect();
-    let cutoff_entry = oldest_kept(&entries, keep, is_verified).unwrap_or(0);
+    let is_counted = |entry| is_verified(entry) && !is_extra(entry);
+    let cutoff_entry = oldest_kept(&entries, keep, &is_counted).unwrap_or(0);
+    let newest_entry = oldest_kept(&entries, 1, is_verified).unwrap_or(0);
+    backups.retain(|(entry, _)| *entry < cutoff_entry || (is_extra(*entry) && *entry < newest_entry));
     backups.retain(|(entry, _)| !restarts.iter().any(|restart| restart.protects(*entry)));
-    for (_, name) in backups.iter().take_while(|(entry, _)| *entry < cutoff_entry) {
+    for (_, name) in &backups {
         let delete_result = directory.child(name).delete();
         delete_result
             .map_err(|error| io::Error::new(error.kind(), format!("cannot delete {name}: {error}")))?;
@@ -67,7 +74,15 @@ mod tests {
         }
         let storage = Storage::directory(directory.path().to_owned());
         let files = scheduled_files(&storage.list().unwrap());
-        prune(&storage, files, 2, &[], &|entry| [2, 3, 5].contains(&entry)).unwrap();
+        prune(
+            &storage,
+            files,
+            2,
+            &[],
+            &|entry| [2, 3, 5].contains(&entry),
+            &|_| false,
+        )
+        .unwrap();
         let left: Vec<String> = storage
             .list()
             .unwrap()
@@ -79,6 +94,20 @@ mod tests {
             left,
             [name(3), name(4), name(5), name(6), "manual.backup".to_owned()]
         );
+    }
+
+    #[test]
+    fn extra_backups_replace_only_each_other() {
+        let directory = tempfile::tempdir().unwrap();
+        for entry in 1..=7 {
+            fs::write(directory.path().join(file_name(entry, 0, None, "a")), "").unwrap();
+        }
+        let storage = Storage::directory(directory.path().to_owned());
+        let files = || scheduled_files(&storage.list().unwrap());
+        let is_extra = |entry| [3, 5, 6].contains(&entry);
+        prune(&storage, files(), 2, &[], &|entry| entry < 7, &is_extra).unwrap();
+        let left: Vec<u64> = files().iter().map(|(name, _)| name.entry).collect();
+        assert_eq!(left, [2, 4, 6, 7]);
     }
 
     proptest! {

@@ -3,6 +3,7 @@
 //! The leader does it. If the leader cannot, because it is sealed, has no schedule or keeps failing, another node takes over
 //! after a delay. The job belongs to no connection and no term, so it survives a reload and a leadership transfer.
 
+mod keys;
 mod request;
 mod starts;
 mod survey;
@@ -32,6 +33,7 @@ use conclave_service::{
     operations::{OperationError, Operations},
     proofs::Archiver,
 };
+use keys::NewestKey;
 use request::BackupRequest;
 use starts::StartState;
 use std::{
@@ -75,6 +77,8 @@ struct Settings {
 struct LocalState {
     /// This node's last backup, in case the cluster could not record it.
     last_success: Option<VerifiedBackup>,
+    /// Whether that backup was taken only for new keys.
+    is_last_extra: bool,
     /// The start time and progress of the current backup.
     current_backup: Option<(u64, Arc<TransferProgress>)>,
     last_failure: Option<StorageFailure>,
@@ -90,6 +94,16 @@ struct LocalState {
     failed_start_writes: u32,
     /// The last backup that an operator requested from this node.
     request: Option<BackupRequest>,
+    newest_key: Option<NewestKey>,
+}
+
+/// Why a backup is taken.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// The interval has passed, or an operator requested it.
+    Schedule,
+    /// The last backup lacks a key version.
+    Keys,
 }
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -229,18 +243,29 @@ impl ScheduledBackups {
             }
             let Ok(record) = self.record() else { continue };
             metrics::set_last_success(&record.last_success.clone().unwrap_or_default());
-            let Some(settings) = settings.filter(|settings| self.is_due(settings, &record)) else {
+            let Some(settings) = settings else { continue };
+            let [is_scheduled, is_for_keys] =
+                [Purpose::Schedule, Purpose::Keys].map(|purpose| self.is_due(settings, &record, purpose));
+            if !is_scheduled && !is_for_keys {
                 due_since = None;
                 continue;
-            };
+            }
             if self.skips_pause(&record) {
                 not_before = Instant::now();
             }
             let is_due =
                 run.is_due(*due_since.get_or_insert_with(Instant::now)) || self.is_requested(&record);
-            if !is_due || Instant::now() < not_before || stop.is_cancelled() || self.awaits_witness(&record) {
+            if !is_due || stop.is_cancelled() || self.awaits_witness(&record) {
                 continue;
             }
+            let is_paused = Instant::now() < not_before;
+            let purpose = if is_scheduled && !is_paused {
+                Purpose::Schedule
+            } else if is_for_keys && (!is_paused || self.local().last_failure.is_none()) {
+                Purpose::Keys
+            } else {
+                continue;
+            };
             let abort_timer = async {
                 stop.cancelled().await;
                 sleep(ABORT_TIMEOUT).await;
@@ -250,7 +275,7 @@ impl ScheduledBackups {
                 .as_ref()
                 .map_or_else(Instant::now, |file| file.start_time.into());
             let result = tokio::select! {
-                result = self.attempt(settings, unverified_file, &stop) => result,
+                result = self.attempt(settings, purpose, unverified_file, &stop) => result,
                 () = abort_timer => return,
             };
             due_since = None;
@@ -260,7 +285,9 @@ impl ScheduledBackups {
                     record_success();
                     backoff.reset();
                     // With a clock that is ahead of the cluster's, the next backup would seem due immediately.
-                    not_before = start_time + interval;
+                    if purpose == Purpose::Schedule {
+                        not_before = start_time + interval;
+                    }
                 }
                 Err(_) if stop.is_cancelled() => return,
                 Err(error) => {
@@ -280,14 +307,15 @@ impl ScheduledBackups {
         if unrecorded_file.is_some() {
             self.extend_history(&mut record, &[], unrecorded_file);
         }
-        if let Some(local_backup) = &self.local().last_success {
-            record.add(local_backup);
+        let local = self.local();
+        if let Some(local_backup) = &local.last_success {
+            record.add(local_backup, local.is_last_extra);
         }
         Ok(record)
     }
 
     /// Whether a backup is due and no other node is taking it.
-    fn is_due(&self, settings: &Settings, record: &BackupRecord) -> bool {
+    fn is_due(&self, settings: &Settings, record: &BackupRecord, purpose: Purpose) -> bool {
         let now_ms = now_ms();
         // After an election, the new leader does not wait for the claim of a node that has probably died.
         let is_stale = |claim: &Claim| self.is_leader() && claim.term < self.term();
@@ -295,15 +323,19 @@ impl ScheduledBackups {
             .claim
             .as_ref()
             .is_some_and(|claim| claim.node != self.node_name && is_live(claim) && !is_stale(claim));
+        if purpose == Purpose::Keys {
+            return self.is_due_for_keys(settings, record) && !is_claimed;
+        }
         let is_old = record.last_success.as_ref().is_none_or(|last| {
             let address = settings.storage.address().to_path();
             // After a change of `backup.to`, the new place gets its first backup without waiting.
             let has_moved = !Path::new(&last.location).starts_with(address)
                 && (last.node == self.node_name || self.is_leader())
                 && self.local().last_success.is_none();
+            let scheduled_ms = record.last_scheduled_ms(last);
             has_moved
-                || last.time_ms > now_ms + CLOCK_SKEW_MAX_MS
-                || u128::from(now_ms.saturating_sub(last.time_ms)) >= settings.interval.as_millis()
+                || last.time_ms.max(scheduled_ms) > now_ms + CLOCK_SKEW_MAX_MS
+                || u128::from(now_ms.saturating_sub(scheduled_ms)) >= settings.interval.as_millis()
         });
         (is_old || self.is_requested(record)) && !is_claimed
     }
@@ -312,6 +344,7 @@ impl ScheduledBackups {
     async fn attempt(
         &self,
         settings: &Settings,
+        purpose: Purpose,
         unverified_file: Option<WrittenFile>,
         stop: &CancellationToken,
     ) -> Result<bool, String> {
@@ -323,7 +356,7 @@ impl ScheduledBackups {
         let claim = |record: &mut BackupRecord| {
             // A file without an ID would look foreign to a history that has begun since it was planned.
             let lacks_id = unverified_file.is_none() && planned_file.is_none() && record.history.is_some();
-            let is_due = self.is_due(settings, record) && !lacks_id;
+            let is_due = self.is_due(settings, record, purpose) && !lacks_id;
             record.claim = Some(self.claim());
             self.extend_history(record, &files, planned_file);
             is_due
@@ -352,11 +385,13 @@ impl ScheduledBackups {
             result = self.take(transfer, planned_file, unverified_file) => result,
             never = self.renew_claim(&progress) => match never {},
         };
+        let is_extra = purpose == Purpose::Keys;
         if let Ok(backup) = &result {
             let (location, bytes, duration_ms) = (backup.location.as_str(), backup.bytes, backup.duration_ms);
             tracing::info!(target: LOG_TARGET, location, bytes, duration_ms, "wrote and verified a scheduled backup");
             let mut local = self.local();
             (local.last_success, local.last_failure) = (Some(backup.clone()), None);
+            local.is_last_extra = is_extra;
             metrics::set_last_success(backup);
         }
         self.local().current_backup = None;
@@ -364,7 +399,10 @@ impl ScheduledBackups {
             record.claim.take_if(|claim| claim.node == self.node_name);
             self.extend_history(record, &files, planned_file);
             if let Ok(backup) = &result {
-                record.add(backup);
+                record.add(backup, is_extra);
+                if is_extra {
+                    self.spend_budget(settings, record, backup);
+                }
             }
             true
         };

@@ -168,7 +168,15 @@ impl ScheduledBackups {
         };
         spawn_blocking(move || {
             let is_verified = |entry| record.is_verified(entry);
-            retention::prune(&directory, files, keep, history.restarts(), &is_verified)
+            let is_extra = |entry| record.is_extra(entry);
+            retention::prune(
+                &directory,
+                files,
+                keep,
+                history.restarts(),
+                &is_verified,
+                &is_extra,
+            )
         })
         .await?
     }
