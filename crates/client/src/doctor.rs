@@ -1,12 +1,24 @@
-//! The requests of `conclave doctor` for the production checklist and the recovery test.
+//! The requests of `conclave doctor` for the production checklist, the state of keys and the recovery test.
 
 use super::{Client, ClientError, Repetition, store_client::explain_unknown_route};
-use conclave_proto::doctor::{BackupTest, NodeChecklist};
+use conclave_proto::{
+    doctor::{BackupTest, NodeChecklist},
+    engine_keys::EngineKeyStatus,
+};
 
 impl Client {
     /// Returns a node's facts for the production checklist. Requires `operate`.
     pub async fn checklist(&self) -> Result<NodeChecklist, ClientError> {
         let response = self.get_json("checklist").await;
+        response
+            .map_err(explain_unknown_route)
+            .map_err(ClientError::of_reading)
+    }
+
+    /// Returns the key versions of secrets engines that need a backup or a rotation, and the periods whose keys a restore may
+    /// have lost. Requires `operate`.
+    pub async fn engine_key_status(&self) -> Result<EngineKeyStatus, ClientError> {
+        let response = self.get_json("engine-keys").await;
         response
             .map_err(explain_unknown_route)
             .map_err(ClientError::of_reading)

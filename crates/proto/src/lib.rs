@@ -15,6 +15,7 @@ pub mod backups;
 pub mod browse;
 pub mod bundle;
 pub mod doctor;
+pub mod engine_keys;
 pub mod events;
 pub mod identity;
 pub mod messages;
