@@ -31,6 +31,8 @@ pub struct AllowedAccess {
     /// The secret's full path.
     pub path: String,
     pub permission: SecretPermission,
+    /// An operation that uses a key without revealing it. If it is set, it is allowed instead of `permission`.
+    pub key_use: Option<&'static str>,
     pub rule: String,
     /// What else the access depends on.
     pub conditions: Vec<String>,
@@ -88,25 +90,36 @@ pub fn access_rows(
     description: &str,
     accesses: Vec<AllowedAccess>,
 ) -> Vec<AccessRow> {
-    let mut rows: Vec<AccessRow> = Vec::new();
+    // The uses of a key have rows of their own, with their operations.
+    let mut rows: Vec<(AccessRow, Vec<&str>)> = Vec::new();
     for access in accesses {
         let condition = access.conditions.join("; ");
-        let is_same = |row: &&mut AccessRow| {
-            row.path == access.path && row.rule == access.rule && row.condition == condition
-        };
-        if let Some(row) = rows.iter_mut().find(is_same) {
-            if !row.permissions.contains(&access.permission) {
-                row.permissions.push(access.permission);
-            }
-            continue;
+        let position = rows.iter().position(|(row, key_uses)| {
+            (&row.path, &row.rule, &row.condition) == (&access.path, &access.rule, &condition)
+                && key_uses.is_empty() == access.key_use.is_none()
+        });
+        let position = position.unwrap_or_else(|| {
+            let mut row = AccessRow::default();
+            (row.kind, row.who, row.description) = (kind, principal_name.to_owned(), description.to_owned());
+            (row.path, row.rule, row.condition) = (access.path, access.rule, condition);
+            rows.push((row, Vec::new()));
+            rows.len() - 1
+        });
+        let (row, key_uses) = &mut rows[position];
+        match access.key_use {
+            Some(operation) if !key_uses.contains(&operation) => key_uses.push(operation),
+            None if !row.permissions.contains(&access.permission) => row.permissions.push(access.permission),
+            _ => {}
         }
-        let mut row = AccessRow::default();
-        (row.kind, row.who, row.description) = (kind, principal_name.to_owned(), description.to_owned());
-        (row.path, row.rule, row.condition) = (access.path, access.rule, condition);
-        row.permissions.push(access.permission);
-        rows.push(row);
     }
-    rows
+    let rows = rows.into_iter().map(|(mut row, key_uses)| {
+        if !key_uses.is_empty() {
+            let separator = if row.condition.is_empty() { "" } else { "; " };
+            row.condition = format!("operations: {}{separator}{}", key_uses.join(", "), row.condition);
+        }
+        row
+    });
+    rows.collect()
 }
 
 /// Adds a condition to each of these permissions.

@@ -1,10 +1,10 @@
-//! Vault's part of the `access` report: whom policies allow to read, write or delete a secret.
+//! Vault's part of the `access` report: whom policies allow to read, write or delete a secret, or to use a key.
 //!
 //! Each policy, role, group and entity is evaluated as a token that has its policies, by the code that
 //! authorizes requests. Only the secret's namespace and its ancestors can have such a token.
 
 use crate::{
-    backend::Backends,
+    backend::{Backends, KeyAccess},
     identity::{
         holders::{self, EntitySummary},
         people::People,
@@ -62,12 +62,13 @@ impl PolicyAccess for Backends {
         targets: &[AccessTarget],
         visit: &mut AccessVisitor<'_>,
     ) -> Result<(), OperationError> {
-        let requests: Vec<KvRequest<'_>> = targets.iter().flat_map(kv_requests).collect();
+        let requests_of = |target| kv_requests(target).into_iter().chain(key_requests(*self, target));
+        let requests: Vec<AccessRequest<'_>> = targets.iter().flat_map(requests_of).collect();
         let (runtime, root) = (Handle::current(), Namespace::root());
         let descendants = runtime.block_on(app.mounts.namespaces(&root, app.deadline()))?;
         for namespace in [root].into_iter().chain(descendants) {
             let root_acl = Acl::root(&namespace.path);
-            let is_within = |request: &&KvRequest<'_>| request.is_allowed_by(&root_acl);
+            let is_within = |request: &&AccessRequest<'_>| request.is_allowed_by(&root_acl);
             let requests: Vec<_> = requests.iter().filter(is_within).collect();
             if !requests.is_empty() {
                 let evaluator = Evaluator {
@@ -97,16 +98,18 @@ impl PolicyAccess for Backends {
     }
 }
 
-/// A request to a KV mount that reads, writes or deletes a secret.
-struct KvRequest<'a> {
+/// A request that reads, writes or deletes a secret, or uses a key.
+struct AccessRequest<'a> {
     target: &'a AccessTarget,
     permission: SecretPermission,
+    /// See [`AllowedAccess::key_use`].
+    key_use: Option<&'static str>,
     namespace: &'a NamespacePath,
     path: String,
     operation: Operation,
 }
 
-impl KvRequest<'_> {
+impl AccessRequest<'_> {
     /// Whether the capabilities allow it, with suitable parameters.
     fn is_allowed_by(&self, acl: &Acl) -> bool {
         acl.may_allow(self.namespace, &self.path, self.operation)
@@ -138,7 +141,7 @@ impl KvRequest<'_> {
 }
 
 /// All requests that read, write or delete a secret.
-fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
+fn kv_requests(target: &AccessTarget) -> Vec<AccessRequest<'_>> {
     use SecretPermission::{Delete, Read, Write};
     let Some(located_mount) = &target.mount else {
         return Vec::new();
@@ -169,13 +172,42 @@ fn kv_requests(target: &AccessTarget) -> Vec<KvRequest<'_>> {
     routes.retain(|(_, _, operation)| target.exists || *operation != Operation::Patch);
     let requests = routes
         .into_iter()
-        .map(|(permission, route, operation)| KvRequest {
+        .map(|(permission, route, operation)| AccessRequest {
             target,
             permission,
+            key_use: None,
             namespace: &located_mount.namespace.path,
             path: format!("{}{route}{}", located_mount.path, target.name.name.as_str()),
             operation,
         });
+    requests.collect()
+}
+
+/// All requests that use, export, change or delete a key.
+fn key_requests(backends: Backends, target: &AccessTarget) -> Vec<AccessRequest<'_>> {
+    let Some(located_mount) = &target.mount else {
+        return Vec::new();
+    };
+    let backend = backends.for_engine(located_mount.mount.engine);
+    let requests = (backend.key_requests)(target.name.name.as_str()).into_iter();
+    // Only a missing key can be created.
+    let requests = requests.filter(|request| !target.exists || request.operation != Operation::Create);
+    let requests = requests.map(|request| {
+        let (permission, key_use) = match request.access {
+            KeyAccess::Use(operation) => (SecretPermission::Read, Some(operation)),
+            KeyAccess::Export => (SecretPermission::Read, None),
+            KeyAccess::Write => (SecretPermission::Write, None),
+            KeyAccess::Delete => (SecretPermission::Delete, None),
+        };
+        AccessRequest {
+            target,
+            permission,
+            key_use,
+            namespace: &located_mount.namespace.path,
+            path: format!("{}{}", located_mount.path, request.path),
+            operation: request.operation,
+        }
+    });
     requests.collect()
 }
 
@@ -199,7 +231,7 @@ struct Evaluator<'a> {
     app: &'a AppState,
     runtime: &'a Handle,
     namespace: &'a Namespace,
-    requests: &'a [&'a KvRequest<'a>],
+    requests: &'a [&'a AccessRequest<'a>],
     people: People<'a>,
 }
 
@@ -460,7 +492,9 @@ impl Evaluator<'_> {
         };
         let mut requests = self.requests.to_vec();
         requests.retain(|request| request.is_allowed_by(&acl));
-        requests.dedup_by(|lhs, rhs| lhs.target.path == rhs.target.path && lhs.permission == rhs.permission);
+        requests.dedup_by(|lhs, rhs| {
+            (&lhs.target.path, lhs.permission, lhs.key_use) == (&rhs.target.path, rhs.permission, rhs.key_use)
+        });
         if requests.is_empty() {
             return Ok(Vec::new());
         }
@@ -475,6 +509,7 @@ impl Evaluator<'_> {
             AllowedAccess {
                 path: request.target.path.clone(),
                 permission: request.permission,
+                key_use: request.key_use,
                 rule: request.describe_rule(&acl, &policies),
                 conditions,
             }
@@ -506,7 +541,7 @@ impl Evaluator<'_> {
 }
 
 fn is_same_permission(lhs: &AllowedAccess, rhs: &AllowedAccess) -> bool {
-    lhs.path == rhs.path && lhs.permission == rhs.permission
+    (&lhs.path, lhs.permission, lhs.key_use) == (&rhs.path, rhs.permission, rhs.key_use)
 }
 
 /// An entity's name and its aliases. A login generates the name, so only the aliases tell who it is.

@@ -12,6 +12,7 @@ use crate::{
 use conclave_api::AppState;
 use conclave_service::{mounts::Engine, operations::OperationError};
 use conclave_types::object::Object;
+use conclave_vault_policy::Operation;
 use futures::future::BoxFuture;
 
 /// A secrets engine or an auth method. Start from [`Backend::new`] and set what differs.
@@ -33,8 +34,29 @@ pub struct Backend {
     pub accessor_field: Option<&'static str>,
     /// Its periodic jobs.
     pub jobs: &'static [MountJob],
+    /// Returns the requests that use, reveal, change or delete the key with this name, for the `access` report. Those with the
+    /// same access must be adjacent.
+    pub key_requests: fn(&str) -> Vec<KeyRequest>,
     /// Set for auth methods only.
     pub auth: Option<AuthMethod>,
+}
+
+/// A request that concerns one key.
+pub struct KeyRequest {
+    pub access: KeyAccess,
+    pub operation: Operation,
+    /// The path within the mount.
+    pub path: String,
+}
+
+/// What a request does with a key.
+#[derive(Clone, Copy)]
+pub enum KeyAccess {
+    /// It computes with the key, by the operation with this name.
+    Use(&'static str),
+    Export,
+    Write,
+    Delete,
 }
 
 /// The parts of a [`Backend`] that concern logins.
@@ -75,6 +97,7 @@ impl Backend {
             trailing_slash_is_significant: false,
             accessor_field: None,
             jobs: &[],
+            key_requests: |_| Vec::new(),
             auth: None,
         }
     }

@@ -225,6 +225,7 @@ fn every_permission<'t>(targets: impl Iterator<Item = &'t AccessTarget>, rule: &
         SecretPermission::ALL.map(|permission| AllowedAccess {
             path: target.path.clone(),
             permission,
+            key_use: None,
             rule: rule.to_owned(),
             conditions: Vec::new(),
         })

@@ -16,7 +16,8 @@ pub struct AccessRow {
     pub who: String,
     /// More about the holder, such as a device's name or a role's auth mount. May be empty.
     pub description: String,
-    /// What the rule allows. For [`HolderKind::Unknown`], what it might allow.
+    /// What the rule allows. For [`HolderKind::Unknown`], what it might allow. It is empty for a rule that allows only to
+    /// use a key, such as transit's; `condition` then lists the operations.
     pub permissions: Vec<SecretPermission>,
     /// The deciding grant or policy rule.
     pub rule: String,
@@ -73,7 +74,7 @@ pub enum HolderKind {
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum SecretPermission {
-    /// Reading a value.
+    /// Reading a value, or exporting a key.
     Read,
     /// Adding a version, or choosing the active one.
     Write,
@@ -128,7 +129,10 @@ impl ReportRow for AccessRow {
             self.kind.as_str().to_owned(),
             self.who.clone(),
             self.description.clone(),
-            permissions.join(","),
+            match permissions.is_empty() {
+                true => "use".to_owned(),
+                false => permissions.join(","),
+            },
             self.rule.clone(),
             self.condition.clone(),
         ]

@@ -237,6 +237,7 @@ fn allowed_by(
             accesses.extend(rule.map(|(position, pattern)| AllowedAccess {
                 path: target.path.clone(),
                 permission,
+                key_use: None,
                 rule: describe(position, pattern.as_str()),
                 conditions: Vec::new(),
             }));
