@@ -353,6 +353,34 @@ groups:
           summary: The data key of {{ $labels.job }} was last rotated {{ $value | humanizeDuration }} ago
           runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeysold
 
+      - alert: ConclaveKeysWithoutBackup
+        expr: |
+          max by (job) (conclave_key_versions_without_backup) > 0
+            and time() - max by (job) (conclave_key_oldest_without_backup_timestamp_seconds > 0)
+              > 900 + 4 * max by (job) (conclave_backup_last_duration_seconds)
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Key versions of {{ $labels.job }} that no backup has: {{ $value }}; conclave status names them"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeyswithoutbackup
+
+      - alert: ConclaveKeyNeedsRotation
+        expr: max by (job) (conclave_key_encryptions_max / conclave_key_encryptions_limit) >= 0.25 < 0.75
+        labels:
+          severity: warning
+        annotations:
+          summary: "A key version of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its safe number of encryptions"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeyneedsrotation
+
+      - alert: ConclaveKeyNoncesRunOut
+        expr: max by (job) (conclave_key_encryptions_max / conclave_key_encryptions_limit) >= 0.75
+        labels:
+          severity: critical
+        annotations:
+          summary: "A key version of {{ $labels.job }} has used {{ $value | humanizePercentage }} of its safe number of encryptions"
+          runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeynoncesrunout
+
       - alert: ConclaveRotationOverdue
         expr: max by (job) (conclave_secrets_rotation_overdue) > 0
         for: 1h

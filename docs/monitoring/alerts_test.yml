@@ -815,6 +815,78 @@ tests:
               summary: 'Secrets of conclave that are overdue for rotation: 2'
               runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclaverotationoverdue
 
+  - name: a backup takes one key version soon, and two others late
+    interval: 1m
+    input_series:
+      - series: 'conclave_key_versions_without_backup{job="conclave",instance="a"}'
+        values: 0 1x4 0x3 2x29 0x5
+      - series: 'conclave_key_oldest_without_backup_timestamp_seconds{job="conclave",instance="a"}'
+        values: 0 60x4 0x3 600x29 0x5
+      - series: 'conclave_backup_last_duration_seconds{job="conclave",instance="a"}'
+        values: 30x45
+    alert_rule_test:
+      - alertname: ConclaveKeysWithoutBackup
+        eval_time: 5m
+        exp_alerts: []
+      - alertname: ConclaveKeysWithoutBackup
+        eval_time: 27m
+        exp_alerts: []
+      - alertname: ConclaveKeysWithoutBackup
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'Key versions of conclave that no backup has: 2; conclave status names them'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeyswithoutbackup
+      - alertname: ConclaveKeysWithoutBackup
+        eval_time: 41m
+        exp_alerts: []
+
+  - name: a key version encrypts until it is rotated, while a sealed node reports NaN
+    interval: 1m
+    input_series:
+      - series: 'conclave_key_encryptions_max{job="conclave",instance="a"}'
+        values: 1073741823 1073741824 3221225472 5
+      - series: 'conclave_key_encryptions_max{job="conclave",instance="b"}'
+        values: NaN NaN NaN NaN
+      - series: 'conclave_key_encryptions_limit{job="conclave",instance="a"}'
+        values: 4294967296x3
+      - series: 'conclave_key_encryptions_limit{job="conclave",instance="b"}'
+        values: 4294967296x3
+    alert_rule_test:
+      - alertname: ConclaveKeyNeedsRotation
+        eval_time: 0m
+        exp_alerts: []
+      - alertname: ConclaveKeyNeedsRotation
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels:
+              severity: warning
+              job: conclave
+            exp_annotations:
+              summary: 'A key version of conclave has used 25% of its safe number of encryptions'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeyneedsrotation
+      - alertname: ConclaveKeyNoncesRunOut
+        eval_time: 1m
+        exp_alerts: []
+      - alertname: ConclaveKeyNeedsRotation
+        eval_time: 2m
+        exp_alerts: []
+      - alertname: ConclaveKeyNoncesRunOut
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels:
+              severity: critical
+              job: conclave
+            exp_annotations:
+              summary: 'A key version of conclave has used 75% of its safe number of encryptions'
+              runbook_url: /usr/share/doc/conclave/troubleshooting.md#conclavekeynoncesrunout
+      - alertname: ConclaveKeyNoncesRunOut
+        eval_time: 3m
+        exp_alerts: []
+
   - name: one standby falls behind, and a former leader reports NaN
     interval: 1m
     input_series:

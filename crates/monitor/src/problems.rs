@@ -109,9 +109,9 @@ pub fn node_problems(node: &str, scrape: &Scrape<'_>, history: &TrafficHistory, 
         );
         report(("ConclaveRequestsFail", CRITICAL), &message);
     }
-    check_replicated_state(scrape, now_seconds, &mut |alert, summary| {
-        problems.push(problem(alert, None, summary))
-    });
+    let mut report = |alert: Alert, summary: String| problems.push(problem(alert, None, summary));
+    check_replicated_state(scrape, now_seconds, &mut report);
+    check_engine_keys(scrape, now_seconds, &mut report);
     problems
 }
 
@@ -315,6 +315,34 @@ fn check_replicated_state(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dy
     }
 }
 
+fn check_engine_keys(scrape: &Scrape<'_>, now_seconds: f64, report: &mut dyn FnMut(Alert, String)) {
+    let positive = |name| scrape.value(name).filter(|value| *value > 0.0);
+    let allowed_seconds = 900.0 + 4.0 * positive("conclave_backup_last_duration_seconds").unwrap_or(0.0);
+    if let Some(versions) = positive("conclave_key_versions_without_backup")
+        && positive("conclave_key_oldest_without_backup_timestamp_seconds")
+            .is_some_and(|created_seconds| now_seconds - created_seconds > allowed_seconds)
+    {
+        let summary = format!("Key versions that no backup has: {versions}; `conclave status` names them");
+        report(("ConclaveKeysWithoutBackup", WARNING), summary);
+    }
+    let used = ratio(
+        scrape,
+        "conclave_key_encryptions_max",
+        "conclave_key_encryptions_limit",
+    );
+    if used >= 0.25 {
+        let alert = match used >= 0.75 {
+            true => ("ConclaveKeyNoncesRunOut", CRITICAL),
+            false => ("ConclaveKeyNeedsRotation", WARNING),
+        };
+        let summary = format!(
+            "A key version has used {:.0}% of its safe number of encryptions; `conclave status` names it",
+            100.0 * used
+        );
+        report(alert, summary);
+    }
+}
+
 fn is_backup_overdue(scrape: &Scrape<'_>, now_seconds: f64) -> bool {
     let positive = |name| scrape.value(name).filter(|value| *value > 0.0);
     let Some(interval) = positive("conclave_backup_interval_seconds") else {
@@ -478,6 +506,21 @@ mod tests {
             "ConclaveAuditArchiveFailing",
             "",
             "conclave_audit_archive_failures_total 3",
+        ),
+        (
+            "ConclaveKeysWithoutBackup",
+            "conclave_key_versions_without_backup 1\nconclave_key_oldest_without_backup_timestamp_seconds 1999999900",
+            "conclave_key_versions_without_backup 1\nconclave_key_oldest_without_backup_timestamp_seconds 1999999000",
+        ),
+        (
+            "ConclaveKeyNeedsRotation",
+            "conclave_key_encryptions_max NaN\nconclave_key_encryptions_limit 100",
+            "conclave_key_encryptions_max 25\nconclave_key_encryptions_limit 100",
+        ),
+        (
+            "ConclaveKeyNoncesRunOut",
+            "conclave_key_encryptions_max 24\nconclave_key_encryptions_limit 100",
+            "conclave_key_encryptions_max 75\nconclave_key_encryptions_limit 100",
         ),
         (
             "ConclaveBackupsDiverged",
