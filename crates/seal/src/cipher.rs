@@ -34,6 +34,8 @@ pub enum Kind {
     AuditRecord = 5,
     /// A node's key for signing audit checkpoints.
     SigningKey = 6,
+    /// A version of a secrets engine's key. It is stored like a value, but cannot be decrypted as one.
+    KeyMaterial = 7,
 }
 
 /// The context that a ciphertext is bound to, in addition to the value ID and key term stored with it.

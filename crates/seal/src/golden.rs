@@ -104,6 +104,7 @@ fn golden_ciphertexts_still_decrypt() {
         ("sealed_version_metadata", Kind::VersionMetadata, None, 2),
         ("sealed_audit_record", Kind::AuditRecord, None, 2),
         ("sealed_signing_key", Kind::SigningKey, None, 2),
+        ("sealed_key_material", Kind::KeyMaterial, None, 2),
     ] {
         let binding = Binding {
             secret: SECRET,

@@ -275,6 +275,22 @@ impl Keyring {
         Ok(value.into())
     }
 
+    /// Encrypts a version of a secrets engine's key and computes its digest.
+    pub fn encrypt_key_material(&self, secret: SecretId, material: &Plaintext) -> (Ciphertext, ValueDigest) {
+        self.encrypt_with_digest(&key_material_binding(secret), material.as_bytes())
+    }
+
+    /// Decrypts a version of a secrets engine's key and verifies its digest. Only the operations on keys may call it.
+    pub fn decrypt_key_material(
+        &self,
+        secret: SecretId,
+        ciphertext: &Ciphertext,
+        digest: &ValueDigest,
+    ) -> Result<Plaintext, DecryptError> {
+        let material = self.decrypt_with_digest(&key_material_binding(secret), ciphertext, digest)?;
+        Ok(material.into())
+    }
+
     /// Encrypts an authorization record and computes its digest. `sealed_revision` is the revision that the
     /// write will create. The record decrypts only at that revision, which prevents replay.
     pub fn encrypt_record(
@@ -645,6 +661,14 @@ fn value_binding(secret: SecretId, sealed_revision: Option<u64>) -> Binding {
         secret,
         kind: Kind::Value,
         sealed_revision,
+    }
+}
+
+fn key_material_binding(secret: SecretId) -> Binding {
+    Binding {
+        secret,
+        kind: Kind::KeyMaterial,
+        sealed_revision: None,
     }
 }
 

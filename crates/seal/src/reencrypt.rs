@@ -1,4 +1,4 @@
-//! The background job that re-encrypts values, names and metadata with the newest data key after a rotation.
+//! The background job that re-encrypts values, keys, names and metadata with the newest data key after a rotation.
 //!
 //! Each secret is rewritten on the precondition that its revision is unchanged. The remaining work follows
 //! from the key terms stored next to the ciphertexts, so the job can be interrupted anywhere, and concurrent
@@ -24,7 +24,7 @@ use super::{
     stored_keyring::{KEYRING_NAME_KEY, SYSTEM_NAMESPACE},
 };
 use conclave_cluster::{
-    apply::{FETCH, WINDOW_MS},
+    apply::{FETCH, STEPS_MAX, WINDOW_MS},
     command::{CiphertextPart, Operation, Outcome, Precondition, Step},
     model::{Ciphertext, NameHmac, SecretId, ValueDigest, Version},
     state::StateView,
@@ -267,7 +267,7 @@ async fn reencrypt_secret(
         let (mut steps, mut bytes) = (Vec::new(), 0);
         for outdated_part in parts {
             let size_bytes = outdated_part.ciphertext.ciphertext.len();
-            if bytes > 0 && bytes + size_bytes > COMMAND_BYTES {
+            if steps.len() == STEPS_MAX || (bytes > 0 && bytes + size_bytes > COMMAND_BYTES) {
                 break;
             }
             let operation = match reencrypt_part(keyring, newest, (secret, sealed_revision), &outdated_part) {
@@ -315,12 +315,19 @@ fn reencrypt_part(
     (secret, sealed_revision): (SecretId, Option<u64>),
     outdated_part: &OutdatedPart,
 ) -> Result<Operation, DecryptError> {
-    let binding = Binding {
+    let mut binding = Binding {
         secret,
         kind: kind(outdated_part.part),
         sealed_revision,
     };
-    let plaintext = keyring.decrypt(&binding, &outdated_part.ciphertext)?;
+    let plaintext = match keyring.decrypt(&binding, &outdated_part.ciphertext) {
+        // Only the ciphertext tells whether a version is a value or key material. It keeps its kind.
+        Err(DecryptError::CannotOpen(_)) if binding.kind == Kind::Value => {
+            binding.kind = Kind::KeyMaterial;
+            keyring.decrypt(&binding, &outdated_part.ciphertext)?
+        }
+        plaintext => plaintext?,
+    };
     if let Some(digest) = &outdated_part.digest {
         keyring.check_digest(secret, &plaintext, digest)?;
     }
@@ -517,6 +524,30 @@ mod tests {
         assert_eq!(resealed.key_term, 2);
         assert!(new.decrypt_value(secret, &resealed, &one_digest).is_ok());
         assert_eq!(reseal(two_digest).err(), Some(DecryptError::WrongDigest));
+    }
+
+    #[test]
+    fn key_material_is_reencrypted_and_never_becomes_a_value() {
+        let (old, secret) = (Keyring::generate(), SecretId([1; 16]));
+        let new = old.with_next_term();
+        let material = Plaintext::new(b"key".to_vec());
+        let (ciphertext, digest) = old.encrypt_key_material(secret, &material);
+        assert!(old.decrypt_value(secret, &ciphertext, &digest).is_err());
+        let outdated = OutdatedPart {
+            part: CiphertextPart::Value(Version::FIRST),
+            ciphertext,
+            digest: Some(digest),
+        };
+        let operation = reencrypt_part(&new, NEWEST, (secret, None), &outdated);
+        let Ok(Operation::Reseal { replacement, .. }) = operation else {
+            panic!("key material is re-encrypted")
+        };
+        assert_eq!(replacement.key_term, 2);
+        assert!(new.decrypt_key_material(secret, &replacement, &digest).unwrap() == material);
+        assert!(new.decrypt_value(secret, &replacement, &digest).is_err());
+
+        let (value, digest) = new.encrypt_value(secret, &material);
+        assert!(new.decrypt_key_material(secret, &value, &digest).is_err());
     }
 
     #[test]
