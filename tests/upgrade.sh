@@ -12,7 +12,7 @@ released=$(realpath "$1")
 program=$(realpath "${2:-${CARGO_TARGET_DIR:-target}/release/conclave}")
 released_commit=${RELEASED_COMMIT:-21be7b9a}
 # The state machine version that the upgrade must reach.
-newest_version=13
+newest_version=14
 folder=$(mktemp -d)
 patience_s=60
 source tests/support/steps.sh

@@ -162,7 +162,8 @@ impl Chunk {
         file.seek(SeekFrom::Start(self.offset_bytes))?;
         let read = |_| -> io::Result<ArchivedEntry> {
             let line: ProvenRecord = serde_json::from_str(&read_line(&mut *file)?)?;
-            let (key, record) = parse(&line)?;
+            let (key, mut record) = parse(&line)?;
+            record.action = conclave_audit::proven_action(record.action, &line);
             Ok(ArchivedEntry { key, record, line })
         };
         (self.leaves.start..self.leaves.end.min(end)).map(read).collect()

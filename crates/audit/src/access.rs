@@ -35,7 +35,7 @@ const DELETED: &str = "deleted, ";
 const DELETE: &str = "delete";
 
 /// The purpose of each action. Soft deletes are the exception: their purpose is [`DELETE`].
-const PURPOSES: [(Action, &str); Action::ALL.len()] = [
+const PURPOSES: [(Action, &str); Action::ALL.len() + 1] = [
     (Action::Get, "read"),
     (Action::Info, "read_metadata"),
     (Action::List, "read_metadata"),
@@ -57,6 +57,7 @@ const PURPOSES: [(Action, &str); Action::ALL.len()] = [
     (Action::Renew, "login"),
     (Action::Refill, "login"),
     (Action::Revoke, "login"),
+    (Action::Use, "use"),
 ];
 
 impl AuditEntry {

@@ -2,7 +2,7 @@
 
 use conclave_cluster::model::{Action, OutcomeKind};
 
-const ACTIONS: [(Action, &str); Action::ALL.len()] = [
+const ACTIONS: [(Action, &str); Action::ALL.len() + 1] = [
     (Action::Get, "get"),
     (Action::Info, "info"),
     (Action::List, "list"),
@@ -24,6 +24,7 @@ const ACTIONS: [(Action, &str); Action::ALL.len()] = [
     (Action::Renew, "renew"),
     (Action::Refill, "refill"),
     (Action::Revoke, "revoke"),
+    (Action::Use, "use"),
 ];
 
 const OUTCOMES: [(OutcomeKind, &str); OutcomeKind::ALL.len()] = [
@@ -70,7 +71,7 @@ mod tests {
 
     #[test]
     fn action_and_outcome_names_are_unique() {
-        for action in Action::ALL {
+        for action in Action::every() {
             assert_eq!(parse_action(action_name(action)), Some(action));
         }
         for outcome in OutcomeKind::ALL {

@@ -3,6 +3,7 @@
 use super::{
     ForgeryEvidence, PlainRecord,
     forged_records::{CommitmentCache, ForgeryDetector},
+    proven_action,
 };
 use conclave_cluster::{
     audit::parse_preimage,
@@ -62,7 +63,8 @@ impl AuditEntry {
 
     /// Reads an entry from a bundle, without checking its proof. Returns `None` if its preimage is malformed.
     pub fn from_bundle(line: &ProvenRecord) -> Option<Self> {
-        let (key, record) = parse_preimage(&line.preimage)?;
+        let (key, mut record) = parse_preimage(&line.preimage)?;
+        record.action = proven_action(record.action, line);
         let details = match &line.opening {
             Some(opening) => serde_json::from_str(&opening.plain)
                 .map(Some)

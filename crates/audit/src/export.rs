@@ -162,7 +162,7 @@ impl AuditExport {
             proven.push(ProvenRecord {
                 leaf,
                 time_ms: record.time_ms,
-                action: action_name(record.action).to_owned(),
+                action: action_name(record.action.in_leaf()).to_owned(),
                 outcome: outcome_name(record.outcome).to_owned(),
                 preimage: preimage(*key, record).to_vec(),
                 proof: proof.into_iter().map(Hash).collect(),

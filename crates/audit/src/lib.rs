@@ -9,6 +9,7 @@
 //! |---|---|
 //! | `plain_record` | an entry's details, with their commitment and encryption |
 //! | `compact_details` | the shorter form in which the details are encrypted |
+//! | `key_use` | the details of the use of a key |
 //! | `command_binding` | the digest that binds the details to their command |
 //! | `forged_records` | detection of entries that are attributed to the wrong caller |
 //! | `aggregated_entries` | aggregation of repeated denials |
@@ -67,6 +68,7 @@ mod forged_records;
 mod fuzz;
 mod incremental_tree;
 mod internal_entries;
+mod key_use;
 mod log;
 mod lost;
 mod mirror;
@@ -102,6 +104,7 @@ pub use entry::AuditEntry;
 pub use export::{AuditExport, ExportPage};
 pub use exported_selection::ExportedSelection;
 pub use forged_records::CommitmentCache;
+pub use key_use::{KeyUseDetails, proven_action};
 pub use log::{ContinuedLog, Log, log_name};
 pub use lost::{lost_fault, lost_gap};
 pub use mirror::{Mirror, MirrorError, MirrorUpdate};

@@ -2,8 +2,9 @@
 //! decryption.
 
 use super::{
-    AggregatedSubjects, ForgeryEvidence, action_names::action_name, aggregated_subjects::SEVERAL_DETAIL,
-    command_binding::CommandBinding, compact_details, redaction::redact_tokens,
+    AggregatedSubjects, ForgeryEvidence, KeyUseDetails, action_names::action_name,
+    aggregated_subjects::SEVERAL_DETAIL, command_binding::CommandBinding, compact_details,
+    redaction::redact_tokens,
 };
 use conclave_cluster::{
     apply::AUDIT_SEGMENTS,
@@ -28,7 +29,7 @@ use zeroize::Zeroizing;
 /// because every request builds one.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlainRecord<Text = String> {
-    /// The requested action, named as in the entry's unencrypted part. Absent in format 1.
+    /// The requested action, named as in the entry's leaf. Absent in format 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub action: Option<Text>,
     /// The API that received the request.
@@ -54,6 +55,9 @@ pub struct PlainRecord<Text = String> {
     /// before release 0.3.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub identity: Option<Arc<AuditIdentity>>,
+    /// What a key was used for. It is present exactly in the entries of [`Action::Use`], whose leaves say `get`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_use: Option<KeyUseDetails>,
     /// The secret's name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<Text>,
@@ -160,6 +164,7 @@ impl<'a> NewRecord<'a> {
             device: caller.device.as_deref().map(Cow::from),
             format: 2,
             identity: caller.identity.clone(),
+            key_use: None,
             name: match subject {
                 Subject::Secret(name) => Some(name.name.as_str().into()),
                 Subject::Store(_) | Subject::Other(_) | Subject::Several => None,
@@ -230,7 +235,8 @@ impl<'a> NewRecord<'a> {
         }
         let principal = keyring.principal(&caller.principal);
         let claim = node.and_then(|node| CommandBinding::of(&operation, node, principal));
-        self.action = Some(action_name(action).into());
+        self.action = Some(action_name(action.in_leaf()).into());
+        self.key_use = (action == Action::Use).then(|| self.key_use.take().unwrap_or_default());
         self.operation = claim.map(|claim| claim.digest().into());
         Step {
             preconditions: Vec::new(),
@@ -312,9 +318,12 @@ impl PlainRecord {
     /// Returns evidence that these details do not belong to `record`. It needs no keys, and finds nothing in
     /// format 1.
     pub(super) fn forgery_evidence(&self, record: &AuditRecord) -> Option<ForgeryEvidence> {
-        let is_other = |action: &&String| action.as_str() != action_name(record.action);
+        let is_other = |action: &&String| action.as_str() != action_name(record.action.in_leaf());
         if let Some(action) = self.action.as_ref().filter(is_other) {
             return Some(ForgeryEvidence::OtherAction(action.clone()));
+        }
+        if record.action == Action::Use && self.key_use.is_none() {
+            return Some(ForgeryEvidence::OtherAction(action_name(Action::Get).to_owned()));
         }
         let is_other = |digest: &String| !CommandBinding::matches(record, digest);
         self.operation
@@ -484,6 +493,7 @@ mod tests {
                 detail: other.clone(),
                 device: Some(text.clone()),
                 format: 1,
+                key_use: attempts.map(|items| KeyUseDetails { items, operation: text.clone() }),
                 identity: attempts.map(|_| Arc::new(identity)),
                 name: other.clone(),
                 namespace: Some(text.clone()),

@@ -329,7 +329,8 @@ fn operation(action: Action) -> Option<&'static str> {
         | Action::Redeem
         | Action::Renew
         | Action::Refill
-        | Action::Revoke => Some("update"),
+        | Action::Revoke
+        | Action::Use => Some("update"),
         // The cluster does these automatically.
         Action::Reseal | Action::Prune => None,
     }

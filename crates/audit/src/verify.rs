@@ -649,7 +649,8 @@ fn claimed_secret(header: &BundleHeader) -> Result<Option<FullName>, VerifyError
 /// Rejects a scope that would be reported without being checked.
 fn check_scope(header: &BundleHeader) -> Result<(), VerifyError> {
     let scope = &header.scope;
-    let is_known = scope.actions.iter().all(|action| parse_action(action).is_some())
+    let is_in_leaves = |name: &String| parse_action(name).is_some_and(|action| action == action.in_leaf());
+    let is_known = scope.actions.iter().all(is_in_leaves)
         && scope.outcome.iter().all(|name| parse_outcome(name).is_some());
     let reason = if !is_known {
         "its header has an unknown action or outcome"

@@ -30,9 +30,14 @@ impl From<&crate::AuditEntry> for AuditEntry {
             request_id: details.map(|details| details.request_id.clone()),
             node: details.map(|details| details.node.clone()),
             node_id: entry.node_id,
-            detail: details
-                .and_then(|details| details.detail.as_deref())
-                .map(redacted),
+            detail: details.and_then(|details| {
+                let key_use = details
+                    .key_use
+                    .as_ref()
+                    .filter(|key_use| !key_use.operation.is_empty());
+                let detail = details.detail.as_deref().map(redacted);
+                detail.or_else(|| key_use.map(ToString::to_string))
+            }),
             access: decision.map_or_else(AccessDecision::default, |decision| AccessDecision {
                 effect: Some(entry.effect_of(decision).to_string()),
                 resource_ref: Some(redacted(&decision.resource_ref)),

@@ -349,7 +349,7 @@ fn kind_of(action: Action, detail: Option<&str>, creates_credential: bool) -> Op
         Action::Grant | Action::Login => ExposureKind::Credential,
         Action::Operate if creates_credential => ExposureKind::Credential,
         Action::Operate if detail == Some(audit_details::BACKUP) => ExposureKind::Backup,
-        Action::Operate => ExposureKind::Operation,
+        Action::Operate | Action::Use => ExposureKind::Operation,
         Action::AuditRead if detail.is_some_and(|detail| detail.starts_with(audit_details::AUDIT_EXPORT)) => {
             ExposureKind::Export
         }

@@ -128,7 +128,8 @@ fn change_type(action: Action) -> Option<&'static str> {
         | Action::Redeem
         | Action::Renew
         | Action::Refill
-        | Action::Revoke => None,
+        | Action::Revoke
+        | Action::Use => None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Checks that a step's operation matches the action in its audit entry, so that a deletion or a secret read
 //! cannot be audited as a metadata read. The caller's identity is encrypted and cannot be checked here.
 
-use super::state_machine_versions::FETCH;
+use super::state_machine_versions::{FETCH, KEY_USES};
 use crate::{
     command::{MetadataRead, Operation, VersionChange},
     model::Action,
@@ -13,17 +13,22 @@ pub(super) fn corrected_action(action: Action, operation: &Operation, rules: u32
     // Only the state machine itself writes `Prune` entries.
     let fits = action != Action::Prune
         && (matches!(operation, Operation::Refuse(_)) || allowed_actions(operation).contains(&action));
-    (rules >= FETCH && !fits).then(|| allowed_actions(operation)[0])
+    // A key's metadata is read from the local state, because all its versions may not fit in a response.
+    let reads_key_metadata = rules >= KEY_USES
+        && action == Action::Info
+        && matches!(operation, Operation::Look(MetadataRead::Store(_)));
+    (rules >= FETCH && !fits && !reads_key_metadata).then(|| allowed_actions(operation)[0])
 }
 
 /// The actions that an operation's audit entry may name, the usual one first. A denial may name any action.
 pub(super) fn allowed_actions(operation: &Operation) -> &'static [Action] {
     use Action::{
         Activate, AuditRead, Configure, CreateVersion, Delete, DeleteVersion, Get, Grant, Info, List, Login,
-        Move, Operate, Put, Redeem, Refill, Renew, Reseal, Restore, Revoke,
+        Move, Operate, Put, Redeem, Refill, Renew, Reseal, Restore, Revoke, Use,
     };
     match operation {
-        Operation::Disclose { .. } | Operation::Fetch { .. } => &[Get],
+        Operation::Disclose { .. } => &[Get, Use],
+        Operation::Fetch { .. } => &[Get],
         Operation::Look(MetadataRead::Secret(_)) => &[Info, AuditRead],
         // `Get`: another step released a value from this mount by redeeming a lease that held it.
         Operation::Look(MetadataRead::Store(_)) => &[List, Get],

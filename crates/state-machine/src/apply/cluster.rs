@@ -4,7 +4,7 @@
 use super::{
     audit_log::{self, AUDIT_LIMIT_BYTES_MIN},
     machine::{Machine, StepError},
-    state_machine_versions::{AUDIT_AGE, AUDIT_TREE, FETCH, IDENTITY_INDEX},
+    state_machine_versions::{AUDIT_AGE, AUDIT_TREE, FETCH, IDENTITY_INDEX, KEY_USES},
     tree,
 };
 use crate::{
@@ -79,6 +79,7 @@ fn min_version_of_action(action: Action) -> u32 {
         | Action::Login
         | Action::Prune => 1,
         Action::Grant | Action::Redeem | Action::Renew | Action::Refill | Action::Revoke => FETCH,
+        Action::Use => KEY_USES,
     }
 }
 

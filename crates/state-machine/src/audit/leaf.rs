@@ -58,7 +58,7 @@ pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
         &[1],
         &key.to_key(),
         &record.time_ms.to_be_bytes(),
-        &[record.action as u8],
+        &[record.action.in_leaf() as u8],
         &[record.outcome as u8],
         &[presence],
         &record.place.map_or([0; 48], |name_key| name_key.to_key()),
@@ -81,7 +81,8 @@ pub fn preimage(key: AuditKey, record: &AuditRecord) -> [u8; PREIMAGE_BYTES] {
     preimage
 }
 
-/// The inverse of [`preimage`], without the encrypted details. `None` if the bytes are not a valid preimage.
+/// The inverse of [`preimage`], without the encrypted details, and with the action of [`Action::in_leaf`]. `None` if the
+/// bytes are not a valid preimage.
 pub fn parse_preimage(bytes: &[u8]) -> Option<(AuditKey, AuditRecord)> {
     let mut rest = bytes;
     let [_format] = take(&mut rest)?;

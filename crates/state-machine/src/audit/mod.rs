@@ -85,7 +85,7 @@ impl AuditFilter {
 
     /// The pairs of action and outcome that match.
     fn kinds(&self) -> impl Iterator<Item = (Action, OutcomeKind)> {
-        let actions = Action::ALL.into_iter();
+        let actions = Action::every();
         let actions = actions.filter(move |action| self.actions.is_empty() || self.actions.contains(action));
         actions
             .flat_map(|action| OutcomeKind::ALL.map(|outcome| (action, outcome)))

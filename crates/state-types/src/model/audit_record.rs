@@ -33,10 +33,12 @@ pub enum Action {
     /// Replaces a lease's content.
     Refill = 19,
     Revoke = 20,
+    /// Computes with a key that stays in the node. Since state machine version 14.
+    Use = 21,
 }
 
 impl Action {
-    /// Every action.
+    /// Every action that a leaf of the Merkle tree can name, in the order of their numbers.
     pub const ALL: [Self; 21] = [
         Self::Get,
         Self::Info,
@@ -60,6 +62,22 @@ impl Action {
         Self::Refill,
         Self::Revoke,
     ];
+
+    /// Every action.
+    pub fn every() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::Use])
+    }
+
+    /// The action that a leaf of the Merkle tree names for this one.
+    ///
+    /// Released verifiers reject a whole export if one leaf has an action that they do not know. So the leaf of a use says
+    /// `Get`, and the details that it commits to say that it was a use.
+    pub fn in_leaf(self) -> Self {
+        match self {
+            Self::Use => Self::Get,
+            action => action,
+        }
+    }
 }
 
 /// The audited outcome. The numbers are part of the format: never reorder, only append.

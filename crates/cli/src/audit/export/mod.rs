@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{CliError, connection::Connection, new_file::NewFile, output::Format};
 use clap::Args;
-use conclave_audit::{Checkpoint, format_time_ms, parse_action, parse_outcome};
+use conclave_audit::{Checkpoint, action_name, format_time_ms, parse_action, parse_outcome};
 use conclave_client::{Client, ClientError};
 use conclave_files::text;
 use conclave_proto::{
@@ -207,7 +207,7 @@ impl Exporter<'_> {
             pruned: None,
             continues: consistency_proof.map(|(size, proof)| ConsistencyProof { size, proof }),
             scope: BundleScope {
-                actions: self.selection.actions.clone(),
+                actions: leaf_actions(&self.selection.actions),
                 outcome: self.selection.outcome.clone(),
                 ..BundleScope::default()
             },
@@ -242,6 +242,19 @@ impl ExportSummary {
         }
         lines.join("\n")
     }
+}
+
+/// The actions that a bundle's scope names for the selected ones. It can name only what leaves do, so `use` and `get` select
+/// each other's entries too.
+fn leaf_actions(names: &[String]) -> Vec<String> {
+    let mut leaf_names = Vec::new();
+    for action in names.iter().filter_map(|name| parse_action(name)) {
+        let name = action_name(action.in_leaf()).to_owned();
+        if !leaf_names.contains(&name) {
+            leaf_names.push(name);
+        }
+    }
+    leaf_names
 }
 
 /// Rejects unknown names here, because the CLI applies these filters itself.

@@ -2,7 +2,7 @@
 
 use super::fixtures::*;
 use crate::{
-    apply::{AUDIT_LIMIT_BYTES_MIN, FETCH},
+    apply::{AUDIT_LIMIT_BYTES_MIN, FETCH, KEY_USES},
     command::{
         AuditLimitAction, AuditRetention, AuditedDenial, CiphertextPart, Command, MetadataRead, NumberChoice,
         Operation, Outcome, Precondition, Put, SecretRef, StepRejection, VersionChange, VersionRef,
@@ -356,6 +356,38 @@ fn an_operation_must_match_its_audited_action() {
     bench.put(put(1, 10));
     let outcome = bench.command(&as_action(&delete, Action::Info));
     assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
+}
+
+#[test]
+fn the_actions_on_keys_need_their_version_and_their_operation() {
+    let as_action = |operation: Operation, action| {
+        let mut command = steps(vec![operation]);
+        command.steps[0].audit = Some(stub(action));
+        command
+    };
+    let key_use = as_action(read_secret(at(1), VersionRef::Active), Action::Use);
+    let metadata_read = as_action(Operation::Look(MetadataRead::Store(name_key(1))), Action::Info);
+    let mut bench = TestStateMachine::new();
+    bench.raise_version_to(KEY_USES - 1);
+    bench.put(put(1, 10));
+    assert!(matches!(bench.command(&key_use), Outcome::Refused { .. }));
+    // An older node cannot decode the command, and so audits nothing.
+    assert_eq!(audit_entries(&bench).len(), 1);
+    assert_rejected(&mut bench, &metadata_read);
+
+    bench.run(Operation::RaiseRules { version: KEY_USES });
+    for command in [&key_use, &metadata_read] {
+        let outcome = bench.command(command);
+        assert!(matches!(outcome, Outcome::Done(_)), "{outcome:?}");
+    }
+    let delete = Operation::Delete {
+        at: at(1),
+        recoverable_ms: None,
+    };
+    assert_rejected(&mut bench, &as_action(delete, Action::Use));
+    let recorded: Vec<Action> = audit_entries(&bench).iter().map(|record| record.action).collect();
+    use Action::{Delete, Info, List, Put, Use};
+    assert_eq!(recorded, [Put, List, Use, Info, Delete]);
 }
 
 #[test]
