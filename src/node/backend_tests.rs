@@ -47,6 +47,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 static NOTES_TYPE: EngineType = EngineType {
     name: "notes",
     is_login: false,
+    has_keys: false,
     min_rules_version: NEWEST_STATE_MACHINE_VERSION,
     clean_up: Some(clean_up),
 };
@@ -66,6 +67,7 @@ static NOTES: Backend = Backend {
 static PREMATURE_TYPE: EngineType = EngineType {
     name: "premature",
     is_login: false,
+    has_keys: false,
     min_rules_version: NEWEST_STATE_MACHINE_VERSION + 1,
     clean_up: None,
 };
@@ -75,6 +77,7 @@ static PREMATURE: Backend = Backend::new(Engine::Registered(&PREMATURE_TYPE), "p
 static UNKNOWN_TYPE: EngineType = EngineType {
     name: "unknown",
     is_login: false,
+    has_keys: false,
     min_rules_version: 0,
     clean_up: None,
 };

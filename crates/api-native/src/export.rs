@@ -210,7 +210,7 @@ fn with_history(
         None => selector
             .mounts()
             .iter()
-            .filter(|mount| mount.has_secrets)
+            .filter(|mount| mount.is_reportable())
             .map(|mount| &mount.store)
             .collect(),
     };

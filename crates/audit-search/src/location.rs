@@ -87,7 +87,7 @@ impl LocationFilter {
                 if mounts.is_empty() {
                     return Err(unknown_mount(text));
                 }
-                mounts.retain(|mount| mount.has_secrets || filter.secret.is_none());
+                mounts.retain(|mount| mount.is_reportable() || filter.secret.is_none());
                 if mounts.is_empty() {
                     return Err(invalid(
                         "mount",
@@ -102,7 +102,7 @@ impl LocationFilter {
                 }
                 let other_mounts = directory.iter().filter(|mount| {
                     may_have_had_path(mount, text, &namespaces)
-                        && (mount.has_secrets || filter.secret.is_none())
+                        && (mount.is_reportable() || filter.secret.is_none())
                         && mounts.iter().all(|selected_mount| {
                             selected_mount.store != mount.store && !selected_mount.is_named_by_id(text)
                         })
@@ -116,7 +116,7 @@ impl LocationFilter {
             (None, Some(namespaces)) => {
                 let mounts = directory.iter();
                 let mounts =
-                    mounts.filter(|mount| mount.has_secrets && namespaces.contains(&mount.namespace));
+                    mounts.filter(|mount| mount.is_reportable() && namespaces.contains(&mount.namespace));
                 let stores: BTreeSet<_> = mounts.map(|mount| mount.store.clone()).collect();
                 if stores.is_empty() && filter.secret.is_some() {
                     return Err(invalid("namespace", "it has no KV mount, so it has no secrets"));
@@ -240,7 +240,7 @@ fn find_namespaces(
 }
 
 /// The mounts that `text` names. As in a Vault request, a path may start with child namespaces. A pattern does not reach
-/// into them, and matches only KV mounts.
+/// into them, and matches only mounts with secrets or keys.
 fn find_mounts(
     text: &str,
     namespaces: &BTreeSet<String>,
@@ -251,7 +251,7 @@ fn find_mounts(
     let full_paths: BTreeSet<String> = namespaces.iter().map(|namespace| join(namespace, name)).collect();
     let is_named = |mount: &&KnownMount| {
         if name.contains('*') {
-            return mount.has_secrets
+            return mount.is_reportable()
                 && namespaces.contains(&mount.namespace)
                 && mount
                     .paths()
@@ -283,7 +283,7 @@ fn may_have_had_path(mount: &KnownMount, text: &str, namespaces: &BTreeSet<Strin
     }
     let (name, prefix) = (text.trim_matches('/'), join(&mount.namespace, ""));
     if name.contains('*') {
-        return mount.has_secrets && namespaces.contains(&mount.namespace);
+        return mount.is_reportable() && namespaces.contains(&mount.namespace);
     }
     namespaces.iter().any(|namespace| {
         let full_path = join(namespace, name);

@@ -30,8 +30,10 @@ pub struct KnownMount {
     pub has_all_paths: bool,
     /// Its accessor.
     pub accessor: String,
-    /// Whether it can contain secrets.
+    /// Whether it can contain secrets that callers read.
     pub has_secrets: bool,
+    /// Whether it can contain keys, which are used but never read.
+    pub has_keys: bool,
     /// Whether it, or its namespace, was deleted.
     pub is_deleted: bool,
     /// The mount, if it is in a mount table now.
@@ -46,6 +48,11 @@ pub struct MountDirectory(BTreeMap<StorePath, KnownMount>);
 const YAML_STORE: &str = "yaml";
 
 impl KnownMount {
+    /// Whether it can contain secrets or keys, which audit entries name.
+    pub fn is_reportable(&self) -> bool {
+        self.has_secrets || self.has_keys
+    }
+
     /// Its path from the root namespace.
     pub fn full_path(&self) -> String {
         join(&self.namespace, &self.path)
@@ -88,6 +95,7 @@ impl KnownMount {
             has_all_paths: true,
             accessor: store.store.as_str().to_owned(),
             has_secrets: true,
+            has_keys: false,
             is_deleted: false,
             live: None,
             store,
@@ -123,7 +131,8 @@ impl MountDirectory {
                         .map(|last_move| last_move.earlier_paths)
                         .unwrap_or_default(),
                     accessor: located_mount.mount.accessor.clone(),
-                    has_secrets: matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2),
+                    has_secrets: located_mount.mount.engine.is_readable(),
+                    has_keys: located_mount.mount.engine.has_keys(),
                     is_deleted: false,
                     live: Some(located_mount),
                 });
@@ -141,6 +150,7 @@ impl MountDirectory {
                 earlier_paths: deleted_mount.earlier_paths,
                 accessor: deleted_mount.accessor,
                 has_secrets: deleted_mount.has_secrets,
+                has_keys: deleted_mount.has_keys,
                 is_deleted: true,
                 live: None,
             });

@@ -37,7 +37,7 @@ impl<'a> Prefilter<'a> {
         let others = selector
             .mounts
             .iter()
-            .filter(|mount| mount.has_secrets && is_other(&mount.store));
+            .filter(|mount| mount.is_reportable() && is_other(&mount.store));
         let others = others.map(|mount| keyring.store_name_key(&mount.store));
         Self {
             selector,

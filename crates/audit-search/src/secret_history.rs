@@ -60,7 +60,7 @@ pub(crate) fn mistaken_mount(log: &LogSnapshot, selector: &Selector) -> io::Resu
     if !StorePath::setec().contains(name) || row.is_some_and(|row| row.secret.is_some()) {
         return Ok(None);
     }
-    let mut mounts = selector.mounts.iter().filter(|mount| mount.has_secrets);
+    let mut mounts = selector.mounts.iter().filter(|mount| mount.is_reportable());
     Ok(mounts.find_map(|mount| {
         let path = mount.full_path();
         let rest = name.name.as_str().strip_prefix(&path)?.to_owned();

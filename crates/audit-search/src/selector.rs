@@ -179,7 +179,7 @@ impl Selector {
         Some(match self.stores() {
             Some(stores) => stores.iter().map(full_name).collect(),
             None => {
-                let mounts = self.mounts.iter().filter(|mount| mount.has_secrets);
+                let mounts = self.mounts.iter().filter(|mount| mount.is_reportable());
                 mounts.map(|mount| full_name(&mount.store)).collect()
             }
         })

@@ -4,6 +4,7 @@
 //! | module | job |
 //! |---|---|
 //! | `operations` | reads and writes of secrets and registry records |
+//! | `keys` | the keys of secrets engines, which are used but never read |
 //! | `leases` | tokens, API keys and other credentials that expire |
 //! | `mounts` | namespaces, secrets engines and auth methods by path |
 //!
@@ -17,6 +18,7 @@
 //!
 //! The supported API is `conclave-client` plus the items already released; everything else is internal.
 
+pub mod keys;
 pub mod leases;
 pub mod mounts;
 pub mod operations;

@@ -3,7 +3,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `operations`, `leases`, `mounts` | re-exports from `conclave-operations` |
+//! | `operations`, `keys`, `leases`, `mounts` | re-exports from `conclave-operations` |
 //! | `devices` | devices that joined the cluster |
 //! | `job_record` | the replicated, unaudited record of a background job |
 //! | `operator` | membership, backup and key rotation requests |
@@ -17,6 +17,7 @@
 
 pub mod devices;
 pub mod job_record;
+pub mod keys;
 pub mod leases;
 pub mod metric_definitions;
 pub mod mounts;

@@ -35,6 +35,9 @@ pub struct DeletedMount {
     pub has_all_paths: bool,
     /// Whether it was a KV mount.
     pub has_secrets: bool,
+    /// Whether it held keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_keys: bool,
 }
 
 /// The directory of the records of destroyed mounts, in the root namespace. They are named by accessor.
@@ -71,7 +74,8 @@ impl DeletedMount {
                 .moved
                 .as_ref()
                 .is_some_and(|mount_move| mount_move.has_all_paths),
-            has_secrets: matches!(mount.engine, Engine::KvV1 | Engine::KvV2),
+            has_secrets: mount.engine.is_readable(),
+            has_keys: mount.engine.has_keys(),
         }
     }
 

@@ -1,7 +1,7 @@
 //! Resolves a request path to a namespace and a mount, and lists both.
 
 use super::{
-    Engine, LocatedMount, Mount, Mounts, Namespace,
+    LocatedMount, Mount, Mounts, Namespace,
     namespace::NamespaceRecord,
     table::{DEFAULT_MOUNT_PATH, DefaultMountMarker, MountTable},
 };
@@ -31,8 +31,7 @@ impl PathResolution<'_> {
     /// The KV mount whose mount path is exactly the path that was looked up.
     pub fn kv_mount(&self) -> Option<&LocatedMount> {
         let located_mount = self.mounted.as_deref()?;
-        let is_kv = matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2);
-        (is_kv && located_mount.path == self.path).then_some(located_mount)
+        (located_mount.mount.engine.is_readable() && located_mount.path == self.path).then_some(located_mount)
     }
 }
 

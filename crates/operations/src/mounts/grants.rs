@@ -1,6 +1,6 @@
 //! Resolves the mounts that grants name, against the state that this node has applied.
 
-use super::{Engine, LocatedMount, Mounts};
+use super::{LocatedMount, Mounts};
 use crate::operations::OperationError;
 use conclave_identity::PreconditionGranularity;
 use conclave_types::{
@@ -95,5 +95,5 @@ impl Mounts {
 }
 
 fn is_kv(located_mount: &LocatedMount) -> bool {
-    matches!(located_mount.mount.engine, Engine::KvV1 | Engine::KvV2)
+    located_mount.mount.engine.is_readable()
 }

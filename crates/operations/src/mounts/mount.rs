@@ -180,6 +180,8 @@ pub struct EngineType {
     pub name: &'static str,
     /// Whether it is an auth method.
     pub is_login: bool,
+    /// Whether its store holds [keys](crate::keys).
+    pub has_keys: bool,
     /// The state machine version that must be in effect before it can be mounted. Add a version together with the type:
     /// then every node knows the type by the time that it is first mounted.
     pub min_rules_version: u32,
@@ -324,6 +326,21 @@ impl Engine {
                 false
             }
         }
+    }
+
+    /// Whether its store holds secrets that callers can read and write, through any API.
+    pub fn is_readable(self) -> bool {
+        matches!(self, Self::KvV1 | Self::KvV2)
+    }
+
+    /// Whether its store holds keys, which only its own routes can use.
+    pub fn has_keys(self) -> bool {
+        matches!(self, Self::Registered(engine_type) if engine_type.has_keys)
+    }
+
+    /// Whether its store holds secrets or keys, so that audit searches and reports cover it.
+    pub fn is_reportable(self) -> bool {
+        self.is_readable() || self.has_keys()
     }
 
     /// Its name in Vault's API.
@@ -520,6 +537,7 @@ mod tests {
         static LDAP: EngineType = EngineType {
             name: "ldap",
             is_login: true,
+            has_keys: false,
             min_rules_version: 0,
             clean_up: None,
         };
@@ -538,6 +556,7 @@ mod tests {
         static CERT: EngineType = EngineType {
             name: "cert",
             is_login: true,
+            has_keys: false,
             min_rules_version: 0,
             clean_up: None,
         };

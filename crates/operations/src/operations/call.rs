@@ -177,12 +177,12 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Whether the caller has a permission on the call's subject.
+    /// Whether the caller has a permission on the call's subject. `operate` applies to the whole cluster.
     pub(super) fn has_permission(&self, right: grants::Action) -> bool {
         let grants = self.caller.current_grants();
         match self.name() {
-            Some(name) => grants.allows(right, name),
-            None => grants.allows_cluster(right),
+            Some(name) if right != grants::Action::Operate => grants.allows(right, name),
+            _ => grants.allows_cluster(right),
         }
     }
 
@@ -318,7 +318,7 @@ impl<'a> Call<'a> {
     }
 
     /// Like [`Self::step_as`], with its own detail text.
-    pub(super) fn step_with_detail(
+    pub(crate) fn step_with_detail(
         &self,
         action: Action,
         detail: Option<String>,
@@ -427,7 +427,7 @@ pub(crate) fn single_step_result(
 }
 
 /// The error for a result that does not fit the proposed operation.
-pub(super) fn unexpected_response() -> OperationError {
+pub(crate) fn unexpected_response() -> OperationError {
     OperationError::Damaged("the state machine returned an unexpected result".to_owned())
 }
 

@@ -164,7 +164,7 @@ impl Call<'_> {
 
 impl Operations {
     /// Decrypts with `keyring`, or with a newer one if another node has added a data key.
-    pub(super) async fn decrypt_with<T>(
+    pub(crate) async fn decrypt_with<T>(
         &self,
         keyring: &Keyring,
         index: u64,

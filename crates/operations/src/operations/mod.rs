@@ -41,7 +41,7 @@ pub use audit_export_plan::{ExportedSecret, SecretProofs};
 pub use audit_proofs::NewCheckpoint;
 pub use backup::Backup;
 pub use batch_read::{BatchError, BatchRead, WantedVersion};
-pub(crate) use call::{Call, single_step_result};
+pub(crate) use call::{Call, LogPosition, single_step_result, unexpected_response};
 pub use change::{
     Change, ConfigureSecretFn, ConfigureVersionFn, SecretConfiguration, UNDELETE, USER_DELETION,
     VersionConfiguration, VersionSelection,
@@ -96,11 +96,11 @@ const LOG_TARGET: &str = "conclave::operations";
 
 /// The operations of one node, shared by all its listeners.
 pub struct Operations {
-    cluster: Cluster,
-    sealer: Arc<Sealer>,
+    pub(crate) cluster: Cluster,
+    pub(crate) sealer: Arc<Sealer>,
     index: Arc<NameIndex>,
     registry: Registry,
-    node_name: String,
+    pub(crate) node_name: String,
     limits: OperationLimits,
     admission: Arc<Admission>,
     /// `None`: no daily limit.
@@ -236,7 +236,7 @@ impl Operations {
     }
 
     /// Refunds an audit entry that was counted but not written.
-    fn refund_audit_entry(&self, caller: &Caller) {
+    pub(crate) fn refund_audit_entry(&self, caller: &Caller) {
         if let Some(daily_records) = &self.daily_records {
             daily_records.refund(caller.account(), Instant::now());
         }

@@ -196,7 +196,7 @@ impl Operations {
     }
 
     /// Records a read of a value as usage.
-    pub(super) fn record_read(&self, caller: &Caller, secret: SecretId, version: Version, time_ms: u64) {
+    pub(crate) fn record_read(&self, caller: &Caller, secret: SecretId, version: Version, time_ms: u64) {
         if let Some(usage) = self.usage() {
             usage.record_read(caller, secret, version, time_ms);
         }

@@ -1,0 +1,150 @@
+//! Uses and exports of keys. Nothing else decrypts their material, except to re-encrypt it.
+
+use super::{
+    command::{VERSIONS_PER_COMMAND_MAX, described_step, execute},
+    record::Key,
+    version::{KeyMaterial, KeyVersion},
+};
+use crate::operations::{Call, Caller, OperationError, Operations, unexpected_response};
+use conclave_audit::{KeyUseDetails, PlainRecord, Subject};
+use conclave_cluster::{
+    command::{Operation, SecretRef, Step, StepResult, VersionRef},
+    model::{Action, Version},
+};
+use conclave_seal::Keyring;
+use futures::{FutureExt, future::BoxFuture};
+use tokio::time::Instant;
+
+/// What one request does with one version of a key.
+#[derive(Clone, Copy)]
+pub struct VersionUse {
+    /// The version.
+    pub version: Version,
+    /// The operation's name in the audit log, such as `sign`.
+    pub operation: &'static str,
+    /// The number of inputs.
+    pub items: u32,
+}
+
+impl Operations {
+    /// Audits each use with the action `use`, and then returns the material for each, in order. The engine must not return it
+    /// to the caller.
+    ///
+    /// # Errors
+    /// `Changing` if the key has changed since it was found. `VersionNotFound` if it lacks a version.
+    pub fn use_key<'a>(
+        &'a self,
+        caller: &'a Caller,
+        key: &'a Key,
+        uses: &'a [VersionUse],
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<KeyMaterial>, OperationError>> {
+        async move {
+            let subject = Subject::Secret(&key.secret_name);
+            let call = self
+                .begin_key_call(caller, Action::Use, subject, deadline)
+                .await?;
+            let mut materials = Vec::with_capacity(uses.len());
+            for batch in uses.chunks(VERSIONS_PER_COMMAND_MAX) {
+                let mut steps = Vec::with_capacity(batch.len());
+                for version_use in batch {
+                    let details = KeyUseDetails {
+                        items: version_use.items,
+                        operation: version_use.operation.to_owned(),
+                    };
+                    steps.push(use_step(
+                        &call,
+                        details,
+                        disclosure(&call, key, version_use.version),
+                    ));
+                }
+                materials.extend(open_versions(&call, key, steps).await?);
+            }
+            Ok(materials)
+        }
+        .boxed()
+    }
+
+    /// Like [`Self::use_key`], for material that leaves the cluster in any form. Each version is audited with the action
+    /// `get` and this description. The engine must have checked that the key allows it.
+    pub fn export_key<'a>(
+        &'a self,
+        caller: &'a Caller,
+        key: &'a Key,
+        versions: &'a [Version],
+        description: &'a str,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Vec<KeyMaterial>, OperationError>> {
+        async move {
+            let subject = Subject::Secret(&key.secret_name);
+            let call = self
+                .begin_key_call(caller, Action::Get, subject, deadline)
+                .await?;
+            let mut materials = Vec::with_capacity(versions.len());
+            for batch in versions.chunks(VERSIONS_PER_COMMAND_MAX) {
+                let mut steps = Vec::with_capacity(batch.len());
+                for version in batch {
+                    let operation = disclosure(&call, key, *version);
+                    steps.push(described_step(&call, Action::Get, description, operation));
+                }
+                materials.extend(open_versions(&call, key, steps).await?);
+            }
+            Ok(materials)
+        }
+        .boxed()
+    }
+}
+
+/// The operation that returns a version's ciphertext.
+pub(super) fn disclosure(call: &Call<'_>, key: &Key, version: Version) -> Operation {
+    Operation::Disclose {
+        at: SecretRef::At(call.keyring.name_key(&key.secret_name)),
+        which: VersionRef::Number(version),
+        unless_active_is: None,
+    }
+}
+
+/// A step that is audited as a use of the call's key.
+pub(super) fn use_step(call: &Call<'_>, key_use: KeyUseDetails, operation: Operation) -> Step {
+    let mut details = PlainRecord::new(call.caller, &call.operations.node_name, call.subject);
+    details.key_use = Some(key_use);
+    details.step_for(
+        &call.operations.cluster,
+        &call.keyring,
+        call.caller,
+        Action::Use,
+        operation,
+    )
+}
+
+/// Proposes steps that are all [disclosures](disclosure), and decrypts their results once they are committed.
+pub(super) async fn open_versions(
+    call: &Call<'_>,
+    key: &Key,
+    steps: Vec<Step>,
+) -> Result<Vec<KeyMaterial>, OperationError> {
+    let (results, applied) = execute(call, key.unchanged, steps).await?;
+    // The ciphertexts are bound to the ID in the record, so no other secret's can take their place.
+    let secret = key.record.secret;
+    let mut materials = Vec::with_capacity(results.len());
+    for result in results {
+        let StepResult::Disclosed(read) = result else {
+            return Err(unexpected_response());
+        };
+        call.operations
+            .record_read(call.caller, secret, read.version, applied.time_ms);
+        let open = |keyring: &Keyring| {
+            Ok(KeyMaterial {
+                metadata: KeyVersion::decrypt(
+                    keyring,
+                    secret,
+                    (read.version, read.made_ms),
+                    read.metadata.as_ref(),
+                )?,
+                material: keyring.decrypt_key_material(secret, &read.value, &read.digest)?,
+            })
+        };
+        materials.push(call.with_keys(applied.index, open).await?);
+    }
+    Ok(materials)
+}
