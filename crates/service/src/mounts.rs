@@ -3,7 +3,7 @@
 pub use conclave_operations::mounts::{
     AuthCleanUpHook, CleanUpHook, DeletedMount, Engine, EngineType, KvMountPath, LocatedMount, Metadata,
     Mount, MountMove, MountSettings, MountUnchanged, Mounts, Namespace, PathResolution, RECOVERY_PERIOD,
-    ResolvedPath, RestorableMount, RoleCertificates, random_uuid, stored_namespaces,
+    ResolvedPath, RestorableMount, RoleCertificates, is_key_store, random_uuid, stored_namespaces,
 };
 pub use sweep::sweep;
 

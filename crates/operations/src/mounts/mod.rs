@@ -44,7 +44,9 @@ mod uuid;
 
 pub use deleted::DeletedMount;
 pub use find::PathResolution;
-pub use mount::{CleanUpHook, Engine, EngineType, LocatedMount, Mount, MountMove, MountSettings};
+pub use mount::{
+    CleanUpHook, Engine, EngineType, LocatedMount, Mount, MountMove, MountSettings, is_key_store,
+};
 pub use namespace::{Metadata, Namespace};
 pub use offline::stored_namespaces;
 pub use removed::{RECOVERY_PERIOD, RestorableMount};

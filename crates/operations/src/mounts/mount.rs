@@ -471,11 +471,23 @@ impl Mount {
     }
 }
 
-/// Builds an accessor from enough digits of the UUID to be unique.
+/// Enough digits of a UUID to be unique.
+const ACCESSOR_DIGITS: usize = 16;
+
+/// Builds an accessor from a mount's type and UUID.
 fn accessor(engine: Engine, uuid: &str) -> String {
-    let digits = uuid.chars().filter(|digit| *digit != '-').take(16);
+    let digits = uuid.chars().filter(|digit| *digit != '-').take(ACCESSOR_DIGITS);
     let login = if engine.is_login() { "auth_" } else { "" };
     format!("{login}{}_{}", engine.name(), digits.collect::<String>())
+}
+
+/// Whether a store belongs to a mount with keys, even a disabled one. Its name is the accessor, which starts with the type.
+pub fn is_key_store(store: &StoreName) -> bool {
+    store.as_str().split_once('_').is_some_and(|(type_name, digits)| {
+        digits.len() == ACCESSOR_DIGITS
+            && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+            && EngineType::from_name(type_name).is_some_and(|engine_type| engine_type.has_keys)
+    })
 }
 
 impl Record for Mount {

@@ -6,6 +6,7 @@ use super::{
     resolved_target::{ResolvedTarget, SecretById},
     version_gate::propose,
 };
+use crate::mounts::is_key_store;
 use conclave_audit::{AggregationDecision, PlainRecord, Subject};
 use conclave_cluster::{
     command::{
@@ -177,11 +178,14 @@ impl<'a> Call<'a> {
         Ok(())
     }
 
-    /// Whether the caller has a permission on the call's subject. `operate` applies to the whole cluster.
+    /// Whether the caller has a permission on the call's subject. `operate` applies to the whole cluster. No grant on secrets
+    /// applies to the secrets that hold keys, so only the operations on keys can change those.
     pub(super) fn has_permission(&self, right: grants::Action) -> bool {
         let grants = self.caller.current_grants();
         match self.name() {
-            Some(name) if right != grants::Action::Operate => grants.allows(right, name),
+            Some(name) if right != grants::Action::Operate => {
+                grants.allows(right, name) && !is_key_store(&name.store)
+            }
             _ => grants.allows_cluster(right),
         }
     }

@@ -1,5 +1,6 @@
 //! Renders audit entries and control messages as server-sent events that contain CloudEvents.
 
+use crate::mounts::is_key_store;
 use conclave_audit::vault_entries;
 use conclave_audit::{AuditEntry, action_name};
 use conclave_cluster::model::{Action, OutcomeKind, Version};
@@ -87,6 +88,13 @@ pub(super) fn render_change_event(
         return None;
     }
     let record = entry.plain.as_ref().ok()?.as_ref()?;
+    // A client could not read what changed.
+    if record
+        .store_path()
+        .is_some_and(|store| is_key_store(&store.store))
+    {
+        return None;
+    }
     // Clients assume that a `version-created` version is active.
     let became = if record.leaves_inactive() { "put" } else { became };
     let secret = record.name.clone()?;
