@@ -5,7 +5,7 @@ use conclave_jepsen::{
     HarnessError,
     checker::Verdict,
     cluster::{self, SlowLink},
-    planted::PLANTED_FAULTS,
+    planted::planted_faults,
     report::{self, Summary},
     run::{self, RunOptions},
     schedule::Fault,
@@ -70,7 +70,7 @@ struct Shared {
     #[command(flatten)]
     program: Program,
     /// The workloads to run.
-    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Workload::ALL)]
+    #[arg(long, value_enum, value_delimiter = ',', default_values_t = Workload::all())]
     workloads: Vec<Workload>,
     /// Inject only the faults whose names start with one of these prefixes. Default: all.
     #[arg(long, value_delimiter = ',')]
@@ -191,7 +191,7 @@ fn run_planted_faults(planted: &Planted) -> Result<Verdict, HarnessError> {
     let mut lines = Vec::new();
     let mut all_caught = true;
     let is_selected = |name: &str| planted.only.is_empty() || planted.only.iter().any(|only| only == name);
-    for fault in PLANTED_FAULTS.iter().filter(|fault| is_selected(fault.name)) {
+    for fault in planted_faults().filter(|fault| is_selected(fault.name)) {
         eprintln!("planted: {}: {}", fault.name, fault.what);
         let shared = Shared {
             program: planted.shared.clone(),
@@ -275,7 +275,7 @@ fn options(
     if !shared.faults.is_empty() {
         command += &format!(" --faults {}", shared.faults.join(","));
     }
-    if shared.workloads != Workload::ALL {
+    if shared.workloads != Workload::all() {
         let names: Vec<&str> = shared.workloads.iter().map(|workload| workload.name()).collect();
         command += &format!(" --workloads {}", names.join(","));
     }

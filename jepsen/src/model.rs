@@ -51,6 +51,7 @@ impl Secret {
             // model.
             Call::List
             | Call::ByKey(_)
+            | Call::Transit(_)
             | Call::Follow { .. }
             | Call::Checkpoint { .. }
             | Call::MakeToken { .. }

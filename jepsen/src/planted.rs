@@ -24,7 +24,31 @@ pub const VARIABLE: &str = "CONCLAVE_PLANTED_FAULT";
 /// The warning that a node with planted faults logs at startup.
 pub const STARTUP_WARNING: &str = "THIS BUILD HAS PLANTED FAULTS";
 
-/// All planted faults.
+/// Returns all planted faults.
+pub fn planted_faults() -> impl Iterator<Item = PlantedFault> {
+    PLANTED_FAULTS.into_iter().chain(KEY_WINDOW_FAULTS)
+}
+
+const KEY_WINDOW_FAULTS: [PlantedFault; 2] = [
+    PlantedFault {
+        name: "shared-key-windows",
+        what: "a window that one caller opened lets other callers use the key without an audit entry",
+        faults: &["transfers"],
+        workloads: &[Workload::Transit],
+        seconds: 20,
+        caught_by: &["key-uses"],
+    },
+    PlantedFault {
+        name: "unconfirmed-key-uses",
+        what: "a node uses a key within a window without a read barrier",
+        faults: &["slow-"],
+        workloads: &[Workload::Transit],
+        seconds: 45,
+        caught_by: &["key-uses", "revocations"],
+    },
+];
+
+/// The planted faults of release 0.3. [`planted_faults`] returns all.
 pub const PLANTED_FAULTS: [PlantedFault; 17] = [
     PlantedFault {
         name: "early-acknowledgement",
@@ -172,7 +196,7 @@ mod tests {
     #[test]
     fn every_planted_fault_names_existing_injected_faults() {
         let names: Vec<String> = Fault::all().iter().map(Fault::name).collect();
-        for planted in PLANTED_FAULTS {
+        for planted in planted_faults() {
             for prefix in planted.faults {
                 assert!(names.iter().any(|name| name.starts_with(prefix)), "{prefix}");
             }

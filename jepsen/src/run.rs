@@ -608,6 +608,7 @@ fn check_history(history: &History, audit: Result<&[AuditEntry], &String>) -> Ve
         Ok(audit) => {
             checks.push(checker::audit::check(operations, audit, &denied));
             checks.push(checker::order::check(operations, audit));
+            checks.push(checker::key_uses::check(operations, audit));
             checks.push(checker::stream::check(operations, audit));
         }
         Err(error) => {

@@ -12,6 +12,7 @@
 //! | `revocations` | an acknowledged revocation applies on every node (rule 16) |
 //! | `audit` | each response has its audit entry (rules 2, 13) |
 //! | `metadata_reads` | aggregation of metadata reads; part of `audit` |
+//! | `key_uses` | a key is used only after its audit entry, and never after its retirement (rule 17) |
 //! | `order` | no audit entry is committed after its response (rule 2) |
 //! | `stream` | a stream reader that switches nodes gets each entry once, in order |
 //! | `tree` | each audit checkpoint continues the previous one, across nodes |
@@ -23,6 +24,7 @@
 pub mod audit;
 pub mod availability;
 pub mod check_and_set;
+pub(crate) mod key_uses;
 pub mod linearizability;
 mod metadata_reads;
 pub mod order;

@@ -34,9 +34,10 @@ pub fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
     }
     let looks = MetadataReads::of(history);
     let recorded = history.iter().filter_map(|operation| {
-        // Denials and identical metadata reads can share an entry, which is written later under the first
-        // one's request ID.
-        let is_late = operation.call.is_metadata_read() && looks.may_be_aggregated(operation);
+        // Denials, identical metadata reads and uses of a key can share an entry, which is written later
+        // under the first one's request ID.
+        let is_late = operation.call.key_use().is_some()
+            || (operation.call.is_metadata_read() && looks.may_be_aggregated(operation));
         let is_comparable = operation
             .response()
             .is_some_and(|response| *response != NodeResponse::Denied)

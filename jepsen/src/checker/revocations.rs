@@ -2,7 +2,7 @@
 //! until it is revoked (rule 16 of docs/architecture.md).
 
 use super::{Check, Finding, uses::is_accepted};
-use crate::history::{Call, NodeResponse, Operation, Outcome};
+use crate::history::{Call, NodeResponse, Operation, Outcome, TransitCall};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -65,7 +65,9 @@ pub fn check(history: &[Operation]) -> Check {
         // Creating a child token also uses the parent.
         let (Call::UseToken { token }
         | Call::RenewToken { token }
-        | Call::MakeTokenBelow { above: token, .. }) = operation.call
+        | Call::MakeTokenBelow { above: token, .. }
+        | Call::Transit(TransitCall::Encrypt { token, .. } | TransitCall::Decrypt { token, .. })) =
+            operation.call
         else {
             continue;
         };
@@ -141,6 +143,18 @@ mod tests {
             verdict(&[unknown_operation(1, REVOKE, 10), used(5_000)]),
             Verdict::Valid
         );
+    }
+
+    #[test]
+    fn a_key_use_by_a_revoked_token_is_caught() {
+        let revoked = completed_operation(1, REVOKE, 10, 20, NodeResponse::Done);
+        let (key, token, value) = (5, 1, 7);
+        let used = |response| {
+            let call = Call::Transit(TransitCall::Encrypt { key, token, value });
+            verdict(&[revoked.clone(), completed_operation(2, call, 21, 30, response)])
+        };
+        assert_eq!(used(NodeResponse::Denied), Verdict::Valid);
+        assert_eq!(used(NodeResponse::Version { version: 1 }), Verdict::Invalid);
     }
 
     #[test]

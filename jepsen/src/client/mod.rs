@@ -1,6 +1,6 @@
 //! The harness's client. It sends each call once to one node and records the outcome. This file covers
-//! setec's API and audit checkpoints; `events` reads the audit stream, `tokens` uses Vault's API and `keys`
-//! Scaleway's.
+//! setec's API and audit checkpoints; `events` reads the audit stream, `tokens` and `transit` use Vault's
+//! API and `keys` Scaleway's.
 //!
 //! A node's errors are taken literally, because they are under test: unless an error says that the outcome is
 //! unknown, it claims that nothing happened. A call without a response is *info* if bytes may have been sent,
@@ -9,6 +9,7 @@
 mod events;
 mod keys;
 mod tokens;
+mod transit;
 
 pub use keys::{Keys, SINGLE_ACCESS_SECRET, rename_target};
 pub use tokens::Tokens;
@@ -26,6 +27,7 @@ use reqwest::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
+use transit::Ciphertexts;
 
 /// A client with its own certificate and connections.
 pub struct Caller {
@@ -41,6 +43,7 @@ pub struct Caller {
     workload: String,
     apis: Vec<String>,
     credentials: Arc<Credentials>,
+    ciphertexts: Ciphertexts,
 }
 
 /// The credentials for Vault's and Scaleway's APIs.
@@ -83,6 +86,7 @@ impl Caller {
             workload: options.workload,
             apis: options.apis,
             credentials: options.credentials,
+            ciphertexts: Ciphertexts::default(),
         })
     }
 
@@ -93,9 +97,10 @@ impl Caller {
 
     /// Sends a call to a node, records it in the history and returns its outcome.
     pub async fn call(&mut self, node: usize, secret: Option<&str>, call: Call) -> Outcome {
+        let principal = self.credentials.principal(&call);
         let id = self.recorder.invoke(Invocation {
             process: self.position + self.lives * self.clients,
-            principal: self.credentials.principal(&call).unwrap_or(&self.principal),
+            principal: principal.as_deref().unwrap_or(&self.principal),
             workload: &self.workload,
             node,
             secret: secret.map(str::to_owned),
@@ -115,6 +120,7 @@ impl Caller {
         let to = |method, path: &str| self.http.request(method, format!("{api}{path}"));
         let sending = match call {
             Call::ByKey(call) => keys.request(call, to),
+            Call::Transit(call) => self.ciphertexts.request(*call, tokens, to),
             _ if tokens::uses_token(call) => tokens.request(secret, call, to),
             Call::Follow { after, for_ms } => self
                 .http
@@ -153,6 +159,7 @@ impl Caller {
         let outcome = match response.bytes().await {
             Ok(body) => match call {
                 Call::ByKey(call) => keys::classify_response(call, status, &body),
+                Call::Transit(call) => self.ciphertexts.classify_response(*call, status, &body),
                 _ if tokens::uses_token(call) => tokens.classify_response(call, status, &body),
                 _ => classify_response(call, status, asks_to_try_again, &body),
             },
@@ -182,9 +189,9 @@ impl Credentials {
     }
 
     /// Returns the principal of a call, if it uses one of these credentials.
-    fn principal(&self, call: &Call) -> Option<&str> {
+    fn principal(&self, call: &Call) -> Option<String> {
         match call {
-            Call::ByKey(_) => Some(self.keys.principal()),
+            Call::ByKey(_) => Some(self.keys.principal().to_owned()),
             _ => self.tokens.principal(call),
         }
     }
@@ -244,8 +251,9 @@ fn path(call: &Call) -> &'static str {
         Call::List => "/api/list",
         Call::Follow { .. } => "/conclave/v1/audit/stream",
         Call::Checkpoint { .. } => "/conclave/v1/audit/checkpoint",
-        // These use other APIs; see `tokens` and `keys`.
+        // These use other APIs; see `tokens`, `transit` and `keys`.
         Call::ByKey(_)
+        | Call::Transit(_)
         | Call::CheckAndSet { .. }
         | Call::MakeToken { .. }
         | Call::MakeTokenBelow { .. }
@@ -257,9 +265,10 @@ fn path(call: &Call) -> &'static str {
 
 fn body(secret: Option<&str>, call: &Call) -> Value {
     match call {
-        // These have no fields, or use other APIs; see `tokens` and `keys`.
+        // These have no fields, or use other APIs; see `tokens`, `transit` and `keys`.
         Call::List
         | Call::ByKey(_)
+        | Call::Transit(_)
         | Call::Follow { .. }
         | Call::CheckAndSet { .. }
         | Call::MakeToken { .. }
@@ -405,9 +414,10 @@ fn parse_response(call: &Call, body: &[u8]) -> Option<NodeResponse> {
                 consistency_proof: signed.consistency_proof.unwrap_or_default(),
             }
         }
-        // These are parsed in `events`, `tokens` and `keys`.
+        // These are parsed in `events`, `tokens`, `transit` and `keys`.
         Call::Follow { .. }
         | Call::ByKey(_)
+        | Call::Transit(_)
         | Call::CheckAndSet { .. }
         | Call::MakeToken { .. }
         | Call::MakeTokenBelow { .. }

@@ -21,7 +21,7 @@ pub struct Tokens {
     root: String,
     /// The root token's principal in audit entries.
     principal: String,
-    made: Mutex<HashMap<u64, String>>,
+    made: Mutex<HashMap<u64, Auth>>,
 }
 
 /// The tokens' TTL, which is longer than any clock fault's offset.
@@ -46,9 +46,22 @@ impl Tokens {
     }
 
     /// Returns the principal of a call, if it uses a token.
-    pub(super) fn principal(&self, call: &Call) -> Option<&str> {
-        let principal = self.principal.as_str();
-        uses_token(call).then_some(principal)
+    pub(super) fn principal(&self, call: &Call) -> Option<String> {
+        match call.key_use() {
+            Some((_, token)) => Some(format!(
+                "token:token/{}",
+                self.created_tokens().get(&token)?.accessor
+            )),
+            None => uses_token(call).then(|| self.principal.clone()),
+        }
+    }
+
+    /// Adds a token to a request. `None` is the root token.
+    pub(super) fn authorize(&self, request: RequestBuilder, token: Option<u64>) -> RequestBuilder {
+        request.header(
+            HEADER,
+            token.map_or_else(|| self.root.clone(), |token| self.text(token)),
+        )
     }
 
     /// Builds the request for a call. `to` supplies the node's address.
@@ -107,7 +120,7 @@ impl Tokens {
             (StatusCode::OK, Call::MakeToken { token, .. } | Call::MakeTokenBelow { token, .. }) => {
                 let creation = serde_json::from_slice::<CreateTokenResponse>(body).ok();
                 creation.map(|creation| {
-                    self.created_tokens().insert(*token, creation.auth.client_token);
+                    self.created_tokens().insert(*token, creation.auth);
                     NodeResponse::Done
                 })
             }
@@ -122,25 +135,29 @@ impl Tokens {
     }
 
     fn text(&self, token: u64) -> String {
-        self.created_tokens().get(&token).cloned().unwrap_or_default()
+        let tokens = self.created_tokens();
+        tokens
+            .get(&token)
+            .map(|auth| auth.client_token.clone())
+            .unwrap_or_default()
     }
 
-    fn created_tokens(&self) -> MutexGuard<'_, HashMap<u64, String>> {
+    fn created_tokens(&self) -> MutexGuard<'_, HashMap<u64, Auth>> {
         self.made.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Whether a call uses Vault's API, and therefore a token.
 pub(super) fn uses_token(call: &Call) -> bool {
-    matches!(call, Call::CheckAndSet { .. }) || call.token().is_some()
+    matches!(call, Call::CheckAndSet { .. } | Call::Transit(_)) || call.token().is_some()
 }
 
 const HEADER: &str = "X-Vault-Token";
 const MISMATCH: &str = "did not match the current version";
 
 #[derive(Deserialize)]
-struct DataEnvelope<T> {
-    data: T,
+pub(super) struct DataEnvelope<T> {
+    pub(super) data: T,
 }
 
 #[derive(Deserialize)]
@@ -156,6 +173,7 @@ struct CreateTokenResponse {
 #[derive(Deserialize)]
 struct Auth {
     client_token: String,
+    accessor: String,
 }
 
 #[cfg(test)]
@@ -192,7 +210,11 @@ mod tests {
         ));
 
         let (create_call, used) = (Call::MakeToken { token: 3, uses: 1 }, Call::UseToken { token: 3 });
-        let response = read(&create_call, 200, r#"{"auth":{"client_token":"s.x"}}"#);
+        let response = read(
+            &create_call,
+            200,
+            r#"{"auth":{"client_token":"s.x","accessor":"a"}}"#,
+        );
         assert_eq!(
             (response, tokens.text(3).as_str()),
             (ok(NodeResponse::Done), "s.x")

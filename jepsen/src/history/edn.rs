@@ -1,7 +1,7 @@
 //! Writes a history in Jepsen's EDN format, which its tools and Knossos read: one map per event, in time
 //! order.
 
-use super::{Call, History, KeyCall, ListedSecret, NodeResponse, Operation, Outcome};
+use super::{Call, History, KeyCall, ListedSecret, NodeResponse, Operation, Outcome, TransitCall};
 use std::io::{self, Write};
 
 /// Writes an `:invoke` event and a completion event for each operation. The value is `[secret arguments...]`,
@@ -67,6 +67,16 @@ fn format_call(call: &Call) -> String {
         Call::ByKey(KeyCall::Add { secret, value }) => format!("{secret} {value}"),
         Call::ByKey(KeyCall::ReadOnce { version }) => version.to_string(),
         Call::ByKey(KeyCall::Rename { secret, to }) => format!("{secret} {to}"),
+        Call::Transit(TransitCall::Mount) => "nil".to_owned(),
+        Call::Transit(
+            TransitCall::MakeKey { key } | TransitCall::Rotate { key } | TransitCall::Retire { key },
+        ) => key.to_string(),
+        Call::Transit(
+            TransitCall::Encrypt { key, token, value }
+            | TransitCall::Decrypt {
+                key, token, value, ..
+            },
+        ) => format!("{key} {token} {value}"),
         Call::Checkpoint {
             previous_size: Some(size),
         } => size.to_string(),
@@ -91,6 +101,7 @@ fn format_response(response: &NodeResponse) -> String {
         NodeResponse::UsedUp => ":used-up".to_owned(),
         NodeResponse::NameTaken => ":name-taken".to_owned(),
         NodeResponse::NumbersOverlap => ":numbers-overlap".to_owned(),
+        NodeResponse::Retired => ":retired".to_owned(),
         NodeResponse::Listing { secrets } => {
             let listed = |secret: &ListedSecret| {
                 let (name, versions) = (quoted(&secret.name), numbers(&secret.versions));

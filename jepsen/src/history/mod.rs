@@ -102,6 +102,45 @@ pub enum Call {
     },
     /// A request to Scaleway's API.
     ByKey(KeyCall),
+    /// A request to the transit engine.
+    Transit(TransitCall),
+}
+
+/// A request to the transit engine. Keys, tokens and plaintexts are identified by numbers.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", tag = "call")]
+pub enum TransitCall {
+    /// Mounts the engine, unless it is mounted.
+    Mount,
+    MakeKey {
+        key: u64,
+    },
+    Rotate {
+        key: u64,
+    },
+    /// Retires the key's first version. No call reverses that, so the order of retirements does not matter.
+    Retire {
+        key: u64,
+    },
+    Encrypt {
+        key: u64,
+        token: u64,
+        value: u64,
+    },
+    /// Decrypts the ciphertext of `value`, which `version` encrypted.
+    Decrypt {
+        key: u64,
+        token: u64,
+        version: u32,
+        value: u64,
+    },
+}
+
+impl TransitCall {
+    /// Returns the name of a key in the mount.
+    pub(crate) fn key_name(key: u64) -> String {
+        format!("key-{key}")
+    }
 }
 
 /// A request to Scaleway's API. Secrets are identified by numbers that map to their IDs.
@@ -156,6 +195,8 @@ pub enum NodeResponse {
     NameTaken,
     /// 412: another secret used the same version numbers under that name.
     NumbersOverlap,
+    /// 400: the key's version is below its `min_decryption_version`.
+    Retired,
     Listing {
         secrets: Vec<ListedSecret>,
     },
@@ -243,6 +284,12 @@ impl Call {
             Self::ByKey(KeyCall::Add { .. }) => "add",
             Self::ByKey(KeyCall::ReadOnce { .. }) => "read-once",
             Self::ByKey(KeyCall::Rename { .. }) => "rename",
+            Self::Transit(TransitCall::Mount) => "mount",
+            Self::Transit(TransitCall::MakeKey { .. }) => "make-key",
+            Self::Transit(TransitCall::Rotate { .. }) => "rotate",
+            Self::Transit(TransitCall::Retire { .. }) => "retire",
+            Self::Transit(TransitCall::Encrypt { .. }) => "encrypt",
+            Self::Transit(TransitCall::Decrypt { .. }) => "decrypt",
         }
     }
 
@@ -254,6 +301,16 @@ impl Call {
             | Self::UseToken { token }
             | Self::RenewToken { token }
             | Self::RevokeToken { token } => Some(*token),
+            _ => self.key_use().map(|(_, token)| token),
+        }
+    }
+
+    /// Returns the key and the token of a call that computes with a transit key.
+    pub(crate) fn key_use(&self) -> Option<(u64, u64)> {
+        match self {
+            Self::Transit(
+                TransitCall::Encrypt { key, token, .. } | TransitCall::Decrypt { key, token, .. },
+            ) => Some((*key, *token)),
             _ => None,
         }
     }
@@ -279,7 +336,8 @@ impl Call {
             | Self::MakeTokenBelow { .. }
             | Self::UseToken { .. }
             | Self::RenewToken { .. }
-            | Self::RevokeToken { .. } => false,
+            | Self::RevokeToken { .. }
+            | Self::Transit(_) => false,
         }
     }
 }

@@ -1,13 +1,14 @@
 //! The workloads. Most are a weighted mix of calls on their own pool of secrets. Their clients have
 //! permissions only on that pool, so a listing shows nothing else.
 //!
-//! The others have their own modules: `auditors` for the audit log, `vault` for Vault's API and `scaleway`
-//! for Scaleway's.
+//! The others have their own modules: `auditors` for the audit log, `vault` and `transit` for Vault's API
+//! and `scaleway` for Scaleway's.
 
 mod auditors;
 mod calls;
 mod pool;
 mod scaleway;
+mod transit;
 mod vault;
 
 pub use pool::{Pool, PoolLimits};
@@ -64,6 +65,8 @@ pub enum Workload {
     SingleAccess,
     /// Clients that poll names while secrets are renamed through Scaleway's API.
     Renames,
+    /// Clients that encrypt and decrypt on every node, while they retire key versions and revoke tokens.
+    Transit,
 }
 
 /// The parameters of a workload's clients.
@@ -135,7 +138,7 @@ impl SharedState {
 }
 
 impl Workload {
-    /// All workloads.
+    /// The workloads of release 0.3. [`Self::all`] returns all.
     pub const ALL: [Self; 15] = [
         Self::Registers,
         Self::Wide,
@@ -153,6 +156,11 @@ impl Workload {
         Self::SingleAccess,
         Self::Renames,
     ];
+
+    /// Returns all workloads.
+    pub fn all() -> Vec<Self> {
+        <Self as clap::ValueEnum>::value_variants().to_vec()
+    }
 
     /// Returns the workload's name in histories, grants and secret names.
     pub fn name(self) -> &'static str {
@@ -172,6 +180,7 @@ impl Workload {
             Self::RevokedTokens => "revoked-tokens",
             Self::SingleAccess => "single-access",
             Self::Renames => "renames",
+            Self::Transit => "transit",
         }
     }
 
@@ -223,6 +232,7 @@ impl Workload {
             }
             Self::SingleAccess => return scaleway::single_access(caller, &shared, random).await,
             Self::Renames => return scaleway::renames(caller, &shared, random).await,
+            Self::Transit => return transit::run(caller, &shared, random).await,
             _ => {}
         }
         let shape = self.params();
@@ -324,7 +334,9 @@ impl Workload {
                 limits: limits(2, 160, 4),
                 ..WorkloadParams::without_secrets(4)
             },
-            Self::CountedTokens | Self::RevokedTokens | Self::Renames => WorkloadParams::without_secrets(3),
+            Self::CountedTokens | Self::RevokedTokens | Self::Renames | Self::Transit => {
+                WorkloadParams::without_secrets(3)
+            }
             Self::SingleAccess => WorkloadParams::without_secrets(6),
         }
     }

@@ -165,7 +165,7 @@ fn is_denied(outcome: &Outcome) -> bool {
     )
 }
 
-async fn pause(outcome: &Outcome, random: &mut StdRng) {
+pub(super) async fn pause(outcome: &Outcome, random: &mut StdRng) {
     if matches!(outcome, Outcome::Fail { .. }) {
         sleep(FAILURE_BACKOFF).await;
     }
