@@ -35,6 +35,7 @@ pub(super) fn allowed_actions(operation: &Operation) -> &'static [Action] {
         Operation::Look(MetadataRead::Other | MetadataRead::Several { .. }) => {
             &[Operate, AuditRead, Info, List, Login]
         }
+        Operation::Look(MetadataRead::KeyUses { .. }) => &[Use],
         Operation::Put(_) => &[Put, CreateVersion],
         Operation::Create { .. } => &[Put, CreateVersion, Configure],
         // These can also be part of a put.

@@ -10,8 +10,8 @@ use super::{
 use crate::{
     audit::AuditTree,
     command::{
-        AuditLimitAction, AuditRetention, Command, Operation, Precondition, StepRejection, StepResult,
-        VersionChange, VersionRef,
+        AuditLimitAction, AuditRetention, Command, MetadataRead, Operation, Precondition, StepRejection,
+        StepResult, VersionChange, VersionRef,
     },
     model::{Action, EndAction, SecretSettings},
     state::{
@@ -127,6 +127,7 @@ pub fn min_version_of_operation(operation: &Operation) -> u32 {
         | Operation::Renew { .. }
         | Operation::Refill { .. }
         | Operation::Revoke { .. } => FETCH,
+        Operation::Look(MetadataRead::KeyUses { .. }) => KEY_USES,
         Operation::KeepRoots => AUDIT_TREE,
         Operation::SetAuditAge { .. }
         | Operation::NoteArchived { .. }

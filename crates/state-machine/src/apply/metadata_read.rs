@@ -22,9 +22,10 @@ pub(super) fn read_metadata(
             let (id, secret) = resolve::secret(machine, secret_ref)?;
             Ok(StepResult::Secret(Box::new(view(machine, id, secret)?)))
         }
-        MetadataRead::Store(_) | MetadataRead::Other | MetadataRead::Several { .. } => {
-            Ok(StepResult::Recorded)
-        }
+        MetadataRead::Store(_)
+        | MetadataRead::Other
+        | MetadataRead::Several { .. }
+        | MetadataRead::KeyUses { .. } => Ok(StepResult::Recorded),
     }
 }
 

@@ -134,7 +134,10 @@ fn may_run_unaudited(
         }
         Operation::Look(MetadataRead::Store(name_key)) => needs_no_stub(rules, *name_key),
         Operation::Restore { .. } | Operation::Move { .. } | Operation::NoteArchived { .. } => false,
-        Operation::Look(MetadataRead::Other | MetadataRead::Several { .. }) | Operation::Refuse(_) => false,
+        Operation::Look(
+            MetadataRead::Other | MetadataRead::Several { .. } | MetadataRead::KeyUses { .. },
+        )
+        | Operation::Refuse(_) => false,
         Operation::Grant(Grant { lease, .. })
         | Operation::Renew { lease, .. }
         | Operation::Revoke { lease, .. } => rules >= CHECKED_RETENTION && lease.is_unaudited(),

@@ -308,6 +308,9 @@ impl Operation {
             Self::Create { place, .. } | Self::Look(MetadataRead::Store(place)) => {
                 target_of(SecretRef::At(*place), None)
             }
+            Self::Look(MetadataRead::KeyUses { place, version }) => {
+                target_of(SecretRef::At(*place), Some(*version))
+            }
             Self::Put(put) => target_of(
                 SecretRef::At(put.place),
                 match put.number {
@@ -569,6 +572,9 @@ pub enum MetadataRead {
     Other,
     /// `looks` requests (at least 1) like [`Self::Other`] that share one audit entry.
     Several { looks: u32 },
+    /// Uses of a key's version that a node has served and counted. It reads nothing, so it succeeds even if the key is gone.
+    /// Returns [`super::StepResult::Recorded`]. Since version 14.
+    KeyUses { place: NameKey, version: Version },
 }
 
 /// A denial by the API layer, to be audited.

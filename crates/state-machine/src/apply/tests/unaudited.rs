@@ -391,6 +391,24 @@ fn the_actions_on_keys_need_their_version_and_their_operation() {
 }
 
 #[test]
+fn a_count_of_key_uses_is_logged_even_if_the_key_is_gone() {
+    let (place, version) = (name_key(1), crate::model::Version::FIRST);
+    let mut count = steps(vec![Operation::Look(MetadataRead::KeyUses { place, version })]);
+    count.steps[0].audit = Some(stub(Action::Use));
+    let mut bench = TestStateMachine::new();
+    bench.raise_version_to(KEY_USES - 1);
+    assert!(matches!(bench.command(&count), Outcome::Refused { .. }));
+    bench.run(Operation::RaiseRules { version: KEY_USES });
+    assert!(matches!(bench.command(&count), Outcome::Done(_)));
+    let entries = audit_entries(&bench);
+    let entry = entries.last().expect("the count's entry");
+    assert_eq!(
+        (entry.action, entry.place, entry.version),
+        (Action::Use, Some(place), Some(version))
+    );
+}
+
+#[test]
 fn a_change_of_the_audit_size_limit_is_always_audited() {
     let mut bench = TestStateMachine::new();
     let set = |limit_bytes| {
