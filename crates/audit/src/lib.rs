@@ -15,6 +15,7 @@
 //! | `aggregated_entries` | aggregation of repeated denials |
 //! | `aggregated_subjects` | the secrets that an aggregated denial names |
 //! | `aggregated_reads` | aggregation of repeated metadata reads |
+//! | `key_windows` | aggregation of repeated uses of keys |
 //! | `anonymous_budget` | one budget for the entries of all unauthenticated callers |
 //! | `entry`, `entry_id` | a decrypted entry, and its ID as text |
 //! | `wire_entry` | conversion of an entry to its JSON form |
@@ -69,6 +70,7 @@ mod fuzz;
 mod incremental_tree;
 mod internal_entries;
 mod key_use;
+pub mod key_windows;
 mod log;
 mod lost;
 mod mirror;
@@ -104,7 +106,7 @@ pub use entry::AuditEntry;
 pub use export::{AuditExport, ExportPage};
 pub use exported_selection::ExportedSelection;
 pub use forged_records::CommitmentCache;
-pub use key_use::{KeyUseDetails, proven_action};
+pub use key_use::{KEY_COUNTS_NOTICE, KEY_WINDOW_MS, KeyUseDetails, proven_action};
 pub use log::{ContinuedLog, Log, log_name};
 pub use lost::{lost_fault, lost_gap};
 pub use mirror::{Mirror, MirrorError, MirrorUpdate};
@@ -114,4 +116,4 @@ pub use query::{AuditPage, AuditQuery};
 pub use redaction::{REDACTED, redact_tokens};
 pub use signatures::{CheckpointSignatures, NodeSignatures, VerifierKeys};
 pub use tile_path::parse_tile_path;
-pub use verify::{Fault, Report, Verifier, VerifyError, continuation_fault, format_time_ms};
+pub use verify::{Fault, KeyUseTotals, Report, Verifier, VerifyError, continuation_fault, format_time_ms};

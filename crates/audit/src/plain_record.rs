@@ -37,7 +37,7 @@ pub struct PlainRecord<Text = String> {
     /// The request in that API's own terms, if the API has paths.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub asked: Option<AuditedVaultRequest>,
-    /// The number of aggregated metadata reads, if the unencrypted part does not have it.
+    /// The number of aggregated metadata reads or uses of a key, if the unencrypted part does not have it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
     /// The authorization decision and who made it, if one was requested.
@@ -493,7 +493,12 @@ mod tests {
                 detail: other.clone(),
                 device: Some(text.clone()),
                 format: 1,
-                key_use: attempts.map(|items| KeyUseDetails { items, operation: text.clone() }),
+                key_use: attempts.map(|items| KeyUseDetails {
+                    counts_earlier_calls: true,
+                    items,
+                    opens_window: true,
+                    operation: text.clone(),
+                }),
                 identity: attempts.map(|_| Arc::new(identity)),
                 name: other.clone(),
                 namespace: Some(text.clone()),

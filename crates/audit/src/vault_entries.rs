@@ -89,7 +89,7 @@ struct Mount<'e> {
     #[serde(skip_serializing_if = "Option::is_none")]
     mount_point: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    mount_type: Option<&'static str>,
+    mount_type: Option<&'e str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     mount_accessor: Option<&'e str>,
 }
@@ -108,6 +108,8 @@ struct Response<'e> {
     auth: Option<Auth<'e>>,
     #[serde(flatten)]
     mount: Mount<'e>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 /// The error texts of a denial, for the request line and the response line.
@@ -175,6 +177,7 @@ fn lines<'e>(keyring: &Keyring, entry: &'e AuditEntry, render_accessor: &Accesso
     let response = Response {
         auth: new_token,
         mount: request.mount.clone(),
+        warnings: Vec::from_iter(count_warning(entry)),
     };
     vec![
         Entry {
@@ -191,6 +194,12 @@ fn lines<'e>(keyring: &Keyring, entry: &'e AuditEntry, render_accessor: &Accesso
             ..line("response")
         },
     ]
+}
+
+/// Says that the lines of a key's use do not stand for exactly one request. Vault's format has no field for a count.
+fn count_warning(entry: &AuditEntry) -> Option<String> {
+    let key_use = entry.key_use().filter(|key_use| key_use.is_windowed())?;
+    Some(format!("calls in this entry: {} ({key_use})", entry.attempts))
 }
 
 /// The caller. A token's principal consists of its display name and accessor.
@@ -381,11 +390,15 @@ fn mount(details: &PlainRecord) -> Mount<'_> {
         };
     }
     // A mount's store is named after its accessor, which starts with its type.
-    let accessor = details.store.as_deref().filter(|store| store.starts_with("kv_"));
+    let accessor = details.store.as_deref();
+    let mount_type = accessor
+        .and_then(|accessor| accessor.split_once('_'))
+        .map(|(mount_type, _)| mount_type)
+        .filter(|mount_type| *mount_type == "kv" || details.name.is_some());
     Mount {
         mount_point: None,
-        mount_type: accessor.map(|_| "kv"),
-        mount_accessor: accessor,
+        mount_type,
+        mount_accessor: mount_type.and(accessor),
     }
 }
 

@@ -8,13 +8,14 @@ pub use conclave_shared_errors::audit::{Fault, VerifyError};
 pub use conclave_types::time::format_time_ms;
 
 use super::{
-    PlainRecord,
+    AuditEntry, PlainRecord,
     action_names::{action_name, outcome_name, parse_action, parse_outcome},
     bundle_gaps::BundleGaps,
     checkpoint::Checkpoint,
     log::ContinuedLog,
     lost::{self, lost_fault, lost_gap},
     plain_record::commitment,
+    proven_action,
 };
 use conclave_cluster::{
     audit::{HASH_BYTES, LostRange, NameKeyLeaf, NameKeyPath, NameKeyProof, leaf_hash, parse_preimage},
@@ -25,6 +26,7 @@ use conclave_proto::{
     bundle::{BundleHeader, BundleTrailer, ExportReceipt, FORMAT, Preimage, ProvenRecord},
 };
 use conclave_types::name::{FullName, SecretName, StorePath};
+use serde::Serialize;
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet, HashSet},
@@ -55,6 +57,7 @@ pub struct Verifier {
     is_named: bool,
     /// The leaf index and claimed position of each entry whose proof failed.
     altered_entries: Vec<(u64, Option<u64>)>,
+    key_uses: KeyUseTotals,
     gaps: BundleGaps,
     faults: Vec<Fault>,
     has_ended: bool,
@@ -85,12 +88,25 @@ pub struct Report {
     pub leaves: Option<Range<u64>>,
     /// The number of selected entries, not counting the neighbours of the time range.
     pub records: u64,
+    /// The uses of keys among them.
+    pub key_uses: KeyUseTotals,
     /// The gap left by pruning, if pruning was allowed.
     pub allowed: Option<Fault>,
     /// What the bundle cannot show, even if it has no faults.
     pub gaps: Vec<AuditGap>,
     /// The faults found. Empty if the whole bundle is proven.
     pub faults: Vec<Fault>,
+}
+
+/// The successful uses of keys in a bundle.
+#[derive(Clone, Copy, Default, Debug, Serialize)]
+pub struct KeyUseTotals {
+    /// The number of entries.
+    pub records: u64,
+    /// The number of calls that they stand for.
+    pub calls: u64,
+    /// Whether calls were counted in windows, so that there may have been more.
+    pub has_windows: bool,
 }
 
 /// The maximum number of faults reported.
@@ -150,6 +166,7 @@ impl Verifier {
             unselected_count: 0,
             is_named: false,
             altered_entries: Vec::new(),
+            key_uses: KeyUseTotals::default(),
             faults: fault.into_iter().collect(),
             has_ended: false,
         })
@@ -242,6 +259,7 @@ impl Verifier {
             until_ms: self.header.until_ms,
             leaves: self.header.leaves,
             records: (self.positions.len() as u64).saturating_sub(skipped_count),
+            key_uses: self.key_uses,
             allowed: allowed_gap,
             gaps,
             faults: self.faults,
@@ -345,6 +363,9 @@ impl Verifier {
             return self.add_fault(Fault::OtherSecret { leaf });
         }
         self.is_named |= line.opening.is_some();
+        if self.outside(record.time_ms).is_none() && self.is_selected(&record) {
+            self.key_uses.add(line, &record);
+        }
         let entry = VerifiedEntry {
             position: if self.secret.is_some() {
                 record.place_count
@@ -563,6 +584,19 @@ impl Verifier {
     }
 }
 
+impl KeyUseTotals {
+    fn add(&mut self, line: &ProvenRecord, record: &AuditRecord) {
+        if proven_action(record.action, line) == Action::Use
+            && let Some(entry) = AuditEntry::from_bundle(line)
+            && let Some(key_use) = entry.key_use()
+        {
+            self.records += 1;
+            self.calls += u64::from(entry.attempts);
+            self.has_windows |= key_use.is_windowed();
+        }
+    }
+}
+
 impl Report {
     /// Whether the bundle is proven to have every entry that was ever logged in its scope.
     ///
@@ -625,6 +659,11 @@ impl Report {
         next.gaps.into_iter().for_each(|gap| gap.add_to(&mut self.gaps));
         Self {
             records: self.records + next.records,
+            key_uses: KeyUseTotals {
+                records: self.key_uses.records + next.key_uses.records,
+                calls: self.key_uses.calls + next.key_uses.calls,
+                has_windows: self.key_uses.has_windows || next.key_uses.has_windows,
+            },
             allowed: self.allowed.or(next.allowed),
             leaves: parts.map(|(leaves, next_leaves)| leaves.start..next_leaves.end),
             gaps: self.gaps,

@@ -12,7 +12,8 @@ pub struct AuditEntry {
     pub id: String,
     pub time_ms: u64,
     /// `get`, `info`, `list`, `put`, `create-version`, `activate`, `delete-version`, `delete`,
-    /// `restore`, `move`, `configure`, `reseal`, `audit-read`, `operate`, `login` or `prune`.
+    /// `restore`, `move`, `configure`, `reseal`, `audit-read`, `operate`, `login`, `prune`, `grant`,
+    /// `redeem`, `renew`, `refill`, `revoke` or `use`.
     pub action: String,
     /// `done`, `not-found`, `denied`, `refused` or `abandoned`.
     pub outcome: String,

@@ -9,6 +9,7 @@
 //! | `change` | adding and trimming versions, and changing settings |
 //! | `deleted` | deleting, recovering and destroying keys |
 //! | `uses` | the audited uses and exports, which alone decrypt material |
+//! | `windows` | frequent uses, which share audit entries |
 //! | `command` | the steps and the proposal that these share |
 //!
 //! A key is named by its mount's store and a name. Its record is in the registry, in the folder of the mount's accessor. Its
@@ -29,10 +30,11 @@ mod find;
 mod record;
 mod uses;
 mod version;
+mod windows;
 
 pub use change::KeyChange;
+pub use conclave_audit::key_windows::VersionUse;
 pub use create::NewKey;
 pub use deleted::{DeletedKey, KEY_RECOVERY_PERIOD};
 pub use record::{KEY_VERSIONS_MAX, Key, KeyRecord, key_of_secret};
-pub use uses::VersionUse;
 pub use version::{KeyMaterial, KeyVersion, NewKeyVersion};

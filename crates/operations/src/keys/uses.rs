@@ -6,7 +6,7 @@ use super::{
     version::{KeyMaterial, KeyVersion},
 };
 use crate::operations::{Call, Caller, OperationError, Operations, unexpected_response};
-use conclave_audit::{KeyUseDetails, PlainRecord, Subject};
+use conclave_audit::{KeyUseDetails, PlainRecord, Subject, key_windows::VersionUse};
 use conclave_cluster::{
     command::{Operation, SecretRef, Step, StepResult, VersionRef},
     model::{Action, Version},
@@ -14,17 +14,6 @@ use conclave_cluster::{
 use conclave_seal::Keyring;
 use futures::{FutureExt, future::BoxFuture};
 use tokio::time::Instant;
-
-/// What one request does with one version of a key.
-#[derive(Clone, Copy)]
-pub struct VersionUse {
-    /// The version.
-    pub version: Version,
-    /// The operation's name in the audit log, such as `sign`.
-    pub operation: &'static str,
-    /// The number of inputs.
-    pub items: u32,
-}
 
 impl Operations {
     /// Audits each use with the action `use`, and then returns the material for each, in order. The engine must not return it
@@ -51,10 +40,12 @@ impl Operations {
                     let details = KeyUseDetails {
                         items: version_use.items,
                         operation: version_use.operation.to_owned(),
+                        ..KeyUseDetails::default()
                     };
                     steps.push(use_step(
                         &call,
                         details,
+                        1,
                         disclosure(&call, key, version_use.version),
                     ));
                 }
@@ -104,9 +95,10 @@ pub(super) fn disclosure(call: &Call<'_>, key: &Key, version: Version) -> Operat
     }
 }
 
-/// A step that is audited as a use of the call's key.
-pub(super) fn use_step(call: &Call<'_>, key_use: KeyUseDetails, operation: Operation) -> Step {
+/// A step that is audited as uses of the call's key by this many requests.
+pub(super) fn use_step(call: &Call<'_>, key_use: KeyUseDetails, calls: u32, operation: Operation) -> Step {
     let mut details = PlainRecord::new(call.caller, &call.operations.node_name, call.subject);
+    details.attempts = (calls > 1).then_some(calls);
     details.key_use = Some(key_use);
     details.step_for(
         &call.operations.cluster,

@@ -1,5 +1,5 @@
 //! Aggregated audit entries, which stand for several requests: denials and identical reads above a rate, and
-//! status reads that could not be audited immediately.
+//! status reads that could not be audited immediately. The same task logs the counts of key uses.
 //!
 //! They are written in the background and at shutdown. Until then they exist only in memory, so a crash loses
 //! them, and so does stopping a node that is still sealed.
@@ -189,6 +189,7 @@ pub(super) async fn write_periodically(operations: Weak<Operations>) {
         let Some(operations) = operations.upgrade() else {
             return;
         };
+        operations.end_key_windows();
         // A sealed node keeps counting until it is unsealed.
         if operations.sealer.keyring().is_err() {
             continue;
@@ -199,6 +200,9 @@ pub(super) async fn write_periodically(operations: Weak<Operations>) {
             .await;
         operations
             .write_identical_reads(deadline, |reads| reads.take_ended(Instant::now()))
+            .await;
+        operations
+            .write_key_use_counts(Some(Instant::now()), deadline)
             .await;
     }
 }

@@ -300,7 +300,7 @@ impl<'a> Call<'a> {
         Ok(response)
     }
 
-    pub(super) async fn propose_unchecked(
+    pub(crate) async fn propose_unchecked(
         &self,
         steps: Vec<Step>,
     ) -> Result<CommandResponse, OperationError> {

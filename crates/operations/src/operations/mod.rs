@@ -74,7 +74,7 @@ pub use write_rules::{CasCondition, MetadataHook, NewValue, NewVersion, WriteRul
 
 use aggregated::AggregatedEntries;
 use cas_retry::StripedLocks;
-use conclave_audit::{CommitmentCache, EntryAggregator, ReadAggregator};
+use conclave_audit::{CommitmentCache, EntryAggregator, ReadAggregator, key_windows::KeyWindows};
 use conclave_catalog::{index::NameIndex, registry::Registry};
 use conclave_cluster::{model::Action, node::Cluster};
 use conclave_jobs::{TaskFuture, spawn_standalone};
@@ -82,6 +82,7 @@ use conclave_seal::{PlaintextCache, Sealer};
 use conclave_usage::Usage;
 use daily_limit::DailyEntryLimiter;
 pub use fair_semaphore::{FairPermit, FairSemaphore};
+use futures::FutureExt;
 use std::{
     num::NonZeroU32,
     sync::{Arc, OnceLock, Weak},
@@ -106,6 +107,7 @@ pub struct Operations {
     /// `None`: no daily limit.
     daily_records: Option<DailyEntryLimiter>,
     aggregates: AggregatedEntries,
+    pub(crate) key_windows: KeyWindows,
     listings: FairSemaphore,
     batch_reads: FairSemaphore,
     /// Serializes read-modify-write changes of the same secret or record.
@@ -161,6 +163,7 @@ impl Operations {
             admission: Admission::new(&limits),
             daily_records: NonZeroU32::new(limits.records_per_day_per_principal).map(DailyEntryLimiter::new),
             aggregates: AggregatedEntries::new(limits.refusal_records_per_ten_seconds),
+            key_windows: KeyWindows::default(),
             listings: FairSemaphore::new(Self::LISTINGS_MAX),
             batch_reads: FairSemaphore::new(Self::BATCH_READS_MAX),
             changes: StripedLocks::default(),
@@ -248,7 +251,8 @@ impl Operations {
         self.write_aggregated(deadline, EntryAggregator::take_all).await;
         self.write_identical_reads(deadline, ReadAggregator::take_all)
             .await;
-        let dropped_requests = self.aggregates.pending_requests();
+        self.write_key_use_counts(None, deadline).boxed().await;
+        let dropped_requests = self.aggregates.pending_requests() + self.key_windows.pending_calls();
         if dropped_requests > 0 {
             tracing::error!(
                 target: LOG_TARGET,
@@ -263,5 +267,6 @@ impl PlaintextCache for Operations {
     fn forget_opened(&self) {
         self.index.forget();
         self.registry.forget();
+        self.key_windows.end_all();
     }
 }
