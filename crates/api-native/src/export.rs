@@ -19,7 +19,7 @@ use conclave_proto::{
     messages::AuditExport,
 };
 use conclave_service::operations::{ExportedSecret, OperationError};
-use conclave_types::name::{FullName, Pattern, SecretName, StorePath, matches_glob};
+use conclave_types::name::{FullName, Pattern, SecretName, StorePath};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::ControlFlow,
@@ -157,9 +157,10 @@ fn match_all(
     let (mut matches, mut total) = (Vec::new(), 0);
     for selection in selections {
         let pattern = selection.secret.as_deref().unwrap_or_default();
-        let is_scan = pattern.contains('*');
+        let secret_selector = selector.with_secret(pattern)?;
+        let is_scan = secret_selector.exact_secrets().is_none();
         let names = if is_scan {
-            scan_names(snapshot, selection, selector, deadline)?
+            scan_names(snapshot, selection, &secret_selector, deadline)?
         } else {
             with_history(snapshot, selector, pattern)?
         };
@@ -241,9 +242,7 @@ fn scan_names(
         Some(stores) => stores.iter().map(Some).collect(),
         None => vec![None],
     };
-    let pattern = selection.secret.as_deref().unwrap_or_default();
-    let is_match =
-        |name: &FullName| matches_glob(pattern, name.name.as_str()) && selector.matches_secret(name);
+    let is_match = |name: &FullName| selector.matches_secret(name);
     let (mut names, mut is_late) = (BTreeSet::new(), false);
     for store in stores {
         audited_names.visit(store, &is_match, &mut |name| {

@@ -6,7 +6,7 @@ use crate::{
     scan::LogSnapshot,
     selector::{KeyMatch, Selector},
 };
-use conclave_audit::{AuditEntry, PlainRecord, format_time_ms, lost_gap};
+use conclave_audit::{AuditEntry, KEY_WINDOW_MS, PlainRecord, format_time_ms, lost_gap};
 use conclave_cluster::{
     audit::lost_ranges,
     model::{Action, AuditRecord, OutcomeKind},
@@ -27,6 +27,8 @@ const LOOKUP_PAGES_MAX: usize = 8;
 const LOOKUP_PAGE_ENTRIES: usize = 250;
 /// How long a denial can wait for its aggregated entry.
 const AGGREGATION_DELAY_MS: u64 = 310_000;
+/// How long after the start of a key's window its count is logged.
+const KEY_COUNT_DELAY_MS: u64 = KEY_WINDOW_MS + 15_000;
 
 /// The gaps of the log itself, whatever is selected.
 fn of_log(log: &LogSnapshot) -> io::Result<Vec<AuditGap>> {
@@ -57,6 +59,7 @@ pub(crate) fn of_selector(log: &LogSnapshot, selector: &Selector) -> io::Result<
         gaps.push(AuditGap::new(GapKind::Aggregated, text).during(Some(since_ms), None));
     }
     gaps.extend(late_denials(log, selector)?);
+    gaps.extend(earlier_key_windows(log, selector)?);
     gaps.retain(|gap| gap.overlaps(selector.since_ms, selector.until_ms));
     Ok(gaps)
 }
@@ -163,6 +166,41 @@ fn late_denials(log: &LogSnapshot, selector: &Selector) -> io::Result<Option<Aud
     Ok(Some(
         AuditGap::new(GapKind::Aggregated, text).during(Some(since_ms), Some(until_ms)),
     ))
+}
+
+/// The gap of a period that is so short that it can have neither the entry that opened a key's window nor the one that
+/// counts its calls.
+fn earlier_key_windows(log: &LogSnapshot, selector: &Selector) -> io::Result<Option<AuditGap>> {
+    let until_ms = selector.until_ms.unwrap_or(u64::MAX).min(log.view.time_ms());
+    let Some(since_ms) = selector.since_ms else {
+        return Ok(None);
+    };
+    if until_ms >= since_ms.saturating_add(KEY_COUNT_DELAY_MS)
+        || !selector.selects_kind(Action::Use, OutcomeKind::Done)
+    {
+        return Ok(None);
+    }
+    let earlier = selector.with_period(Some(since_ms.saturating_sub(KEY_WINDOW_MS)), Some(since_ms));
+    let filter = AuditFilter {
+        since_ms: earlier.since_ms,
+        until_ms: earlier.until_ms,
+        actions: vec![Action::Use],
+        outcome: Some(OutcomeKind::Done),
+        ..AuditFilter::default()
+    };
+    let is_match = |entry: &AuditEntry, _: &PlainRecord| {
+        entry.key_use().is_some_and(|key_use| key_use.opens_window) && earlier.matches(entry)
+    };
+    if !may_exist(log, &filter, &|_| true, &is_match)? {
+        return Ok(None);
+    }
+    let text = "a key may have been used in a window that opened before the period; start the period a minute earlier to \
+                see its entry";
+    let gap = AuditGap::new(GapKind::Aggregated, text);
+    Ok(Some(gap.during(
+        Some(since_ms),
+        Some(since_ms.saturating_add(KEY_WINDOW_MS)),
+    )))
 }
 
 /// The period from the last entry that a restore retained to the restore.

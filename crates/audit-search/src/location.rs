@@ -7,7 +7,7 @@ use crate::{
 use conclave_audit::{AuditEntry, NamedSubject, PlainRecord};
 use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_proto::{audit_gap::AuditGap, audit_search::AuditSelection};
-use conclave_service::operations::OperationError;
+use conclave_service::{keys::key_of_secret, operations::OperationError};
 use conclave_types::name::{FullName, SecretName, StorePath, matches_glob};
 use std::collections::BTreeSet;
 
@@ -30,6 +30,8 @@ pub(crate) struct LocationFilter {
 pub(crate) enum SecretFilter {
     Exact(SecretName),
     Pattern(String),
+    /// A name or pattern in mounts with keys. A key's secret is named `NAME/ID`, and it matches by `NAME` too.
+    Key(String),
 }
 
 /// Tells whether any secret was ever named in a store.
@@ -62,6 +64,10 @@ impl SecretFilter {
         match self {
             Self::Exact(exact) => exact.as_str() == name,
             Self::Pattern(pattern) => matches_glob(pattern, name),
+            Self::Key(pattern) => {
+                matches_glob(pattern, name)
+                    || key_of_secret(name).is_some_and(|(key, _)| matches_glob(pattern, key))
+            }
         }
     }
 }
@@ -134,7 +140,43 @@ impl LocationFilter {
             }
             (None, None) => {}
         }
+        if let Some(text) = &selection.secret {
+            filter.select_secret(text, directory)?;
+            notices.extend(filter.skipped_keys_notice(text, directory));
+        }
         Ok(filter)
+    }
+
+    /// Sets the filter on names, whose meaning depends on the selected mounts.
+    pub(crate) fn select_secret(
+        &mut self,
+        text: &str,
+        directory: &MountDirectory,
+    ) -> Result<(), OperationError> {
+        let has_keys = |store: &StorePath| directory.get(store).is_some_and(|mount| mount.has_keys);
+        let has_only_keys = self
+            .stores
+            .as_ref()
+            .is_some_and(|stores| stores.iter().all(has_keys));
+        self.secret = Some(match SecretFilter::parse(text)? {
+            _ if has_only_keys && key_of_secret(text).is_none() => SecretFilter::Key(text.to_owned()),
+            secret => secret,
+        });
+        Ok(())
+    }
+
+    /// Says that a name is not matched with keys' names. With other mounts too, that would replace a lookup with a scan.
+    fn skipped_keys_notice(&self, text: &str, directory: &MountDirectory) -> Option<String> {
+        let matches_keys = matches!(self.secret, Some(SecretFilter::Key(_)))
+            || text.ends_with('*')
+            || key_of_secret(text).is_some();
+        let mount = directory
+            .iter()
+            .find(|mount| !matches_keys && mount.has_keys && self.has_store(&mount.store))?;
+        Some(format!(
+            "keys are not included; to find one by its name, select only its mount, such as {}",
+            mount.full_path()
+        ))
     }
 
     pub(crate) fn matches_all(&self) -> bool {

@@ -13,7 +13,10 @@ use crate::{
     secret_history,
     selector::Selector,
 };
-use conclave_audit::{AuditEntry, CommitmentCache, Log, PlainRecord, VerifierKeys, redact_tokens};
+use conclave_audit::{
+    AuditEntry, CommitmentCache, KEY_COUNTS_NOTICE, KeyUseDetails, Log, PlainRecord, VerifierKeys,
+    redact_tokens,
+};
 use conclave_cluster::{
     model::{Action, AuditKey, AuditRecord, NameHmac, NameKey, OutcomeKind, SecretId},
     node::Cluster,
@@ -98,6 +101,8 @@ struct Scan<'a> {
     candidate_count: u64,
     /// The time of the last candidate.
     reached_ms: Option<u64>,
+    /// Whether a matching entry was about the window of a key.
+    has_key_counts: bool,
     coverage: AuditCoverage,
 }
 
@@ -198,6 +203,7 @@ impl LogSnapshot {
             count,
             candidate_count: 0,
             reached_ms: None,
+            has_key_counts: false,
             coverage: AuditCoverage::default(),
         };
         scan.coverage.notices.clone_from(&selector.notices);
@@ -503,6 +509,10 @@ impl Scan<'_> {
         }
         if !self.prefilter.matches(record, &entry) {
             return ControlFlow::Continue(());
+        }
+        if !self.has_key_counts && entry.key_use().is_some_and(KeyUseDetails::is_windowed) {
+            self.has_key_counts = true;
+            self.coverage.add_notice(KEY_COUNTS_NOTICE.to_owned());
         }
         (self.visit)(FoundEntry {
             entry,

@@ -170,7 +170,8 @@ impl Selector {
         self.location.stores.as_ref()
     }
 
-    /// The selected name in each selected mount, whether or not it exists there. `None` for a pattern or no name.
+    /// The selected name in each selected mount, whether or not it exists there. `None` for a pattern, a key's name
+    /// or no name.
     pub fn exact_secrets(&self) -> Option<Vec<FullName>> {
         let Some(SecretFilter::Exact(name)) = &self.location.secret else {
             return None;
@@ -222,6 +223,13 @@ impl Selector {
             actions: actions.to_vec(),
             ..self.clone()
         }
+    }
+
+    /// Replaces the filter on secrets' names.
+    pub fn with_secret(&self, text: &str) -> Result<Self, OperationError> {
+        let mut selector = self.clone();
+        selector.location.select_secret(text, &self.mounts)?;
+        Ok(selector)
     }
 
     /// Replaces the period.

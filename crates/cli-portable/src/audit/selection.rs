@@ -49,7 +49,7 @@ pub(crate) struct EntryFilterArgs {
     #[arg(long)]
     principal: Option<String>,
     /// Only these actions, separated by commas, such as get, info, list, put, create-version, activate,
-    /// delete-version, delete, login, grant, redeem, revoke, configure, audit-read or operate
+    /// delete-version, delete, login, grant, redeem, revoke, configure, audit-read, operate, or use for a key
     #[arg(long, value_delimiter = ',')]
     action: Vec<String>,
     /// Only this outcome, such as done, not-found, denied or refused

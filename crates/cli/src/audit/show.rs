@@ -13,8 +13,8 @@ use crate::{
 };
 use clap::Args;
 use conclave_audit::{
-    Archive, AuditEntry, BundleGaps, BundleLine, BundleReader, Checkpoint, PlainRecord, format_time_ms,
-    redact_tokens,
+    Archive, AuditEntry, BundleGaps, BundleLine, BundleReader, Checkpoint, KEY_COUNTS_NOTICE, KeyUseDetails,
+    PlainRecord, format_time_ms, redact_tokens,
 };
 use conclave_object_storage::Storage;
 use conclave_proto::{
@@ -53,6 +53,8 @@ struct BundlePrinter {
     is_partial: bool,
     /// Whether a bundle selects only some actions or one outcome.
     is_narrowed: bool,
+    /// Whether an entry is about the window of a key.
+    has_key_counts: bool,
     pruned_until_ms: Option<u64>,
     gaps: Vec<AuditGap>,
 }
@@ -80,6 +82,7 @@ impl Show {
             period_ms: None,
             is_partial: false,
             is_narrowed: false,
+            has_key_counts: false,
             pruned_until_ms: None,
             gaps: Vec::new(),
         };
@@ -97,6 +100,7 @@ impl Show {
         if printer.is_narrowed {
             notices.push("The export selects only some actions or outcomes.".to_owned());
         }
+        notices.extend(printer.has_key_counts.then(|| KEY_COUNTS_NOTICE.to_owned()));
         notices.extend(printer.gaps.iter().map(gap_sentence));
         notices.extend(printer.pruned_until_ms.map(pruned_export_warning));
         if printer.is_partial {
@@ -144,6 +148,7 @@ impl BundlePrinter {
                     let entry = AuditEntry::from_bundle(&record);
                     let entry =
                         entry.ok_or_else(|| invalid(&format!("record {} is malformed", record.leaf)))?;
+                    self.has_key_counts |= entry.key_use().is_some_and(KeyUseDetails::is_windowed);
                     if !self.print(&to_search_entry(&entry, secret_path.as_ref()))? {
                         return Ok(false);
                     }

@@ -9,8 +9,8 @@ use crate::{
 };
 use clap::Args;
 use conclave_audit::{
-    Archive, Checkpoint, ExportedSelection, Fault, Mirror, Report, VerifyError, continuation_fault,
-    format_time_ms, root_from_stored_bundles, verify_bundles_in,
+    Archive, Checkpoint, ExportedSelection, Fault, KEY_COUNTS_NOTICE, KeyUseTotals, Mirror, Report,
+    VerifyError, continuation_fault, format_time_ms, root_from_stored_bundles, verify_bundles_in,
 };
 use conclave_cluster::audit::LostRange;
 use conclave_files::text;
@@ -77,6 +77,9 @@ struct VerificationSummary {
     /// For an archive, the range of leaf indexes.
     leaves: Option<Range<u64>>,
     records: u64,
+    /// The uses of keys among them, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_uses: Option<KeyUseTotals>,
     /// The log's size and the time at the checkpoint.
     size: u64,
     time_ms: u64,
@@ -264,6 +267,7 @@ fn summarize(report: &Report) -> VerificationSummary {
         until_ms: report.until_ms,
         leaves: report.leaves.clone(),
         records: report.records,
+        key_uses: (report.key_uses.records > 0).then_some(report.key_uses),
         size: roots.size,
         time_ms: roots.time_ms,
         gone_until_ms: roots.gone_until_ms,
@@ -295,6 +299,9 @@ fn describe_all(reports: &[Report]) -> String {
         lines.push(
             "only what is named above is proven: check that nothing you asked for is absent".to_owned(),
         );
+    }
+    if reports.iter().any(|report| report.key_uses.has_windows) {
+        lines.push(KEY_COUNTS_NOTICE.to_owned());
     }
     lines.extend(describe_gaps(reports));
     lines.join("\n")
@@ -335,6 +342,12 @@ fn describe(report: &Report, names_faults: bool) -> Vec<String> {
         lines.push(format!(
             "{quantifier}records{scope}: {records}, each as it was recorded"
         ));
+        if report.key_uses.records > 0 {
+            let KeyUseTotals { records, calls, .. } = report.key_uses;
+            lines.push(format!(
+                "of these, uses of keys: {records}; calls that they count: {calls}"
+            ));
+        }
         lines.extend(report.partial.iter().map(|filter| {
             let filter = filter.replace(char::is_control, "\u{fffd}");
             format!("NOT PROVEN COMPLETE: matching records may be missing. Unverified filter: {filter}")
