@@ -110,6 +110,14 @@ fn storage_tasks(node: &Arc<Components>) -> Vec<Task> {
         // A panic poisons the lock of the index, and the next caller rebuilds it.
         restarting("name-index", node, |node| node.app.operations.name_index_task()),
         restarting("usage", node, |node| node.usage.write_task()).with_rounds(),
+        restarting("key-usage", node, |node| {
+            conclave_key_monitor::usage_task(node.app.clone())
+        })
+        .with_rounds(),
+        restarting("key-status", node, |node| {
+            conclave_key_monitor::status_task(node.app.clone())
+        })
+        .with_rounds(),
         restarting("backups", node, |node| {
             Box::pin(node.app.backups.clone().run(node.app.stopping.clone()))
         })

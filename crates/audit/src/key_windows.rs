@@ -242,6 +242,12 @@ impl KeyWindows {
         }
     }
 
+    /// The number of open windows.
+    pub fn open_count(&self) -> usize {
+        let table = self.lock();
+        table.slots.values().filter(|slot| slot.window.is_some()).count()
+    }
+
     /// The number of calls that are counted but not yet logged.
     pub fn pending_calls(&self) -> u64 {
         let table = self.lock();

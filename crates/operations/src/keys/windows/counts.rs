@@ -19,6 +19,11 @@ const LOG_TARGET: &str = "conclave::operations::keys";
 const CONCURRENT_COUNTS_MAX: usize = 256;
 
 impl Operations {
+    /// The number of windows that are open on this node.
+    pub fn open_key_windows(&self) -> usize {
+        self.key_windows.open_count()
+    }
+
     /// Wipes the keys of the windows that have expired, or whose key has changed. So a retired or destroyed version does not
     /// stay in memory.
     pub(crate) fn end_key_windows(&self) {

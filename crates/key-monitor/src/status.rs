@@ -1,0 +1,224 @@
+//! Finds the key versions that need a backup or a rotation, by a scan of all mounts with keys.
+//!
+//! Every unsealed node scans its own state, sets its gauges and tells its backup job about the newest version. So an engine
+//! reports nothing, and no crash or election can lose the need for a backup.
+
+use crate::{
+    ENCRYPTIONS_WARNING, LOG_TARGET, VersionUsage, key_mounts, lost_periods, metric_definitions as metrics,
+    progress::Progress, read_state,
+};
+use conclave_api::AppState;
+use conclave_audit::redact_tokens;
+use conclave_cluster::{
+    model::{NameHmac, SecretId, Version, VersionState},
+    state::StateView,
+};
+use conclave_jobs::{TaskFuture, record_success};
+use conclave_proto::engine_keys::{EngineKeyStatus, KeyVersionStatus};
+use conclave_seal::Keyring;
+use conclave_service::{keys::key_of_secret, mounts::LocatedMount, operations::OperationError};
+use futures::{FutureExt, future::BoxFuture};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// The minimum pause between two scans, as a multiple of the time that the last one took.
+const PAUSE_FACTOR: u32 = 50;
+/// The pause if that would be longer, so that one stall does not delay backups for long.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const PAGE_KEYS: usize = 1024;
+const LISTED_VERSIONS_MAX: usize = 100;
+
+/// The result of a scan.
+#[derive(Default)]
+struct Findings {
+    status: EngineKeyStatus,
+    /// When the newest version of any key was stored.
+    newest_ms: Option<u64>,
+    encryptions_max: u64,
+}
+
+/// Scans one state. Every method blocks.
+struct Scanner<'a> {
+    app: &'a AppState,
+    view: &'a StateView,
+    keyring: &'a Keyring,
+    /// The full paths of the mounts with keys, by the HMACs of their namespace and store.
+    mount_paths: BTreeMap<(NameHmac, NameHmac), String>,
+}
+
+/// The state of all keys, as this node has applied it. It checks no permission.
+pub fn key_status(app: &Arc<AppState>) -> BoxFuture<'_, Result<EngineKeyStatus, OperationError>> {
+    async move { Ok(scan(app).await?.status) }.boxed()
+}
+
+/// The task that updates the gauges, and starts a backup for new key versions.
+pub fn status_task(app: Arc<AppState>) -> TaskFuture {
+    metrics::register();
+    async move {
+        // What the last scan depended on.
+        let (mut scanned_inputs, mut pause) = (None, INTERVAL);
+        loop {
+            sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+            metrics::set_open_windows(app.operations.open_key_windows());
+            let inputs = Some((
+                app.cluster.view().applied_index(),
+                app.backups.backed_up_until_ms(),
+            ));
+            if inputs == scanned_inputs {
+                continue;
+            }
+            let start_time = Instant::now();
+            match scan(&app).await {
+                Ok(findings) => {
+                    if let Some(newest_ms) = findings.newest_ms {
+                        app.backups.note_newest_key(newest_ms);
+                    }
+                    metrics::set_status(&findings.status, findings.encryptions_max);
+                    record_success();
+                    scanned_inputs = inputs;
+                    pause = (start_time.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, PAUSE_MAX);
+                }
+                Err(error) => {
+                    metrics::withdraw_status();
+                    scanned_inputs = None;
+                    tracing::debug!(target: LOG_TARGET, %error, "failed to scan the keys of secrets engines");
+                }
+            }
+        }
+    }
+    .boxed()
+}
+
+async fn scan(app: &Arc<AppState>) -> Result<Findings, OperationError> {
+    let located_mounts = key_mounts(app).await?;
+    let findings = read_state(app, move |app, view, keyring| {
+        let entry = |located_mount: &Arc<LocatedMount>| {
+            let store = keyring.store_name_key(&located_mount.store());
+            let path = located_mount.namespace.path_of(&located_mount.path);
+            ((store.namespace, store.store), path)
+        };
+        let scanner = Scanner {
+            app,
+            view,
+            keyring,
+            mount_paths: located_mounts.iter().map(entry).collect(),
+        };
+        let mut findings = Findings::default();
+        findings.status.has_backup_schedule = app.backups.has_schedule();
+        findings.status.lost_periods = lost_periods(app)?;
+        findings.status.time_ms = view.time_ms();
+        scanner.find_missing_backups(&mut findings)?;
+        scanner.find_busy_versions(&mut findings)?;
+        Ok(findings)
+    });
+    findings.await
+}
+
+impl Scanner<'_> {
+    fn find_missing_backups(&self, findings: &mut Findings) -> Result<(), OperationError> {
+        let backed_up_until_ms = self.app.backups.backed_up_until_ms();
+        let backed_up_until_ms = backed_up_until_ms.ok_or(OperationError::Changing)?;
+        let mut oldest = BTreeSet::new();
+        self.visit_keys(&mut |secret, latest_ms| {
+            findings.status.keys += 1;
+            findings.newest_ms = findings.newest_ms.max(Some(latest_ms));
+            // The backup may end before another entry of the same millisecond.
+            if latest_ms < backed_up_until_ms {
+                return Ok(());
+            }
+            for version in self.view.versions_at(&secret, self.view.time_ms())? {
+                if version.made_ms >= backed_up_until_ms && version.state != VersionState::Destroyed {
+                    findings.status.versions_without_backup += 1;
+                    oldest.insert((version.made_ms, secret, version.version));
+                    if oldest.len() > LISTED_VERSIONS_MAX {
+                        oldest.pop_last();
+                    }
+                }
+            }
+            Ok(())
+        })?;
+        for (_, secret, version) in oldest {
+            let encryptions = VersionUsage::load(self.app, (secret, version))?.0.encryptions();
+            let description = self.describe(secret, version, encryptions)?;
+            findings.status.without_backup.extend(description);
+        }
+        Ok(())
+    }
+
+    /// Visits each key's secret, with the time at which its latest version was stored.
+    fn visit_keys(
+        &self,
+        visit: &mut dyn FnMut(SecretId, u64) -> Result<(), OperationError>,
+    ) -> Result<(), OperationError> {
+        for &(namespace, store) in self.mount_paths.keys() {
+            let mut after = None;
+            loop {
+                // The scan holds the keyring, which a node must drop when it is sealed.
+                self.app.sealer.keyring()?;
+                let page = self
+                    .view
+                    .list_name_keys_after(namespace, store, &[], after, PAGE_KEYS)?;
+                let Some((last, _)) = page.last() else { break };
+                after = Some(*last);
+                for secret in page.iter().filter_map(|(_, row)| row.secret) {
+                    if let Some(latest) = self.view.secret(&secret)?.and_then(|record| record.active)
+                        && let Some(latest) = self.view.version(&secret, latest)?
+                    {
+                        visit(secret, latest.made_ms)?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn find_busy_versions(&self, findings: &mut Findings) -> Result<(), OperationError> {
+        for busy in Progress::load(self.app)?.0.busiest {
+            if busy.still_encrypts(self.view)?
+                && let Some(description) = self.describe(busy.secret, busy.version, busy.encryptions)?
+            {
+                findings.encryptions_max = findings.encryptions_max.max(busy.encryptions);
+                if busy.encryptions < ENCRYPTIONS_WARNING {
+                    break;
+                }
+                findings.status.near_nonce_limit.push(description);
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if the key is deleted, or its mount is disabled.
+    fn describe(
+        &self,
+        secret: SecretId,
+        version: Version,
+        encryptions: u64,
+    ) -> Result<Option<KeyVersionStatus>, OperationError> {
+        let records = self
+            .view
+            .secret(&secret)?
+            .zip(self.view.version(&secret, version)?);
+        let Some((record, version_record)) = records else {
+            return Ok(None);
+        };
+        let store = record.place.map(|name_key| (name_key.namespace, name_key.store));
+        let Some(mount_path) = store.and_then(|store| self.mount_paths.get(&store)) else {
+            return Ok(None);
+        };
+        let secret_name = self.keyring.decrypt_name(secret, &record.name);
+        let secret_name = secret_name.map_err(|error| OperationError::Damaged(error.to_string()))?;
+        let secret_name = secret_name.name.as_str();
+        let name = key_of_secret(secret_name).map_or(secret_name, |(name, _)| name);
+        Ok(Some(KeyVersionStatus {
+            key: format!("{mount_path}{}", redact_tokens(name)),
+            version: version.get(),
+            created_ms: version_record.made_ms,
+            encryptions,
+        }))
+    }
+}

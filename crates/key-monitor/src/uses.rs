@@ -1,0 +1,122 @@
+//! Reads the successful uses of keys from the audit log.
+
+use conclave_audit::{AuditEntry, CommitmentCache, PlainRecord, redact_tokens};
+use conclave_cluster::{
+    model::{Action, AuditKey, NameKey, OutcomeKind, SecretId, Version},
+    state::{AuditFilter, StateView},
+};
+use conclave_proto::identity::AuditIdentity;
+use conclave_seal::Keyring;
+use std::{collections::BTreeMap, io, net::SocketAddr};
+
+/// Identifies a key version.
+pub(crate) type VersionId = (SecretId, Version);
+
+/// One audit entry about a use.
+pub(crate) struct KeyUse {
+    pub entry: AuditKey,
+    pub operation: String,
+    pub items: u32,
+    pub caller: String,
+    pub address: String,
+    /// The time of its request. `None` if it only counts earlier calls, because it is then logged later than they were made.
+    pub request_ms: Option<u64>,
+}
+
+/// Consecutive uses.
+pub(crate) struct UsePage {
+    /// Each version's uses, oldest first.
+    pub uses: BTreeMap<VersionId, Vec<KeyUse>>,
+    /// Where the next page starts.
+    pub next: AuditKey,
+    /// Whether it reaches the end of the log.
+    pub is_last: bool,
+    /// Uses up to this time may be missing, because their entries are pruned or unreadable. 0 if there are none.
+    pub missing_until_ms: u64,
+}
+
+const PAGE_ENTRIES: usize = 4096;
+const CALLER_CHARS_MAX: usize = 200;
+/// A whole accessor would let a reader who may use accessors look the token up, or revoke it.
+const ACCESSOR_CHARS: usize = 8;
+
+/// The first position of the audit entries of a Raft entry.
+pub(crate) fn start_of(index: u64) -> AuditKey {
+    AuditKey {
+        index,
+        position: 0,
+        step: 0,
+    }
+}
+
+/// The time of the first audit entry from `from` on, if there is one. Blocks.
+pub(crate) fn first_entry_ms(view: &StateView, from: AuditKey) -> io::Result<Option<u64>> {
+    let page = view.audit(&AuditFilter::default(), Some(from), 1, false)?;
+    Ok(page.records.first().map(|(_, record)| record.time_ms))
+}
+
+/// Reads uses from `from` on: of all keys, or of the one whose secret has `name_key`. Blocks.
+pub(crate) fn read_page(
+    view: &StateView,
+    keyring: &Keyring,
+    name_key: Option<NameKey>,
+    from: AuditKey,
+) -> io::Result<UsePage> {
+    let filter = AuditFilter {
+        place: name_key,
+        actions: vec![Action::Use],
+        outcome: Some(OutcomeKind::Done),
+        ..AuditFilter::default()
+    };
+    let audit_page = view.audit(&filter, Some(from), PAGE_ENTRIES, false)?;
+    let end = start_of(view.applied_index().unwrap_or(0) + 1);
+    let mut page = UsePage {
+        uses: BTreeMap::new(),
+        next: audit_page.next.unwrap_or(end),
+        is_last: audit_page.next.is_none(),
+        missing_until_ms: 0,
+    };
+    let pruned_through = view.meta().audit.pruned_through;
+    if pruned_through.is_some_and(|last| last.index >= from.index) {
+        page.missing_until_ms = first_entry_ms(view, from)?.unwrap_or(view.time_ms());
+    }
+    let entries = AuditEntry::open_all(view, keyring, &CommitmentCache::default(), &audit_page.records)?;
+    for (entry, (_, record)) in entries.iter().zip(&audit_page.records) {
+        // A count has no secret if the key was destroyed before it was logged.
+        let Some(id) = record.secret.zip(record.version) else {
+            continue;
+        };
+        match KeyUse::of(entry) {
+            Some(key_use) => page.uses.entry(id).or_default().push(key_use),
+            None => page.missing_until_ms = page.missing_until_ms.max(entry.time_ms),
+        }
+    }
+    Ok(page)
+}
+
+impl KeyUse {
+    fn of(entry: &AuditEntry) -> Option<Self> {
+        let (key_use, details) = (entry.key_use()?, entry.plain.as_ref().ok()?.as_ref()?);
+        let address = details.remote.parse::<SocketAddr>();
+        Some(Self {
+            entry: entry.key,
+            operation: key_use.operation.clone(),
+            items: key_use.items,
+            caller: caller_name(details),
+            address: address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string()),
+            request_ms: (key_use.opens_window || !key_use.counts_earlier_calls).then_some(entry.time_ms),
+        })
+    }
+}
+
+/// The user, role, device or key behind a credential, or otherwise its principal.
+fn caller_name(details: &PlainRecord) -> String {
+    let principal = details.principal.as_str();
+    let label = details.identity.as_deref().and_then(AuditIdentity::label);
+    let name = label.unwrap_or_else(|| {
+        let accessor = AuditIdentity::accessor_of(principal).unwrap_or_default();
+        let hidden_part = accessor.get(ACCESSOR_CHARS..).unwrap_or_default();
+        principal[..principal.len() - hidden_part.len()].to_owned()
+    });
+    redact_tokens(&name).chars().take(CALLER_CHARS_MAX).collect()
+}
