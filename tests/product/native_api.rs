@@ -219,6 +219,7 @@ async fn status_has_stable_field_names_and_requires_the_operate_permission() {
         ("GET", "backup/status"),
         ("POST", "backup/start"),
         ("POST", "backup/test"),
+        ("GET", "engine-keys"),
         ("GET", "checklist"),
         ("POST", "seal/slots/test-keys"),
         ("POST", "audit/limit"),

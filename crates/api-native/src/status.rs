@@ -1,4 +1,4 @@
-//! The handler for a node's detailed status.
+//! The handlers for a node's detailed status, and for the state of the keys of secrets engines.
 
 use super::{
     call::{Json, PartitionTolerantCall},
@@ -8,7 +8,10 @@ use super::{
 use conclave_api::AppState;
 use conclave_audit::AuditCapacity;
 use conclave_config::keep_days;
-use conclave_proto::messages::{NodeRole, Status, VerificationProgress};
+use conclave_proto::{
+    engine_keys::EngineKeyStatus,
+    messages::{NodeRole, Status, VerificationProgress},
+};
 use conclave_raft::node::Role;
 
 pub(super) async fn show(
@@ -21,6 +24,13 @@ pub(super) async fn show(
     let warnings = status.grants_warning.take().into_iter().chain(unmatched_warning);
     status.grants_warning = warnings.reduce(|first, second| format!("{first}; {second}"));
     Ok(Json(status))
+}
+
+pub(super) async fn engine_keys(
+    PartitionTolerantCall(call): PartitionTolerantCall,
+) -> Result<Json<EngineKeyStatus>, NativeError> {
+    call.app.operator.look_at_status(&call.caller).await?;
+    Ok(Json(conclave_key_monitor::key_status(&call.app).await?))
 }
 
 pub(super) fn status(app: &AppState) -> Status {

@@ -14,6 +14,7 @@ mod command;
 pub mod completions;
 pub mod devices;
 pub mod doctor;
+mod engine_keys;
 pub mod entry;
 pub mod events;
 mod full_only;

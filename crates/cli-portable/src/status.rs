@@ -4,6 +4,7 @@ use super::{
     CliError,
     backup::BackupStatuses,
     connection::Connection,
+    engine_keys,
     output::{Format, table},
 };
 use clap::Args;
@@ -39,6 +40,7 @@ impl Status {
             .collect();
         let standbys = fetch_standbys(&client, &responses).await;
         let backups = BackupStatuses::fetch(&client, &responses).await;
+        let keys = engine_keys::fetch(&client, &responses).await.unwrap_or_default();
         let find_standby = |response: &Result<NodeStatus, ClientError>| {
             let id = response.as_ref().ok()?.node_id?;
             standbys.get(id)
@@ -55,6 +57,9 @@ impl Status {
                     }
                     if let Some(backups) = backups.of_node(position) {
                         line["backups"] = json!(backups);
+                    }
+                    if response.is_ok() && (keys.keys > 0 || !keys.lost_periods.is_empty()) {
+                        line["engine_keys"] = json!(keys);
                     }
                     format.print(&line, String::new)?;
                 }
@@ -85,6 +90,17 @@ impl Status {
                 let failures = backups.failures(&addresses).into_iter();
                 for (address, failure) in failures.chain(backups.other_histories(&addresses)) {
                     super::output::write_line(&format!("{address}: {failure}"))?;
+                }
+                let key_warnings = [
+                    engine_keys::backup_warning(&keys),
+                    engine_keys::nonce_warning(&keys),
+                ];
+                for warning in key_warnings
+                    .into_iter()
+                    .flatten()
+                    .chain(engine_keys::loss_warnings(&keys))
+                {
+                    super::output::write_line(&warning)?;
                 }
                 if let Some(note) = differing_grants(&addresses, &responses) {
                     super::output::write_line(&note)?;

@@ -48,6 +48,7 @@ fn operate_routes() -> Vec<(&'static str, Value)> {
         ("backup/status", Value::Null),
         ("backup/start", json!({})),
         ("backup/test", json!({})),
+        ("engine-keys", Value::Null),
         ("checklist", Value::Null),
         ("seal/slots/test-keys", json!({})),
         ("seal", Value::Null),
