@@ -2,6 +2,8 @@
 //!
 //! The audit log has every read with its address. Usage adds unchanged polls, and reads whose entries were
 //! pruned, but knows neither addresses nor exact times.
+//!
+//! A key's consumers use several versions concurrently, so they have a row for each version and operation.
 
 use crate::{
     ReportError, ReportJob, ReportOutput,
@@ -16,13 +18,16 @@ use conclave_proto::{
     identity::AuditIdentity,
     reports::{ConsumerRow, ReportSummary, time_cell},
 };
-use conclave_service::operations::{Caller, OperationError, Operations};
+use conclave_service::{
+    mounts::is_key_store,
+    operations::{Caller, OperationError, Operations},
+};
 use conclave_types::name::FullName;
 use conclave_usage::{UsageSnapshot, VersionUse};
 use futures::future::BoxFuture;
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     mem,
     net::SocketAddr,
     sync::Arc,
@@ -66,6 +71,8 @@ struct Replica {
     consumer: Consumer,
     address: String,
     principal: String,
+    /// Set only for a key.
+    key_version: Option<Version>,
 }
 
 /// A consumer's name, and the auth mount that tells users or roles of one name apart.
@@ -73,6 +80,8 @@ struct Replica {
 struct Consumer {
     name: String,
     auth_accessor: Option<String>,
+    /// What it did with a key, such as `decrypt` or `export`.
+    key_operation: Option<String>,
 }
 
 #[derive(Default)]
@@ -108,7 +117,7 @@ pub fn prepare_consumers<'a>(
                 "action, outcome: the consumers report covers only successful reads",
             ));
         }
-        selection.actions = vec!["get".to_owned()];
+        selection.actions = vec!["get".to_owned(), "use".to_owned()];
         selection.outcome = Some("done".to_owned());
         let reads = search.resolve(&selection, deadline).await?;
         let usage = match operations.usage().filter(|_| selection.until_ms.is_none()) {
@@ -161,6 +170,7 @@ impl Consumers {
         if !has_secret && has_seen_all && self.reads.exact_secrets().is_some() {
             return Err(OperationError::NotFound.into());
         }
+        let has_keys = readers.names.values().any(|name| is_key_store(&name.store));
         let polls = self.add_polls(&mut readers, output)?;
         for (name, secret_readers) in readers.by_secret {
             self.write_secret(&name, secret_readers, output)?;
@@ -173,6 +183,11 @@ impl Consumers {
             true => self.notices(&polls),
             false => vec!["No existing secret matches, and no read in the covered period.".to_owned()],
         };
+        if has_keys {
+            let notice = "For a key, READS is a count of calls, of which a batch is one, and can be a minute behind. Only an \
+                          export reveals the key.";
+            summary.notices.push(notice.to_owned());
+        }
         if readers.has_forgotten_replicas {
             summary.notices.push(format!(
                 "More than {READERS_MAX} tokens match, so one may also be listed with a version that it had earlier."
@@ -244,7 +259,11 @@ impl Consumers {
             polls.since_ms = polls.since_ms.max(usage.covered_since_ms);
             polls.is_partial |= !usage.callers_complete;
             let secret_readers = readers.by_secret.entry(name.clone()).or_default();
-            add_usage(secret_readers, usage.uses, self.since_ms, !self.filters_callers);
+            if !is_key_store(&name.store) {
+                add_usage(secret_readers, usage.uses, self.since_ms, !self.filters_callers);
+            } else if !self.filters_callers {
+                add_key_usage(secret_readers, usage.uses, self.since_ms);
+            }
             output.keep_alive()?;
         }
         Ok(polls)
@@ -262,7 +281,10 @@ impl Consumers {
             for ((address, _), last_use) in last_uses {
                 let mut row = ConsumerRow::default();
                 row.path = self.reads.mounts().redacted_path_of(name);
-                row.consumer.clone_from(&consumer.name);
+                row.consumer = match &consumer.key_operation {
+                    Some(operation) => format!("{} ({operation})", consumer.name),
+                    None => consumer.name.clone(),
+                };
                 row.address = address;
                 row.principal = last_use.principal;
                 row.identity = last_use.identity.map(Arc::unwrap_or_clone);
@@ -320,7 +342,15 @@ impl Readers {
                 new.insert(current.map_or(name, |secret| secret.name)).clone()
             }
         };
-        let consumer = Consumer::new(&details.principal, details.identity.as_deref());
+        let is_key = is_key_store(&name.store);
+        let operation = hit
+            .entry
+            .key_use()
+            .map_or("export", |key_use| key_use.operation.as_str());
+        let consumer = Consumer {
+            key_operation: is_key.then(|| operation.to_owned()),
+            ..Consumer::new(&details.principal, details.identity.as_deref())
+        };
         let address = details.remote.parse::<SocketAddr>();
         let address = address.map_or_else(|_| details.remote.clone(), |address| address.ip().to_string());
         let replica = Replica {
@@ -328,6 +358,7 @@ impl Readers {
             consumer,
             address,
             principal: details.principal.clone(),
+            key_version: is_key.then_some(version),
         };
         let last_use = self.by_replica.entry(replica).or_default();
         last_use.identity.clone_from(&details.identity);
@@ -380,6 +411,7 @@ impl Consumer {
         Self {
             name: named_identity.map_or_else(|| principal.to_owned(), AuditIdentity::to_string),
             auth_accessor: named_identity.and_then(|identity| identity.auth_accessor.clone()),
+            key_operation: None,
         }
     }
 }
@@ -418,6 +450,37 @@ fn add_usage(readers: &mut SecretReaders, mut uses: Vec<VersionUse>, since_ms: u
                     ..LastUse::default()
                 },
             );
+        }
+    }
+}
+
+/// Adds the consumers of a key's versions whose audit entries are pruned. Usage does not know their operations.
+fn add_key_usage(readers: &mut SecretReaders, uses: Vec<VersionUse>, since_ms: u64) {
+    let mut audited = BTreeSet::new();
+    for (consumer, last_uses) in readers.iter() {
+        audited.extend(
+            last_uses
+                .keys()
+                .map(|(_, version)| (consumer.name.clone(), *version)),
+        );
+    }
+    for usage in uses {
+        let consumer = Consumer::new(&usage.principal, usage.identity.as_ref());
+        let last_used_ms = usage.last_read_ms.unwrap_or(0);
+        if last_used_ms < start_of_day(since_ms) || audited.contains(&(consumer.name.clone(), usage.version))
+        {
+            continue;
+        }
+        let last_uses = readers.entry(consumer).or_default();
+        let last_use = last_uses.entry((None, usage.version)).or_default();
+        if last_used_ms >= last_use.last_used_ms {
+            *last_use = LastUse {
+                principal: usage.principal,
+                identity: usage.identity.map(Arc::new),
+                version: usage.version,
+                last_used_ms,
+                ..LastUse::default()
+            };
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The `access` report: who can read, write or delete a secret now. It evaluates the current permissions, and
+//! The `access` report: who can read, write or delete a secret now, or use or export a key. It evaluates the current permissions, and
 //! does not read the audit log.
 
 mod grants;
@@ -16,8 +16,8 @@ use conclave_proto::{
     reports::{AccessRow, HolderKind, ReportSummary, SecretPermission},
 };
 use conclave_reports::{ReportError, ReportOutput};
-use conclave_service::operations::OperationError;
-use conclave_types::name::{FullName, StorePath};
+use conclave_service::{keys::key_of_secret, mounts::is_key_store, operations::OperationError};
+use conclave_types::name::{FullName, SecretName, StorePath};
 
 /// The most secrets of one report. Every credential is evaluated for each.
 const SECRETS_MAX: usize = 100;
@@ -98,6 +98,13 @@ fn report(
          listed. Wrapping tokens that already hold a value are not listed either."
             .to_owned(),
     ]);
+    if targets.iter().any(is_key) {
+        summary.notices.push(
+            "For a key, `read` is permission to export it, which its settings must also allow, and `use` reveals no key. \
+             Rules that allow an export only of one older version, or only to one wrapping key, are not listed."
+                .to_owned(),
+        );
+    }
     Ok(summary)
 }
 
@@ -139,15 +146,27 @@ fn targets(
         if targets.len() == SECRETS_MAX {
             return Err(too_many_secrets());
         }
+        let name = key_name(&name).unwrap_or(name);
         targets.push(AccessTarget {
             mount: mount.and_then(|mount| mount.live.clone()),
+            path: selector.mounts().path_of(&name),
             name,
-            path,
             exists,
         });
     }
     targets.sort_by(|target, other| target.path.cmp(&other.path));
     Ok(targets)
+}
+
+/// The name by which policies know the key whose versions this secret has, if it has any.
+fn key_name(name: &FullName) -> Option<FullName> {
+    let (key, _) = key_of_secret(name.name.as_str()).filter(|_| is_key_store(&name.store))?;
+    Some(name.store_path().secret(SecretName::copy_of(key).ok()?))
+}
+
+/// Only Vault's policies give access to keys.
+fn is_key(target: &AccessTarget) -> bool {
+    is_key_store(&target.name.store)
 }
 
 fn matching_secrets(
@@ -209,7 +228,7 @@ fn unknown_rows(app: &AppState, targets: &[AccessTarget]) -> Vec<AccessRow> {
     ];
     let mut rows = Vec::new();
     for (_, principal, rule) in sources.into_iter().filter(|(is_enabled, ..)| *is_enabled) {
-        let accesses = every_permission(targets.iter(), rule);
+        let accesses = every_permission(targets.iter().filter(|target| !is_key(target)), rule);
         rows.extend(access_rows(
             HolderKind::Unknown,
             principal,

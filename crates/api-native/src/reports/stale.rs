@@ -68,7 +68,7 @@ fn write_report(
     let mounts = selector.mounts();
     let live = mounts
         .iter()
-        .filter(|mount| mount.has_secrets && !mount.is_deleted);
+        .filter(|mount| mount.is_reportable() && !mount.is_deleted);
     let mut stores: Vec<_> = live.map(|mount| mount.store.clone()).collect();
     stores.retain(|store| {
         selector

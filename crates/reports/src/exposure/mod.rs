@@ -7,6 +7,7 @@ mod comparison;
 mod credential_entries;
 mod descendants;
 mod fields;
+mod keys;
 mod role_ids;
 mod rotation;
 mod tally;

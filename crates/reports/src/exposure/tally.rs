@@ -2,6 +2,7 @@
 
 use super::{
     credential_entries::{credential_name, issued_principal, spent_wrapping_token},
+    keys,
     rotation::Assessor,
     wrapping::WrappingTokens,
 };
@@ -14,6 +15,7 @@ use conclave_proto::{
     bundle::ExportReceipt,
     reports::{CredentialStatus, ExposureKind, ExposureRow, StatusReason},
 };
+use conclave_service::mounts::is_key_store;
 use conclave_types::{audit_details, name::FullName};
 use std::{collections::BTreeMap, mem};
 
@@ -40,6 +42,7 @@ struct Totals {
     reads_cleared_by_marks: u64,
     credentials_to_revoke: u64,
     has_backup: bool,
+    key_uses: u64,
 }
 
 /// What the entries of one row have in common. The order of the fields is the order of the rows.
@@ -129,10 +132,13 @@ impl<'a> Tally<'a> {
             // All logins share a row.
             (Action::Login, _) => None,
             (_, Some(receipt)) => Some(receipt.selection.description.as_str()),
+            (Action::Use, _) => entry.key_use().map(|key_use| key_use.operation.as_str()),
             (_, None) => credential.as_deref().or(details.detail.as_deref()),
         };
         // A change of several versions lists them in its detail.
-        let is_named_by_detail = name.is_none() || (kind == ExposureKind::Change && entry.version.is_none());
+        let is_named_by_detail = name.is_none()
+            || entry.action == Action::Use
+            || (kind == ExposureKind::Change && entry.version.is_none());
         let path = match &name {
             Some(name) => Some(self.mounts.path_of(name)),
             None if receipt.is_some() => None,
@@ -236,6 +242,13 @@ impl<'a> Tally<'a> {
             && key.secret.is_some()
             && matches!(key.action, Action::Put | Action::CreateVersion);
         match (key.kind, &requests.name, key.version) {
+            (_, Some(name), Some(version)) if is_key_store(&name.store) => {
+                if keys::reveals_key(key.action, requests.detail.as_deref()) {
+                    keys::assess(self.snapshot, current.as_ref(), version, &mut row)?;
+                } else if matches!(key.action, Action::Use | Action::Put) {
+                    row.explanation = Some(keys::NOT_REVEALED.to_owned());
+                }
+            }
             (kind, Some(name), Some(version)) if kind == ExposureKind::Read || is_assessed_write => {
                 let assessment = self.assessor.version(name, current.as_ref(), version, output)?;
                 assessment.write_to(&mut row);
@@ -289,6 +302,7 @@ impl Totals {
         self.reads_cleared_by_marks += u64::from(!row.must_rotate && !row.non_secret_fields.is_empty());
         self.credentials_to_revoke +=
             u64::from(row.credential_status.is_some_and(CredentialStatus::must_revoke));
+        self.key_uses += u64::from(row.action == action_name(Action::Use));
         self.has_backup |= row.kind == ExposureKind::Backup;
     }
 
@@ -323,6 +337,11 @@ impl Totals {
         ];
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);
         notices.extend(counts.map(|(count, text)| format!("{text}: {count}.")));
+        if self.key_uses > 0 {
+            let notice = "It used keys without receiving them, which calls for no rotation. It may still have what it decrypted, \
+                          and what it signed stays valid. For a use, TIMES is a count of calls, of which a batch is one.";
+            notices.push(notice.to_owned());
+        }
         if self.has_backup {
             let notice =
                 "It took a backup. Together with the seal key, that discloses every secret of that time.";

@@ -109,9 +109,12 @@ fn reason(row: &ExposureRow) -> Option<String> {
         .map_or_else(|| "a version".to_owned(), |version| format!("version {version}"));
     match row.status {
         Some(_) if !row.must_rotate => None,
-        Some(ValueStatus::Active) => Some(format!("{verb} {version}, which is active")),
+        Some(ValueStatus::Active) if row.explanation.is_none() => {
+            Some(format!("{verb} {version}, which is active"))
+        }
         Some(ValueStatus::SameValue) => Some(format!("{verb} {version}, whose value is still active")),
-        None if !is_write => None,
+        // A key that the cluster generated has no status, and an explanation why.
+        None if !is_write || row.explanation.is_some() => None,
         _ => Some(format!(
             "{verb} {version}; {}",
             row.explanation.as_deref().unwrap_or("it may be in use")

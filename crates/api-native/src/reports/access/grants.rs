@@ -1,6 +1,6 @@
 //! The part of the `access` report that grants decide: principals in the grants file, devices and API keys.
 
-use super::every_permission;
+use super::{every_permission, is_key};
 use conclave_api::{
     AppState,
     secret_access::{AccessTarget, AccessVisitor, AllowedAccess, access_rows, with_condition},
@@ -81,11 +81,15 @@ pub(super) fn visit_holders(
                     .iter()
                     .any(|direct| direct.path == access.path && direct.permission == access.permission)
             };
-            let mount_targets = targets.iter().filter(|target| target.mount.is_some());
+            let mount_targets = targets
+                .iter()
+                .filter(|target| target.mount.is_some() && !is_key(target));
             let mut indirect = every_permission(mount_targets, "administrator");
             indirect.retain(is_missing);
             let condition = "through the native API, or after creating a Vault root token";
             accesses.extend(with_condition(indirect, condition));
+            let keys = every_permission(targets.iter().filter(|target| is_key(target)), "administrator");
+            accesses.extend(with_condition(keys, "after creating a Vault root token"));
         }
         visit(access_rows(
             HolderKind::Principal,
@@ -229,7 +233,7 @@ fn allowed_by(
     describe: impl Fn(usize, &str) -> String,
 ) -> Vec<AllowedAccess> {
     let mut accesses = Vec::new();
-    for target in targets {
+    for target in targets.iter().filter(|target| !is_key(target)) {
         for (permission, actions) in ACTIONS {
             let rule = actions
                 .iter()

@@ -1,0 +1,51 @@
+//! Decides whether a key of a secrets engine is exposed. Using or generating a key does not reveal it; an export does.
+
+use crate::{ReportError, current_state::CurrentSecret};
+use conclave_audit_search::LogSnapshot;
+use conclave_cluster::model::{Action, Version};
+use conclave_proto::reports::{ExposureRow, ValueStatus};
+
+pub(super) const NOT_REVEALED: &str = "the key was not revealed";
+/// How the details of the writes start whose material the cluster generated. The caller may know that of any other.
+const GENERATED: [&str; 2] = ["key created", "key rotated"];
+
+/// Whether the caller of an entry about a key version may have its material.
+pub(super) fn reveals_key(action: Action, detail: Option<&str>) -> bool {
+    let is_generated = detail.is_some_and(|detail| GENERATED.iter().any(|start| detail.starts_with(start)));
+    action == Action::Get || (action == Action::Put && !is_generated)
+}
+
+/// Sets the status of a revealed version. A rotation does not replace it, because it still decrypts and verifies.
+pub(super) fn assess(
+    snapshot: &LogSnapshot,
+    secret: Option<&CurrentSecret>,
+    version: Version,
+    row: &mut ExposureRow,
+) -> Result<(), ReportError> {
+    let record = secret.map(|secret| snapshot.view().version(&secret.id, version));
+    let exists = record
+        .transpose()?
+        .flatten()
+        .is_some_and(|record| record.has_value());
+    let (status, explanation) = match secret.filter(|_| exists) {
+        None => (
+            ValueStatus::Destroyed,
+            "a copy of this key still decrypts what it encrypted",
+        ),
+        Some(secret) if secret.is_deleted => (
+            ValueStatus::Recoverable,
+            "a copy of this key still decrypts what it encrypted",
+        ),
+        Some(secret) if secret.active_version() == Some(version) => (
+            ValueStatus::Active,
+            "a copy of this key is outside the cluster: rotate it, rewrap its data and trim this version",
+        ),
+        Some(_) => (
+            ValueStatus::Active,
+            "a copy of this key is outside the cluster: rewrap its data and trim this version",
+        ),
+    };
+    (row.status, row.must_rotate) = (Some(status), status.must_rotate());
+    row.explanation = Some(explanation.to_owned());
+    Ok(())
+}
