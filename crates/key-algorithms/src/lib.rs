@@ -18,6 +18,8 @@ mod ecdsa;
 mod encryption;
 mod error;
 mod export;
+#[cfg(test)]
+mod fuzz;
 mod hash;
 mod key_type;
 mod material;

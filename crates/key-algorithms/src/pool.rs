@@ -132,3 +132,104 @@ impl Lane {
         Ok([admission, thread])
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::KeyType;
+    use futures::{FutureExt, future::BoxFuture, poll};
+    use std::sync::mpsc;
+    use tokio::sync::oneshot;
+
+    fn small_pool() -> SlowPool {
+        SlowPool {
+            short: Lane::new(1, 1),
+            long: Lane::new(1, 1),
+        }
+    }
+
+    /// A job that has a lane's thread until `release` is dropped, and then reports whether it was cancelled.
+    struct Blocker<'a> {
+        caller: BoxFuture<'a, Result<()>>,
+        release: mpsc::Sender<()>,
+        was_cancelled: oneshot::Receiver<bool>,
+    }
+
+    async fn block(lane: &Lane) -> Blocker<'_> {
+        let (release, released) = mpsc::channel();
+        let (report, was_cancelled) = oneshot::channel();
+        let job = move |cancellation: &Cancellation| {
+            released.recv().ok();
+            report.send(cancellation.check().is_err()).ok();
+        };
+        let mut caller = lane.run(job).boxed();
+        assert!(poll!(&mut caller).is_pending());
+        Blocker {
+            caller,
+            release,
+            was_cancelled,
+        }
+    }
+
+    #[tokio::test]
+    async fn a_full_lane_refuses_jobs_and_delays_nothing_else() {
+        let pool = small_pool();
+        let blocker = block(&pool.long).await;
+        let mut waiting = pool.run_long(|_| 1).boxed();
+        assert!(poll!(&mut waiting).is_pending());
+        assert_eq!(
+            pool.generate(KeySpec::of(KeyType::Rsa2048)).await.err(),
+            Some(KeyError::Busy)
+        );
+        assert_eq!(pool.run(|_| 2).await, Ok(2));
+        assert!(pool.generate(KeySpec::of(KeyType::EcdsaP521)).await.is_ok());
+        assert!(poll!(&mut waiting).is_pending());
+
+        drop(blocker.release);
+        assert_eq!((blocker.caller.await, waiting.await), (Ok(()), Ok(1)));
+        assert_eq!(blocker.was_cancelled.await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn a_queued_job_is_dropped_with_its_caller() {
+        let pool = small_pool();
+        let blocker = block(&pool.short).await;
+        let (report, has_run) = oneshot::channel();
+        let mut abandoned = pool.run(move |_| report.send(())).boxed();
+        assert!(poll!(&mut abandoned).is_pending());
+        drop(abandoned);
+        assert!(has_run.await.is_err());
+
+        let mut next = pool.run(|_| 1).boxed();
+        assert!(poll!(&mut next).is_pending());
+        drop(blocker.release);
+        assert_eq!(next.await, Ok(1));
+    }
+
+    #[tokio::test]
+    async fn a_running_job_is_cancelled_but_keeps_its_thread_until_it_returns() {
+        let pool = small_pool();
+        let blocker = block(&pool.short).await;
+        drop(blocker.caller);
+        assert_eq!(pool.short.threads.available_permits(), 0);
+        drop(blocker.release);
+        assert_eq!(blocker.was_cancelled.await, Ok(true));
+        assert_eq!(pool.run(|_| 1).await, Ok(1));
+    }
+
+    #[tokio::test]
+    async fn a_panic_is_an_error_and_frees_the_thread() {
+        let pool = small_pool();
+        let result = pool.run::<()>(|_| panic!("on purpose")).await;
+        assert!(matches!(result, Err(KeyError::Internal(_))));
+        assert_eq!(pool.run(|_| 1).await, Ok(1));
+    }
+
+    #[test]
+    fn cancellation_stops_rsa_key_generation() {
+        let cancellation = Cancellation::default();
+        drop(CancelOnDrop(cancellation.clone()));
+        let result = KeyMaterial::generate_until(KeySpec::of(KeyType::Rsa4096), &cancellation);
+        assert_eq!(result.err(), cancellation.check().err());
+    }
+}
