@@ -7,13 +7,15 @@ use crate::{
 };
 use conclave_api::AppState;
 use conclave_jobs::{JobRunner, JobSchedule, Task, record_success};
+use conclave_seal::SealStatus;
 use conclave_service::{
     mounts::{Engine, LocatedMount, MountUnchanged, Namespace},
     operations::{Caller, OperationError},
 };
 use conclave_types::grants::Grants;
-use futures::{FutureExt, future::BoxFuture};
+use futures::{FutureExt, Stream, future::BoxFuture, stream};
 use std::{iter, sync::Arc, time::Duration};
+use tokio::sync::watch;
 
 const LOG_TARGET: &str = "conclave::api::vault::mount_jobs";
 
@@ -87,7 +89,9 @@ struct MountJobRunner {
 
 impl MountJobRunner {
     async fn run(self) {
-        let mut runner = JobRunner::new(Arc::downgrade(&self.app.mounts), self.job.schedule);
+        let runner = JobRunner::new(Arc::downgrade(&self.app.mounts), self.job.schedule);
+        // Work may have become due while the cluster was down.
+        let mut runner = runner.triggered_by(unsealings(self.app.sealer.status()));
         while let Some(run) = runner.next_run().await {
             match self.visit_all(run.delay).await {
                 Ok(()) => record_success(),
@@ -132,4 +136,23 @@ impl MountJobRunner {
         };
         (self.job.run)(&run).await
     }
+}
+
+/// Yields when the node is first unsealed, and again after each seal.
+fn unsealings(status: watch::Receiver<SealStatus>) -> impl Stream<Item = ()> + Send + 'static {
+    stream::unfold((status, false), |(mut status, was_unsealed)| async move {
+        if was_unsealed {
+            status
+                .wait_for(|status| status.sealed.is_some())
+                .await
+                .map(drop)
+                .ok()?;
+        }
+        status
+            .wait_for(|status| status.sealed.is_none())
+            .await
+            .map(drop)
+            .ok()?;
+        Some(((), (status, true)))
+    })
 }
