@@ -68,6 +68,7 @@ mod streams;
 mod tailscale;
 mod tasks;
 mod token_limits;
+mod transit;
 mod unrouted;
 mod usage;
 mod vault;

@@ -1,0 +1,53 @@
+//! Vault's transit secrets engine: encryption and signing with keys that callers use but never read.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `key` | finding a key, and the versions that its settings allow |
+//! | `settings` | a key's stored settings |
+//! | `versions` | the stored form of a version, and the audited ways to its material |
+//! | `creation` | creating keys, within the limit on their number |
+//! | `mount_settings` | `config/keys` and `cache-config` |
+//! | `management` | the routes that manage keys |
+//! | `errors` | conversion of errors, and the retry after a concurrent change |
+//!
+//! `crates/operations/src/keys` stores the keys, and `conclave-key-algorithms` computes with them.
+//!
+//! May depend on `conclave-key-algorithms`, `conclave-vault` and the crates below it, never on another secrets engine or
+//! auth method.
+//!
+//! The supported API is `conclave-client` plus the items already released; everything else is internal.
+
+mod creation;
+mod errors;
+mod key;
+mod management;
+mod mount_settings;
+mod settings;
+mod versions;
+
+use conclave_cluster::apply::KEY_USES;
+use conclave_service::mounts::{Engine, EngineType};
+use conclave_vault::{backend::Backend, routes::RouteSpec};
+
+static TYPE: EngineType = EngineType {
+    name: "transit",
+    is_login: false,
+    has_keys: true,
+    min_rules_version: KEY_USES,
+    clean_up: None,
+};
+
+/// The `transit` secrets engine.
+pub static BACKEND: Backend = Backend {
+    secret_name: key::name_in_path,
+    // Plaintexts and signatures are not the key, and an export is audited when it happens.
+    has_secret_value: |_| false,
+    jobs: &[management::ROTATION_JOB],
+    ..Backend::new(Engine::Registered(&TYPE), "transit", routes)
+};
+
+fn routes() -> Vec<(&'static str, RouteSpec)> {
+    let mut routes = management::routes();
+    routes.extend(mount_settings::routes());
+    routes
+}
