@@ -5,7 +5,7 @@ use conclave_api::AppState;
 use conclave_cluster::command::Precondition;
 use conclave_service::{
     leases::ProjectPermissions,
-    mounts::{Engine, KvMountPath, Mount, MountUnchanged, Namespace},
+    mounts::{Engine, KvMountPath, Mount, MountUnchanged, Namespace, is_key_store},
     operations::{Caller, OperationError},
 };
 use conclave_types::{
@@ -83,6 +83,10 @@ pub(super) async fn resolve_region(
     let mount = mount.filter(|mount| mount.namespace.path == permissions.namespace);
     let (store, free) = match mount {
         Some(mount) => (mount.store(), None),
+        None if is_key_store(region) => {
+            let reason = "the region is configured with the accessor of a mount that has keys";
+            return Err(OperationError::Invalid(reason.to_owned()));
+        }
         None => {
             // No mount's store has this name, so it is always empty.
             let store = StorePath {
