@@ -26,6 +26,7 @@ mod console_server;
 mod crud;
 mod daily_work;
 mod dev_mode;
+mod engine_keys;
 mod env_files;
 mod import_all;
 mod import_deleted;

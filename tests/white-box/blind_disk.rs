@@ -13,6 +13,7 @@
 
 mod devices;
 mod secret_manager;
+mod transit;
 
 use crate::lone_node;
 use base64::{Engine, engine::general_purpose::STANDARD};
@@ -93,6 +94,7 @@ async fn no_marker_is_stored_in_plaintext() {
         .into_iter()
         .chain(secret_manager::MARKERS)
         .chain(devices::MARKERS)
+        .chain(transit::MARKERS)
         .chain(given_out.iter().map(String::as_str))
         .collect();
 
@@ -434,6 +436,7 @@ async fn workload(cluster: &TestCluster, root: &str) -> Vec<String> {
     let mut given_out = vault_workload(cluster, &actor, root).await;
     given_out.extend(secret_manager::workload(cluster, &actor).await);
     given_out.extend(devices::workload(cluster).await);
+    transit::workload(cluster, root).await;
     // Write enough to flush files and purge the log. One value spans several blocks.
     for round in 0..40 {
         let text = VALUE.repeat(if round == 0 { 20_000 } else { 1_000 }) + &round.to_string();

@@ -10,6 +10,7 @@ mod blind_disk;
 mod build_commit;
 mod credential_parsing;
 mod documents;
+mod engine_keys;
 #[path = "../support/lone_node.rs"]
 mod lone_node;
 mod release_files;

@@ -101,6 +101,34 @@ async fn contexts_and_the_stream_position_still_work() {
     );
 }
 
+/// A node that is down may still run a build that can neither re-encrypt keys nor decode their uses.
+#[tokio::test]
+async fn an_engine_with_keys_is_mounted_only_after_every_node_is_upgraded() {
+    let mut cluster = unstarted_nodes(TestCluster::builder()).await;
+    (0..3).for_each(|node| unpack(&cluster, FORMAT_3, node));
+    cluster.spawn(1);
+    cluster.restart(0).await;
+    let root = Vault::with_token(&cluster, read("root-token").trim()).at(0);
+    let mount = async || root.post("sys/mounts/transit", json!({"type": "transit"})).await;
+    let rejection = mount().await.expect(503).text();
+    assert!(
+        rejection.contains("once every node runs this version"),
+        "{rejection}"
+    );
+
+    cluster.spawn(2);
+    eventually("the engine is mounted", TIMEOUT, async || {
+        let response = mount().await;
+        (response.status == 204)
+            .then_some(())
+            .ok_or_else(|| response.text())
+    })
+    .await;
+    root.post("transit/encrypt/orders", json!({"plaintext": "AA=="}))
+        .await
+        .expect(200);
+}
+
 #[tokio::test]
 async fn retention_adopts_the_released_backups() {
     let directory = tempfile::tempdir().expect("a directory");
