@@ -191,6 +191,90 @@ async fn a_filter_on_the_caller_is_never_proven_complete() {
 }
 
 #[tokio::test]
+async fn every_reader_tells_uses_of_a_key_from_exports_and_names_counts() {
+    const NOTICE: &str = "Uses of keys are counted";
+    let auditor = Auditor::start(TestCluster::builder().nodes(1).start().await).await;
+    let (root, cluster) = (&auditor.root, &auditor.cluster);
+    root.post("sys/mounts/transit", json!({"type": "transit"}))
+        .await
+        .expect(204);
+    for key in ["orders", "orders-eu"] {
+        root.post(&format!("transit/keys/{key}"), json!({"exportable": true}))
+            .await
+            .expect(200);
+        for _ in 0..3 {
+            root.post(&format!("transit/encrypt/{key}"), json!({"plaintext": "aGk="}))
+                .await
+                .expect(200);
+        }
+    }
+    root.get("transit/export/encryption-key/orders").await.expect(200);
+    let key = ["--mount", "transit", "--secret", "orders"];
+    let list = |options: &[&str]| texts(&cluster.run(&[&["audit", "list"], &key[..], options].concat()));
+
+    // This period has neither the entry that opened the window nor its count.
+    let (exports, _) = list(&["--action", "get", "--json"]);
+    let export: Value = serde_json::from_str(&exports).expect("one entry");
+    let since = conclave_types::time::format_time_ms(export["time_ms"].as_u64().expect("a time"));
+    let (_, notes) = list(&["--action", "use", "--since", &since]);
+    assert!(
+        notes.contains("INCOMPLETE. A key may have been used in a window"),
+        "{notes}"
+    );
+
+    root.post("transit/keys/orders/rotate", json!({}))
+        .await
+        .expect(200);
+    let notes = eventually("the count is logged", TIMEOUT, async || {
+        match list(&["--action", "use"]) {
+            (table, notes) if table.contains("encrypt, 2 items; counts earlier calls") => {
+                assert_eq!(table.lines().count(), 3, "{table}");
+                Ok(notes)
+            }
+            (table, _) => Err(table),
+        }
+    })
+    .await;
+    assert!(notes.contains(NOTICE), "{notes}");
+    let (_, notes) = texts(&cluster.run(&["audit", "list", "--all-mounts", "--secret", "orders"]));
+    assert!(notes.contains("keys are not included"), "{notes}");
+
+    let (bundle, _) = auditor.export(&key);
+    let proven = auditor.accept(&bundle, &[]);
+    assert!(
+        proven.contains("uses of keys: 2; calls that they count: 3") && proven.contains(NOTICE),
+        "{proven}"
+    );
+    let rows = auditor.show(&bundle, &["--format", "csv"]);
+    assert_eq!(
+        (rows.matches(",use,").count(), rows.matches(",get,").count()),
+        (2, 1),
+        "{rows}"
+    );
+
+    let follow = [
+        "audit", "follow", "--after", "0", "--until", "now", "--action", "use", "--format", "vault",
+    ];
+    let lines = cluster.succeed(&[&follow[..], &key[..]].concat());
+    let line: Value = serde_json::from_str(lines.lines().last().expect("a line")).expect("JSON");
+    let request = &line["request"];
+    assert_eq!(
+        json!([
+            request["path"],
+            request["operation"],
+            request["mount_type"],
+            line["response"]["warnings"]
+        ]),
+        json!([
+            "transit/encrypt/orders",
+            "update",
+            "transit",
+            ["calls in this entry: 2 (encrypt, 2 items; counts earlier calls)"]
+        ])
+    );
+}
+
+#[tokio::test]
 async fn a_pattern_is_not_complete_if_a_secret_was_pruned() {
     let builder = TestCluster::builder().nodes(1);
     let cluster = builder.setting("audit.limit_bytes", "65536").start().await;

@@ -7,6 +7,7 @@ mod clients;
 mod command;
 mod identity;
 mod jwt;
+mod key_windows;
 mod kubernetes;
 mod kv;
 mod lagging_node;
