@@ -192,7 +192,7 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
         sys.exit("the bundle has an unknown action or outcome")
     if is_partial if secret else {"store", "receipts"} & scope.keys():
         sys.exit("the bundle's scope does not fit its secret")
-    selected, is_named, proven = 0, False, []
+    selected, is_named, proven, key_calls = 0, False, [], []
     faults, seen, outside, gone, commitments = [], [], [0, 0], None, set()
     if end.get("records") != len(lines):
         faults.append("the bundle is truncated")
@@ -227,10 +227,14 @@ def verify(bundle, keys, previous, options, selections, all_gaps):
             faults.append(f"record {number} is not about this secret")
         if plain and (is_forged(plain, preimage) or commitment in commitments):
             faults.append(f"record {number} is forged: its caller was copied from another record")
+        if "key_use" in plain and is_selected and not is_neighbour and OUTCOMES[outcome] == "done":
+            key_calls.append(plain.get("attempts", 1))
         commitments.add(commitment)
         proven.append((number, time))
         seen.append((count if secret else number, time, place, leaf, before))
     about = f"{since} to {until}" + "".join(f", {field} {scope[field]}" for field in ("actions", "outcome") if field in scope)
+    if key_calls:
+        about += f" ({len(key_calls)} are uses of keys and count {sum(key_calls)} calls; a window's last calls may be uncounted)"
     gaps = find_gaps(head, logs, origin, proven)
     all_gaps += gaps
     if secret and "denied" in outcomes:
