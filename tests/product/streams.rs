@@ -232,6 +232,14 @@ async fn events_from_every_api_match_the_schemas() {
     let mount = json!({"type": "kv", "options": {"version": "2"}});
     vault.post("sys/mounts/kv", mount).await.expect(204);
     vault.create_token(json!({"ttl": "1h"})).await;
+    vault
+        .post("sys/mounts/transit", json!({"type": "transit"}))
+        .await
+        .expect(204);
+    vault
+        .post("transit/encrypt/orders", json!({"plaintext": "aGk="}))
+        .await
+        .expect(200);
     let crud = Crud::anonymous(&cluster);
     crud.write(URI, json!({"a": "b"})).await.expect(200);
     cluster.client().put(LAST_SECRET, b"value").await.expect("a put");
@@ -253,6 +261,7 @@ async fn events_from_every_api_match_the_schemas() {
         |events: &[Value], field: &str, value: &str| events.iter().any(|event| event["data"][field] == value);
     let records = read_events(&format!("{AUDIT}?after=0")).await;
     assert!(has(&records, "resource_ref", URI) && has(&records, "action", "grant"));
+    assert!(has(&records, "action", "use"));
     check_schema("audit-event", &records);
     let changes = read_events(&format!("{EVENTS}?after=0")).await;
     assert!(has(&changes, "secret", "app"), "{changes:?}");
