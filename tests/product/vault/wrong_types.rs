@@ -10,8 +10,9 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::{Map, Value, json};
 
 /// The mounts to test in addition to the built-in ones.
-const MOUNTS: [(&str, &str); 6] = [
+const MOUNTS: [(&str, &str); 7] = [
     ("mounts/first", "kv"),
+    ("mounts/transit", "transit"),
     ("auth/userpass", "userpass"),
     ("auth/approle", "approle"),
     ("auth/jwt", "jwt"),

@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// One mount of each type that a new server lacks.
-pub(super) const MOUNTS: [(&str, &str); 6] = [
+pub(super) const MOUNTS: [(&str, &str); 7] = [
     ("sys/mounts/kv1", "kv"),
+    ("sys/mounts/transit", "transit"),
     ("sys/auth/approle", "approle"),
     ("sys/auth/cert", "cert"),
     ("sys/auth/jwt", "jwt"),

@@ -57,7 +57,7 @@ const ROOT_ONLY: [(&str, &str); 5] = [
 ];
 
 /// The other routes that the OpenAPI document of a development Vault lacks.
-const WITHOUT_EQUIVALENT: [&str; 18] = [
+const WITHOUT_EQUIVALENT: [&str; 22] = [
     // They take no token.
     "auth/jwt/oidc/poll",
     "sys/generate-root-token/update",
@@ -78,6 +78,10 @@ const WITHOUT_EQUIVALENT: [&str; 18] = [
     "sys/internal/counters/tokens",
     "sys/storage/raft/demote",
     "sys/storage/raft/promote",
+    "transit/deleted-keys",
+    "transit/deleted-keys/{}",
+    "transit/deleted-keys/{}/recover",
+    "transit/keys/{}/usage",
     // The pattern of a path in `SPELLINGS`.
     "secret/detailed-metadata/{}",
 ];

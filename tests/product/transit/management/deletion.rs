@@ -1,0 +1,65 @@
+//! Deleting, recovering and destroying keys.
+
+use super::{assert_decrypts, encrypt};
+use crate::transit::{assert_rejected, call, read, start, text};
+use conclave_testkit::vault::Vault;
+use serde_json::json;
+
+async fn delete(root: &Vault, key: &str) {
+    call(
+        root,
+        &format!("keys/{key}/config"),
+        json!({"deletion_allowed": true}),
+    )
+    .await;
+    let response = root.delete(&format!("transit/keys/{key}")).await;
+    assert!(response.status < 300, "{}", response.text());
+}
+
+#[tokio::test]
+async fn a_deleted_key_is_recoverable_until_it_is_destroyed() {
+    let (_cluster, root) = start(&[("a", json!({}))]).await;
+    let ciphertext = encrypt(&root, "a").await;
+    root.delete("transit/keys/a").await.expect(400);
+    root.get("transit/deleted-keys?list=true").await.expect(404);
+    delete(&root, "a").await;
+    root.get("transit/keys/a").await.expect(404);
+    root.delete("transit/keys/a").await.expect(400);
+    assert_rejected(&root, "decrypt/a", json!({"ciphertext": ciphertext}), "not found").await;
+
+    let key = call(&root, "keys/a", json!({"type": "ed25519"})).await;
+    assert_eq!(key["latest_version"], 1);
+    assert_rejected(
+        &root,
+        "deleted-keys/a/recover",
+        json!({}),
+        "another key has this name",
+    )
+    .await;
+    delete(&root, "a").await;
+    let deleted = read(&root, "deleted-keys/a").await;
+    let listed = read(&root, "deleted-keys?list=true").await;
+    assert_eq!(listed, json!({"keys": ["a"], "key_info": {"a": deleted}}));
+    let [newer, older] = deleted["deleted_keys"].as_array().unwrap().as_slice() else {
+        panic!("{deleted}");
+    };
+    assert_eq!(
+        (text(&newer["type"]), text(&older["type"])),
+        ("ed25519", "aes256-gcm96")
+    );
+    let time = |name: &str| text(&older[name]).parse::<jiff::Timestamp>().unwrap().as_second();
+    assert_eq!(
+        time("recoverable_until") - time("deletion_time"),
+        7 * 24 * 60 * 60
+    );
+
+    root.delete("transit/deleted-keys/a").await.expect(400);
+    call(&root, "deleted-keys/a/recover", json!({"id": older["id"]})).await;
+    assert_decrypts(&root, "a", &ciphertext).await;
+    for (deleted_key, status) in [(older, 400), (newer, 204)] {
+        let path = format!("transit/deleted-keys/a?id={}", text(&deleted_key["id"]));
+        root.delete(&path).await.expect(status);
+    }
+    root.get("transit/deleted-keys/a").await.expect(404);
+    assert_decrypts(&root, "a", &ciphertext).await;
+}
