@@ -6,8 +6,9 @@
 //! | `nodes` | evaluates the probes: DNS, connection, TLS, clock, seal and quorum |
 //! | `credential` | asks the nodes who the caller is |
 //! | `operator` | the checks that need `operate`: versions, members and the nodes' own warnings |
-//! | `facts` | what those checks learned, for the next three |
+//! | `facts` | what those checks learned, for the next four |
 //! | `audit_devices` | whether the audit devices keep up |
+//! | `engine_keys` | whether transit keys are backed up and far from their limits |
 //! | `recovery` | tries the seal slots, the unseal keys and the newest backup |
 //! | `checklist` | evaluates the production checklist |
 //! | `report` | the findings and their output |
@@ -15,6 +16,7 @@
 mod audit_devices;
 mod checklist;
 mod credential;
+mod engine_keys;
 mod facts;
 mod nodes;
 mod operator;
@@ -73,6 +75,9 @@ impl Doctor {
             None
         });
         audit_devices::check(facts.as_ref(), &mut report).await;
+        if let Some(facts) = &facts {
+            engine_keys::check(facts, &mut report).await;
+        }
         drop(progress);
         if let Some(mut facts) = facts {
             if self.recovery {

@@ -24,12 +24,13 @@ pub(super) enum Check {
     Versions,
     Nodes,
     Backups,
+    Keys,
     Audit,
     Recovery,
     Checklist,
 }
 
-const CHECKS: [(Check, &str); 14] = [
+const CHECKS: [(Check, &str); 15] = [
     (Check::Config, "config"),
     (Check::Dns, "dns"),
     (Check::Connection, "connection"),
@@ -41,6 +42,7 @@ const CHECKS: [(Check, &str); 14] = [
     (Check::Versions, "versions"),
     (Check::Nodes, "nodes"),
     (Check::Backups, "backups"),
+    (Check::Keys, "keys"),
     (Check::Audit, "audit"),
     (Check::Recovery, "recovery"),
     (Check::Checklist, "checklist"),
@@ -201,8 +203,8 @@ impl Report {
     pub(super) fn finish(mut self, format: Format) -> Result<(), CliError> {
         let mut failed_checks = Vec::new();
         for (check, name) in CHECKS {
-            // The recovery test runs only on request, and most clusters have no audit device.
-            if !matches!(check, Check::Recovery | Check::Audit) {
+            // The recovery test runs only on request, and most clusters have no audit device or transit key.
+            if !matches!(check, Check::Recovery | Check::Audit | Check::Keys) {
                 self.conclude(Finding::skip(check, "could not be checked"));
             }
             let findings: Vec<_> = self.0.iter().filter(|finding| finding.check == check).collect();
