@@ -46,6 +46,14 @@ pub(super) struct WholeServer {
     /// only deleted, and can be undeleted
     #[arg(long, requires = "prune")]
     destroy_versions: bool,
+    /// With --all: read the transit keys that are not exportable from the source's storage, which changes nothing there. It
+    /// needs raw_storage_endpoint in the source's configuration, and a token with `sudo` on sys/raw
+    #[arg(long, requires = "all")]
+    raw_storage: bool,
+    /// With --all: set exportable and allow_plaintext_backup at the source for the transit key at this path of the report, in
+    /// order to copy it. That cannot be undone there. `*` matches anything. Can be repeated
+    #[arg(long, value_name = "PATH", requires = "all")]
+    make_exportable: Vec<String>,
     /// With --all: the format of the report. Default: table, or json with --json
     #[arg(long = "format", value_name = "FORMAT", requires = "all")]
     report_format: Option<ReportFormatArgument>,
@@ -86,6 +94,8 @@ impl Vault {
             prunes: self.whole.prune,
             destroys_versions: self.whole.destroy_versions,
             choices: Choices::new(&self.whole.overwrite, &self.whole.keep),
+            reads_raw_storage: self.whole.raw_storage,
+            exportable_keys: self.whole.make_exportable.clone(),
             credentials: self.whole.read_credentials()?,
             concurrency: self.concurrency,
             open_undelete_log: self.undelete.is_some().then_some(open_journal),

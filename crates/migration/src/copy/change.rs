@@ -299,6 +299,7 @@ impl<'a> NamespaceCopy<'a> {
                 .source
                 .secret_mounts
                 .get(path)
+                .filter(|mount| mount.is_kv())
                 .map(|mount| mount.accessor.clone()),
             _ => None,
         };

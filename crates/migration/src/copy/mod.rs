@@ -14,6 +14,7 @@
 //! | `credentials` | passwords, secret IDs and tokens |
 //! | `revoked_credentials` | imported secret IDs and tokens that have ended at the source |
 //! | `secrets`, `deleted_secrets`, `destroyed_versions` | the contents of KV mounts |
+//! | `transit` | the keys of transit mounts |
 //! | `prune` | other objects that were deleted at the source |
 //! | `one_mount` | the import without `--all`, which keeps no ledger and only adds |
 //!
@@ -43,6 +44,7 @@ mod revoked_credentials;
 mod roles;
 mod secrets;
 mod server_settings;
+mod transit;
 mod unsupported;
 
 pub use credentials_file::Credentials;

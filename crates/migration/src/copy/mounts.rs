@@ -1,4 +1,4 @@
-//! Copies KV mounts and auth mounts, with their configuration and CRLs, and pairs their accessors.
+//! Copies KV, transit and auth mounts, with their configuration and CRLs, and pairs their accessors.
 
 use super::{
     change::{Change, Decision},
@@ -29,7 +29,7 @@ impl<'a> NamespaceCopy<'a> {
             .source
             .secret_mounts
             .iter()
-            .filter(|(_, mount)| mount.is_kv());
+            .filter(|(_, mount)| mount.is_supported_engine());
         let engines: Vec<String> = engines.map(|(path, _)| path.clone()).collect();
         let methods = self
             .source

@@ -135,6 +135,8 @@ impl<'a> NamespaceCopy<'a> {
         self.report_unsupported().await?;
         self.report_server_settings().await?;
         self.copy_mounts().await?;
+        // Keys come before policies, because a caller who may encrypt could create another key of the same name.
+        self.copy_transit_mounts().await?;
         // A deleted role goes first, because the source may have widened its policies since.
         let is_role = |object: &Object| matches!(object, Object::Role { .. });
         let (roles, others) = self.deleted_objects().into_iter().partition(is_role);

@@ -18,6 +18,10 @@ pub struct Options<'a> {
     /// Whether pruning also destroys the versions that were destroyed at the source.
     pub destroys_versions: bool,
     pub choices: Choices,
+    /// Whether transit keys may be read from the source's storage.
+    pub reads_raw_storage: bool,
+    /// The patterns of the transit keys that may be made exportable at the source.
+    pub exportable_keys: Vec<String>,
     pub credentials: Credentials,
     /// The number of concurrent requests to each server.
     pub concurrency: usize,
@@ -45,6 +49,13 @@ pub(super) enum Choice {
     Overwrite,
     /// Conclave stays as it is.
     Keep,
+}
+
+impl Options<'_> {
+    pub(super) fn may_make_exportable(&self, path: &str) -> bool {
+        let mut globs = self.exportable_keys.iter();
+        globs.any(|glob| matches_glob(glob.trim_matches('/'), path))
+    }
 }
 
 impl Choices {

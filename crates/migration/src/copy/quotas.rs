@@ -61,7 +61,7 @@ impl NamespaceCopy<'_> {
             .source
             .secret_mounts
             .iter()
-            .filter(|(_, mount)| !mount.is_kv());
+            .filter(|(_, mount)| !mount.is_supported_engine());
         let mut methods = self
             .source
             .auth_mounts

@@ -28,6 +28,7 @@ pub enum Kind {
     Other,
     /// A version of a secret that is destroyed at the source, but not in Conclave.
     Version,
+    TransitKey,
 }
 
 /// What happened to an object, or would happen after a dry run.
@@ -98,6 +99,7 @@ impl Kind {
             Self::Credential => ("credential", "credentials"),
             Self::Secret => ("secret", "secrets"),
             Self::Version => ("version", "versions"),
+            Self::TransitKey => ("transit key", "transit keys"),
             Self::Other => ("other object", "other objects"),
         };
         if count == 1 { singular } else { many }

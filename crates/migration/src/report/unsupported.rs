@@ -19,7 +19,7 @@ pub(super) struct UnsupportedMount {
 
 pub(super) fn find(source: &Namespace) -> Vec<UnsupportedMount> {
     let engines = source.secret_mounts.iter();
-    let engines = engines.filter(|(_, mount)| !mount.is_kv());
+    let engines = engines.filter(|(_, mount)| !mount.is_supported_engine());
     let engines = engines.map(|(path, mount)| (Kind::SecretsEngine, path.clone(), mount));
     let methods = source
         .auth_mounts

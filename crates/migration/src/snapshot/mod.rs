@@ -181,6 +181,15 @@ impl Mount {
         self.engine == "kv"
     }
 
+    pub fn is_transit(&self) -> bool {
+        self.engine == "transit"
+    }
+
+    /// Whether it is a secrets engine that Conclave has.
+    pub fn is_supported_engine(&self) -> bool {
+        self.is_kv() || self.is_transit()
+    }
+
     /// Whether it is a KV version 2 mount.
     pub fn has_versions(&self) -> bool {
         self.is_kv()

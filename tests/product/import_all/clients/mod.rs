@@ -9,6 +9,7 @@ mod report_rows;
 mod requests;
 mod scale;
 mod server;
+mod transit;
 
 use super::command::printed;
 use agents::Agents;
@@ -32,10 +33,8 @@ async fn a_company_moves_while_its_agents_keep_running() {
     let before = (conclave.read("sys/mounts").await, conclave.read("sys/auth").await);
     let plan = import.report(&["--dry-run"], 0).await;
     assert_eq!(plan.json["counts"]["secret"], json!({"created": 11}));
-    assert_eq!(
-        plan.entry("unsupported", "transit")["policies"],
-        json!(["encrypt"])
-    );
+    assert_eq!(plan.status("sys/mounts/transit"), "created");
+    assert_eq!(plan.entry("unsupported", "totp")["policies"], json!(["encrypt"]));
     assert_eq!(
         plan.entry("unsupported", "auth/ldap")["policies"],
         json!(["directory-admin"])

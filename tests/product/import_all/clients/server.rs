@@ -122,6 +122,7 @@ impl VaultServer {
         let text = format!(
             r#"storage "inmem" {{}}
             disable_mlock = true
+            raw_storage_endpoint = true
             listener "tcp" {{ address = "{address}" tls_cert_file = {certificate:?} tls_key_file = {key:?} }}"#
         );
         fs::write(&config, text).expect("the file is written");

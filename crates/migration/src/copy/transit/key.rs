@@ -1,0 +1,285 @@
+//! Decides what happens to one transit key, and writes it.
+
+use super::{
+    MountPair, Outcome,
+    proof::{self, Proof},
+};
+use crate::{
+    copy::{Options, fields::digest_of, options::Choice},
+    report::Status,
+    server::{Server, warnings_of},
+};
+use conclave_client::ClientError;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+const SUPPORTED_TYPES: [&str; 11] = [
+    "aes128-gcm96",
+    "aes256-gcm96",
+    "chacha20-poly1305",
+    "ecdsa-p256",
+    "ecdsa-p384",
+    "ecdsa-p521",
+    "ed25519",
+    "hmac",
+    "rsa-2048",
+    "rsa-3072",
+    "rsa-4096",
+];
+const ROTATION_NOTE: &str = "both servers rotate it automatically, and their new versions will differ, so complete \
+                             the move before that is due";
+
+/// The copy of one key.
+pub(super) struct KeyCopy<'a> {
+    pub(super) mount: &'a MountPair<'a>,
+    pub(super) options: &'a Options<'a>,
+    /// The key's name for a URL.
+    pub(super) url_name: String,
+    /// Its path in the report.
+    pub(super) label: String,
+    /// The digest of the settings that an earlier import left in Conclave.
+    pub(super) imported_digest: Option<String>,
+}
+
+/// A key as a read returns it.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct KeyDescription {
+    #[serde(rename = "type")]
+    pub(super) kind: String,
+    pub(super) derived: bool,
+    convergent_encryption: bool,
+    pub(super) exportable: bool,
+    pub(super) allow_plaintext_backup: bool,
+    pub(super) latest_version: u32,
+    min_available_version: u32,
+    #[serde(flatten)]
+    pub(super) settings: KeySettings,
+    /// By version. Those of an asymmetric key have its `public_key`.
+    pub(super) keys: Value,
+}
+
+/// The settings that can be changed in both directions.
+#[derive(Default, PartialEq, Deserialize, Serialize)]
+#[serde(default)]
+pub(super) struct KeySettings {
+    pub(super) min_decryption_version: u32,
+    pub(super) min_encryption_version: u32,
+    deletion_allowed: bool,
+    auto_rotate_period: u64,
+}
+
+impl KeyCopy<'_> {
+    pub(super) async fn run(&self) -> Result<Outcome, ClientError> {
+        let source = match self.read(self.mount.source).await {
+            Ok(Some(source)) => source,
+            Ok(None) => {
+                return Ok(Outcome::held(
+                    Status::DeletedAtSource,
+                    "it was deleted during the import",
+                ));
+            }
+            Err(ClientError::Denied(_)) => {
+                return Ok(Outcome::held(
+                    Status::Unreadable,
+                    "the source token may not read it",
+                ));
+            }
+            Err(ClientError::Invalid(reason)) => return Ok(Outcome::held(Status::Unreadable, reason)),
+            Err(error) => return Err(error),
+        };
+        if !SUPPORTED_TYPES.contains(&source.kind.as_str()) {
+            let detail = format!("Conclave does not have keys of type {}", source.kind);
+            return Ok(Outcome::held(Status::Unsupported, detail));
+        }
+        let destination = match self.mount.exists {
+            true => self.read(self.mount.destination).await?,
+            false => None,
+        };
+        match destination {
+            Some(destination) => self.update(&source, &destination).await,
+            None if self.imported_digest.is_some() && !self.overwrites() => {
+                Ok(Outcome::conflict("it was deleted in Conclave"))
+            }
+            None => self.restore(&source, None).await,
+        }
+    }
+
+    /// The path `MOUNT/DIRECTORY/NAME`.
+    pub(super) fn route(&self, directory: &str) -> String {
+        format!("{}/{directory}/{}", self.mount.url_path, self.url_name)
+    }
+
+    async fn read(&self, server: &Server) -> Result<Option<KeyDescription>, ClientError> {
+        server.read(&self.route("keys")).await
+    }
+
+    fn overwrites(&self) -> bool {
+        self.options.choices.of(&self.label) == Some(Choice::Overwrite)
+    }
+
+    async fn update(
+        &self,
+        source: &KeyDescription,
+        destination: &KeyDescription,
+    ) -> Result<Outcome, ClientError> {
+        let is_same_kind = (&source.kind, source.derived, source.convergent_encryption)
+            == (
+                &destination.kind,
+                destination.derived,
+                destination.convergent_encryption,
+            );
+        let proof = match is_same_kind {
+            true => proof::compare(self, source, destination).await?,
+            false => Proof::Different("it is of another type".to_owned()),
+        };
+        match proof {
+            Proof::Same => {}
+            _ if self.overwrites() => return self.restore(source, Some(destination)).await,
+            Proof::Different(reason) => {
+                return Ok(Outcome::conflict(&format!(
+                    "Conclave has a different key: {reason}"
+                )));
+            }
+            Proof::Unknown(reason) => {
+                let detail = format!("it cannot be compared with Conclave's key: {reason}");
+                return Ok(Outcome::held(Status::Unreadable, detail));
+            }
+        }
+        let has_same_settings = source.settings == destination.settings;
+        let is_as_imported = self.imported_digest == Some(digest_of(&destination.settings));
+        if !has_same_settings && !is_as_imported && !self.overwrites() {
+            return Ok(Outcome::conflict("its settings were changed in Conclave"));
+        }
+        if source.latest_version > destination.latest_version {
+            return self.restore(source, Some(destination)).await;
+        }
+        let mut notes = Vec::new();
+        if destination.latest_version > source.latest_version {
+            notes.push("Conclave has newer versions".to_owned());
+        }
+        if source.min_available_version > destination.min_available_version.max(1) {
+            notes.push("Conclave keeps the versions that were trimmed at the source".to_owned());
+        }
+        if source.exportable != destination.exportable {
+            let side = if source.exportable {
+                "at the source"
+            } else {
+                "in Conclave"
+            };
+            notes.push(format!("it is exportable only {side}"));
+        }
+        if has_same_settings {
+            return Ok(matching(Status::Unchanged, source, notes));
+        }
+        if !self.options.is_dry_run {
+            let route = format!("{}/config", self.route("keys"));
+            match self.mount.destination.write(&route, &source.settings).await {
+                Err(ClientError::Invalid(reason)) => return Ok(Outcome::held(Status::Rejected, reason)),
+                response => notes.extend(warnings_of(&response?)),
+            }
+        }
+        Ok(matching(Status::Updated, source, notes))
+    }
+
+    /// Writes all of the source's versions and settings in one step, in place of `replaced_key`.
+    async fn restore(
+        &self,
+        source: &KeyDescription,
+        replaced_key: Option<&KeyDescription>,
+    ) -> Result<Outcome, ClientError> {
+        #[derive(Serialize)]
+        struct Request<'b> {
+            backup: &'b str,
+            force: bool,
+        }
+        let route = match self.backup_route(source).await? {
+            Ok(route) => route,
+            Err(outcome) => return Ok(outcome),
+        };
+        let status = if replaced_key.is_some() {
+            Status::Updated
+        } else {
+            Status::Created
+        };
+        let mut notes = Vec::from_iter(route.note(self.options.is_dry_run).map(str::to_owned));
+        if self.options.is_dry_run {
+            return Ok(matching(status, source, notes));
+        }
+        // A key that was made exportable only for the move stays confined in Conclave.
+        let model = replaced_key.unwrap_or(source);
+        let exportable = source.exportable && model.exportable;
+        let allow_plaintext_backup = source.allow_plaintext_backup && model.allow_plaintext_backup;
+        let backup = match self
+            .fetch_backup(route, exportable, allow_plaintext_backup)
+            .await?
+        {
+            Ok(backup) => backup,
+            Err(outcome) => return Ok(outcome),
+        };
+        let request = Request {
+            backup: &backup,
+            force: replaced_key.is_some(),
+        };
+        match self
+            .mount
+            .destination
+            .write(&self.route("restore"), &request)
+            .await
+        {
+            Err(ClientError::Invalid(reason)) => return Ok(Outcome::held(Status::Rejected, reason)),
+            response => drop(response?),
+        }
+        if replaced_key.is_some() {
+            notes.push("the key that it replaces can be recovered for seven days".to_owned());
+        }
+        self.verify(status, source, notes).await
+    }
+
+    /// Reads a restored key back, and has it decrypt or verify what the source made.
+    async fn verify(
+        &self,
+        status: Status,
+        source: &KeyDescription,
+        notes: Vec<String>,
+    ) -> Result<Outcome, ClientError> {
+        let destination = self.read(self.mount.destination).await?.unwrap_or_default();
+        let mut outcome = matching(status, source, notes);
+        outcome.digest = Some(digest_of(&destination.settings));
+        let (status, reason) = match proof::compare(self, source, &destination).await? {
+            Proof::Different(reason) => (Status::Differs, reason),
+            Proof::Unknown(reason) => (
+                Status::Unreadable,
+                format!("it is copied, but not verified: {reason}"),
+            ),
+            Proof::Same if destination.latest_version < source.latest_version => {
+                (Status::Differs, "Conclave lacks its newest version".to_owned())
+            }
+            Proof::Same if destination.settings != source.settings => (
+                Status::Differs,
+                "Conclave does not store the source's settings".to_owned(),
+            ),
+            Proof::Same => return Ok(outcome),
+        };
+        let details = [reason, outcome.detail]
+            .into_iter()
+            .filter(|detail| !detail.is_empty());
+        Ok(Outcome {
+            status,
+            detail: Vec::from_iter(details).join("; "),
+            digest: outcome.digest,
+        })
+    }
+}
+
+/// The outcome for a key that now has the source's settings.
+fn matching(status: Status, source: &KeyDescription, mut notes: Vec<String>) -> Outcome {
+    if source.settings.auto_rotate_period > 0 {
+        notes.push(ROTATION_NOTE.to_owned());
+    }
+    Outcome {
+        status,
+        detail: notes.join("; "),
+        digest: Some(digest_of(&source.settings)),
+    }
+}

@@ -1,0 +1,116 @@
+//! Checks that two servers have the same key: one encrypts, signs or authenticates a message, and the other checks the result.
+
+use super::key::{KeyCopy, KeyDescription};
+use crate::server::Server;
+use conclave_client::ClientError;
+use serde_json::{Value, json};
+
+/// `conclave import` as base64. It is also the context of a derived key.
+const MESSAGE: &str = "Y29uY2xhdmUgaW1wb3J0";
+/// So many of the newest versions are checked, and the oldest. A key can have thousands, which all move in one piece.
+const NEWEST_VERSIONS: usize = 8;
+
+/// The result of a comparison. The texts are phrases for the report.
+pub(super) enum Proof {
+    Same,
+    Different(String),
+    Unknown(String),
+}
+
+/// Compares the versions that both servers can use.
+pub(super) async fn compare(
+    key: &KeyCopy<'_>,
+    source: &KeyDescription,
+    destination: &KeyDescription,
+) -> Result<Proof, ClientError> {
+    let newest = source.latest_version.min(destination.latest_version);
+    let oldest = source
+        .settings
+        .min_decryption_version
+        .max(destination.settings.min_decryption_version);
+    // The source may no longer encrypt with any version that Conclave has.
+    let (servers, maker) = match source.settings.min_encryption_version <= newest {
+        true => ([key.mount.source, key.mount.destination], source),
+        false => ([key.mount.destination, key.mount.source], destination),
+    };
+    let oldest = oldest.max(maker.settings.min_encryption_version).max(1);
+    if oldest > newest {
+        return Ok(Proof::Different(
+            "the servers can use no version in common".to_owned(),
+        ));
+    }
+    let mut versions: Vec<u32> = (oldest..=newest).rev().take(NEWEST_VERSIONS).collect();
+    versions.push(oldest);
+    versions.dedup();
+    for version in versions {
+        let proof = match compare_version(key, source, servers, version).await? {
+            // A version with only a public key cannot sign.
+            Proof::Unknown(reason) => match [source, destination].map(|side| public_key(side, version)) {
+                [Some(source_key), destination_key] if destination_key == Some(source_key) => Proof::Same,
+                [Some(_), Some(_)] => Proof::Different(format!("version {version} has another public key")),
+                _ => Proof::Unknown(reason),
+            },
+            proof => proof,
+        };
+        if !matches!(proof, Proof::Same) {
+            return Ok(proof);
+        }
+    }
+    Ok(Proof::Same)
+}
+
+async fn compare_version(
+    key: &KeyCopy<'_>,
+    source: &KeyDescription,
+    [maker, checker]: [&Server; 2],
+    version: u32,
+) -> Result<Proof, ClientError> {
+    let (make, field, check) = match source.kind.as_str() {
+        "hmac" => ("hmac", "hmac", "verify"),
+        "aes128-gcm96" | "aes256-gcm96" | "chacha20-poly1305" => ("encrypt", "ciphertext", "decrypt"),
+        _ => ("sign", "signature", "verify"),
+    };
+    let mut request = if source.derived {
+        json!({"context": MESSAGE})
+    } else {
+        json!({})
+    };
+    let mut check_request = request.clone();
+    request["key_version"] = version.into();
+    if make == "encrypt" {
+        request["plaintext"] = MESSAGE.into();
+    } else {
+        (request["input"], check_request["input"]) = (MESSAGE.into(), MESSAGE.into());
+    }
+    let denied = |operation: &str| {
+        Proof::Unknown(format!(
+            "the source token may not update {}",
+            key.route(operation)
+        ))
+    };
+    check_request[field] = match maker.query::<Value>(&key.route(make), &request).await {
+        Err(ClientError::Denied(_)) => return Ok(denied(make)),
+        Err(ClientError::Invalid(reason) | ClientError::Other(reason)) => {
+            return Ok(Proof::Unknown(format!(
+                "version {version} cannot {make}: {reason}"
+            )));
+        }
+        data => data?.unwrap_or_default()[field].clone(),
+    };
+    let is_same = match checker.query::<Value>(&key.route(check), &check_request).await {
+        Err(ClientError::Denied(_)) => return Ok(denied(check)),
+        Err(ClientError::Invalid(_)) => false,
+        data => data?.is_some_and(|data| data["valid"] == true || data["plaintext"] == MESSAGE),
+    };
+    Ok(match is_same {
+        true => Proof::Same,
+        false => Proof::Different(format!(
+            "version {version} does not {check} the other server's {field}"
+        )),
+    })
+}
+
+fn public_key(key: &KeyDescription, version: u32) -> Option<&str> {
+    let text = key.keys[version.to_string()]["public_key"].as_str()?.trim();
+    Some(text).filter(|text| !text.is_empty())
+}
