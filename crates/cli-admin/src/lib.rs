@@ -24,7 +24,7 @@ mod mount;
 mod mount_table;
 mod namespace;
 mod policy;
-mod text;
+pub mod text;
 mod token;
 
 pub use api::Api;

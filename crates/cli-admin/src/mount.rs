@@ -58,7 +58,7 @@ enum Action {
 
 /// Create a KV mount
 ///
-/// A token needs `update` on sys/mounts/PATH.
+/// `conclave transit enable` creates a transit mount. A token needs `update` on sys/mounts/PATH.
 #[derive(Args, Debug)]
 struct Create {
     /// The mount's path, such as team or team/kv
@@ -130,7 +130,7 @@ struct Move {
     scope: NamespaceArgs,
 }
 
-/// Remove a mount with its secrets
+/// Remove a mount with its secrets or keys
 ///
 /// `conclave mount restore` undoes this for seven days. A token needs `delete` on sys/mounts/PATH.
 #[derive(Args, Debug)]
@@ -363,7 +363,8 @@ impl Remove {
             format!("{path}{}", in_namespace(session)),
         );
         let condition = if_it_existed(entry.is_some());
-        if entry.is_some_and(|entry| entry.kv_version().is_none()) {
+        let has_keys = entry.as_ref().is_some_and(|entry| entry.kind == "transit");
+        if !has_keys && entry.is_some_and(|entry| entry.kv_version().is_none()) {
             return Err(CliError::Invalid(format!(
                 "{subject} is built in, and cannot be removed"
             )));
@@ -375,6 +376,13 @@ impl Remove {
                 format!(
                     "It is the default mount, so this only hides it from Vault's API: the CLI and the other APIs still serve \
                      its secrets. `{restore_command}` undoes that."
+                ),
+            ),
+            false if has_keys => (
+                " with all its keys".to_owned(),
+                format!(
+                    "What they encrypted can no longer be decrypted. They are destroyed in seven days; until then \
+                     `{restore_command}` restores them."
                 ),
             ),
             false => (

@@ -2,10 +2,14 @@
 
 use conclave_cli_connection::{location::shell_word, vault::VaultSession};
 pub(crate) use conclave_cli_io::output::one_line;
-use conclave_cli_io::{CliError, output::escape_invisible, units};
+use conclave_cli_io::{
+    CliError,
+    output::{escape_invisible, is_text, write_bytes, write_line},
+    units,
+};
 use conclave_files::text;
 use std::{
-    io::{self, Read},
+    io::{self, IsTerminal, Read},
     path::Path,
 };
 use zeroize::Zeroizing;
@@ -15,12 +19,12 @@ const FILE_BYTES_MAX: u64 = 64 << 20;
 const TTL_S_MAX: u64 = 100 * 365 * 86_400;
 
 /// Whether a path stands for standard input.
-pub(crate) fn is_standard_input(path: &Path) -> bool {
+pub fn is_standard_input(path: &Path) -> bool {
     path == Path::new("-")
 }
 
 /// A file as messages name it.
-pub(crate) fn file_name(path: &Path) -> String {
+pub fn file_name(path: &Path) -> String {
     match is_standard_input(path) {
         true => "standard input".to_owned(),
         false => path.display().to_string(),
@@ -29,7 +33,7 @@ pub(crate) fn file_name(path: &Path) -> String {
 
 /// Reads a file or standard input, in any encoding that can be detected. Empty input is an error, because it is what a
 /// pipe delivers after a failed command.
-pub(crate) fn read_text(path: &Path) -> Result<Zeroizing<String>, CliError> {
+pub fn read_text(path: &Path) -> Result<Zeroizing<String>, CliError> {
     let name = file_name(path);
     let content = if is_standard_input(path) {
         let mut bytes = Zeroizing::new(Vec::new());
@@ -53,13 +57,28 @@ pub(crate) fn read_text(path: &Path) -> Result<Zeroizing<String>, CliError> {
     Ok(content)
 }
 
+/// Writes exactly these bytes to a pipe or a file. A terminal gets only plain text, and a line ending.
+pub fn write_exactly(bytes: &[u8]) -> Result<(), CliError> {
+    if !io::stdout().is_terminal() {
+        return write_bytes(bytes);
+    }
+    if !is_text(bytes) {
+        return Err(CliError::Invalid(
+            "the response is not plain text and could control the terminal: redirect it to a file or a pipe"
+                .to_owned(),
+        ));
+    }
+    write_bytes(bytes)?;
+    write_line("")
+}
+
 /// Parses a TTL into seconds. The options say what 0 means.
 pub(crate) fn parse_ttl_s(text: &str) -> Result<u64, String> {
     units::seconds(0..=TTL_S_MAX)(text)
 }
 
 /// A duration such as `1h30m`.
-pub(crate) fn duration(seconds: u64) -> String {
+pub fn duration(seconds: u64) -> String {
     let parts = [
         (seconds / 3_600, 'h'),
         (seconds / 60 % 60, 'm'),
@@ -100,7 +119,7 @@ pub(crate) fn list_or_none(names: &[String]) -> String {
 }
 
 /// Aligned lines of labels and values, without those whose value is empty.
-pub(crate) fn details(rows: &[(&str, String)]) -> String {
+pub fn details(rows: &[(&str, String)]) -> String {
     let rows = || rows.iter().filter(|(_, value)| !value.is_empty());
     let width = rows().map(|(label, _)| label.len() + 3).max().unwrap_or(0);
     let lines = rows().map(|(label, value)| {
@@ -111,7 +130,7 @@ pub(crate) fn details(rows: &[(&str, String)]) -> String {
 }
 
 /// ` in namespace NAME`, or nothing for the root namespace.
-pub(crate) fn in_namespace(session: &VaultSession) -> String {
+pub fn in_namespace(session: &VaultSession) -> String {
     let namespace = session.namespace();
     namespace
         .map(|path| format!(" in namespace {path}"))
@@ -124,7 +143,7 @@ pub(crate) fn if_it_existed(is_known: bool) -> &'static str {
 }
 
 /// The `--namespace` option after a space, for a suggested command. Nothing for the root namespace.
-pub(crate) fn namespace_option(session: &VaultSession) -> String {
+pub fn namespace_option(session: &VaultSession) -> String {
     let namespace = session.namespace();
     namespace
         .map(|path| format!(" --namespace {}", shell_word(path)))

@@ -1,4 +1,4 @@
-//! `conclave policy`, `mount`, `namespace`, `auth`, `group`, `token`, `api` and `audit device`, and what the nodes serve for them.
+//! `conclave policy`, `mount`, `namespace`, `auth`, `group`, `token`, `transit`, `api` and `audit device`, and what the nodes serve for them.
 
 mod api;
 mod audit_devices;
@@ -9,6 +9,7 @@ mod people;
 mod policies;
 mod session;
 mod tokens;
+mod transit;
 
 use conclave_testkit::{Identity, TestCluster};
 use serde_json::Value;

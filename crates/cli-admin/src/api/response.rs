@@ -1,16 +1,14 @@
 //! Prints a response. Its JSON values are copied as text, so that no number loses a digit.
 
+use crate::text::write_exactly;
 use conclave_cli_io::{
     CliError,
-    output::{Format, is_text, print_stderr, table, write_bytes, write_line},
+    output::{Format, print_stderr, table, write_line},
 };
 use conclave_client::ClientError;
 use conclave_types::object::decode_json_string;
 use serde_json::value::RawValue;
-use std::{
-    collections::BTreeMap,
-    io::{self, IsTerminal},
-};
+use std::collections::BTreeMap;
 use zeroize::{Zeroize, Zeroizing};
 
 /// What to print of a response. With `--json`, all but `Field` print the whole response.
@@ -116,21 +114,6 @@ fn text_of(value: &RawValue) -> Zeroizing<String> {
 fn print_json(json: &RawValue) -> Result<(), CliError> {
     let line = Zeroizing::new(json.get().replace(['\r', '\n'], ""));
     Format::Json.write_line(&line).map(drop)
-}
-
-/// Writes exactly these bytes to a pipe or a file. A terminal gets only plain text, and a line ending.
-fn write_exactly(bytes: &[u8]) -> Result<(), CliError> {
-    if !io::stdout().is_terminal() {
-        return write_bytes(bytes);
-    }
-    if !is_text(bytes) {
-        return Err(CliError::Invalid(
-            "the response is not plain text and could control the terminal: redirect it to a file or a pipe"
-                .to_owned(),
-        ));
-    }
-    write_bytes(bytes)?;
-    write_line("")
 }
 
 #[cfg(test)]

@@ -16,12 +16,13 @@ const CREDENTIALS: [&str; 10] = [
     "token_reviewer_jwt",
 ];
 
-/// The fields of KV v2 that are settings. Everything else that is written to a secrets engine may be a secret's value.
-const KV_SETTINGS: [&str; 9] = [
+/// The fields of KV v2 and transit mounts that are settings. Everything else that is written to a secrets engine may be a secret's value.
+const ENGINE_SETTINGS: [&str; 10] = [
     "apply_to_setec",
     "cas_required",
     "custom_metadata",
     "delete_version_after",
+    "disable_upsert",
     "max_versions",
     "metadata_cas",
     "metadata_cas_required",
@@ -45,6 +46,6 @@ pub(super) fn is_secret_in_body(path: &str, key: &str) -> bool {
             true
         }
         Some("sys" | "auth" | "identity") => is_secret_in_query(key),
-        _ => !KV_SETTINGS.contains(&key),
+        _ => !ENGINE_SETTINGS.contains(&key),
     }
 }

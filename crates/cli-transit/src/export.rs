@@ -1,0 +1,152 @@
+//! `conclave transit export`, `backup` and `restore`.
+
+use crate::{
+    data::{field, print_json},
+    target::{Body, Key, KeyArgs},
+    usage::Retirement,
+};
+use clap::{Args, builder::PossibleValuesParser, value_parser};
+use conclave_cli_admin::text::read_text;
+use conclave_cli_connection::vault::VaultRequest;
+use conclave_cli_io::{
+    CliError,
+    input::Confirmation,
+    new_file::NewFile,
+    output::{Format, write_line},
+};
+use conclave_client::ClientError;
+use conclave_types::object::decode_json_string;
+use serde::Deserialize;
+use serde_json::{json, value::RawValue};
+use std::{collections::BTreeMap, io::Write, path::PathBuf};
+use zeroize::Zeroizing;
+
+const PARTS: [&str; 5] = [
+    "encryption-key",
+    "signing-key",
+    "hmac-key",
+    "public-key",
+    "certificate-chain",
+];
+
+/// Print one version of a key in plaintext, or its public key
+///
+/// All but the public parts need an exportable key, and are audited as reads of a secret. A token needs `read` on
+/// export/PART/KEY/VERSION, where VERSION is a number or `latest`.
+#[derive(Args, Debug)]
+pub(crate) struct Export {
+    /// What to print
+    #[arg(long, value_name = "PART", value_parser = PossibleValuesParser::new(PARTS))]
+    part: String,
+    /// The version. Default: the newest
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
+    key_version: Option<u32>,
+    #[command(flatten)]
+    key: KeyArgs,
+}
+
+/// Write all versions and settings of a key to a file, in plaintext
+///
+/// The key must be exportable and allow plaintext backups. Vault can restore the file too. A token needs `read` on backup/KEY.
+#[derive(Args, Debug)]
+pub(crate) struct Backup {
+    #[command(flatten)]
+    key: KeyArgs,
+    /// The file to create or replace, with mode 0600 ("-" is standard output)
+    #[arg(help_heading = None)]
+    output: PathBuf,
+}
+
+/// Create a key from a backup of Conclave or Vault
+///
+/// A token needs `update` on restore/KEY.
+#[derive(Args, Debug)]
+pub(crate) struct Restore {
+    /// Replace a key of this name. It shows who uses that key, and asks first
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    key: KeyArgs,
+    /// The backup ("-" is standard input)
+    #[arg(help_heading = None)]
+    input: PathBuf,
+}
+
+impl Export {
+    pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
+        #[derive(Deserialize)]
+        struct Versions<'a> {
+            #[serde(borrow)]
+            keys: BTreeMap<String, &'a RawValue>,
+        }
+        let version = self
+            .key_version
+            .map_or_else(|| "latest".to_owned(), |version| version.to_string());
+        let export = async |key: &Key<'_>| {
+            let route = format!("{}/{version}", key.route(&format!("export/{}", self.part)));
+            key.session.send(VaultRequest::read(&route)).await
+        };
+        let response = self.key.run(format, export).await?;
+        if format == Format::Json {
+            return print_json(&response);
+        }
+        let Versions { keys } = response.data()?;
+        match keys.values().find_map(|json| decode_json_string(json.get())) {
+            Some(text) if !text.is_empty() => write_line(text.trim_end()),
+            _ => Err(ClientError::NotFound(format!("this version has no {}", self.part)).into()),
+        }
+    }
+}
+
+impl Backup {
+    pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
+        // A path that cannot be written must fail before the key leaves the cluster.
+        let mut output = NewFile::begin(&self.output, 0o600)?;
+        let back_up = async |key: &Key<'_>| {
+            let response = key.session.send(VaultRequest::read(&key.route("backup"))).await?;
+            output.write_all(field(&response, "backup")?.as_bytes())?;
+            output.write_all(b"\n")?;
+            let (stream, path) = (output.summary_stream(), self.output.display().to_string());
+            output.finish()?;
+            format.print_to(stream, &json!({"name": key.name, "file": path}), || {
+                format!("The key {key} is written to {path}, in plaintext.")
+            })
+        };
+        self.key.run(format, back_up).await
+    }
+}
+
+impl Restore {
+    pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
+        let text = read_text(&self.input)?;
+        let mut backup = Zeroizing::new(String::with_capacity(text.len()));
+        backup.extend(text.split_whitespace());
+        let restore = async |key: &Key<'_>| {
+            let retirement = self.confirm_replacement(key).await?;
+            let body = Body::default().with_flag("force", retirement.is_some());
+            let request = VaultRequest::write(&key.route("restore"), &body.with_secret("backup", &backup));
+            retirement.unwrap_or_default().apply(key, request).await?;
+            format.print(&json!({"name": key.name, "restored": true}), || {
+                format!("The key {key} is restored.")
+            })
+        };
+        self.key.run(format, restore).await
+    }
+
+    /// `None` if no key is to be replaced.
+    async fn confirm_replacement(&self, key: &Key<'_>) -> Result<Option<Retirement>, CliError> {
+        if !self.replace {
+            return Ok(None);
+        }
+        let retirement = match Retirement::show_all(key).await {
+            Err(CliError::Client(ClientError::NotFound(_))) => return Ok(None),
+            retirement => retirement?,
+        };
+        self.confirmation.require(&format!(
+            "Replace the key {key}? Its versions that the backup lacks will no longer decrypt or verify."
+        ))?;
+        Ok(Some(retirement))
+    }
+}
