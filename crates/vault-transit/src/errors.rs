@@ -3,6 +3,7 @@
 use conclave_audit::Subject;
 use conclave_cluster::model::Action;
 use conclave_key_algorithms::KeyError;
+use conclave_key_monitor::metric_definitions::count_pool_rejection;
 use conclave_service::operations::OperationError;
 use conclave_types::name::FullName;
 use conclave_vault::{
@@ -15,7 +16,10 @@ use tokio::time::Instant;
 pub(crate) fn key_error(error: KeyError) -> VaultError {
     match error {
         KeyError::Invalid(_) | KeyError::DecryptionFailed => invalid(error.to_string()),
-        KeyError::Busy => VaultError::Unfinished(error.to_string()),
+        KeyError::Busy => {
+            count_pool_rejection();
+            VaultError::Unfinished(error.to_string())
+        }
         KeyError::Internal(reason) => OperationError::Damaged(reason.to_owned()).into(),
     }
 }

@@ -8,6 +8,8 @@
 //! | `creation` | creating keys, within the limit on their number |
 //! | `mount_settings` | `config/keys` and `cache-config` |
 //! | `management` | the routes that manage keys |
+//! | `usage` | who uses each version, and the warnings before one is retired |
+//! | `monitoring` | the keys that a restore lost, and the requests of the `access` report |
 //! | `errors` | conversion of errors, and the retry after a concurrent change |
 //!
 //! `crates/operations/src/keys` stores the keys, and `conclave-key-algorithms` computes with them.
@@ -21,8 +23,10 @@ mod creation;
 mod errors;
 mod key;
 mod management;
+mod monitoring;
 mod mount_settings;
 mod settings;
+mod usage;
 mod versions;
 
 use conclave_cluster::apply::KEY_USES;
@@ -42,12 +46,14 @@ pub static BACKEND: Backend = Backend {
     secret_name: key::name_in_path,
     // Plaintexts and signatures are not the key, and an export is audited when it happens.
     has_secret_value: |_| false,
+    key_requests: monitoring::key_requests,
     jobs: &[management::ROTATION_JOB],
     ..Backend::new(Engine::Registered(&TYPE), "transit", routes)
 };
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = management::routes();
+    routes.extend(usage::routes());
     routes.extend(mount_settings::routes());
     routes
 }

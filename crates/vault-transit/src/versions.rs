@@ -5,6 +5,7 @@ use conclave_cluster::model::Version;
 use conclave_key_algorithms::{
     CertificateChain, KeyMaterial, KeyType, PublicKey, decode_base64, encode_base64,
 };
+use conclave_key_monitor::metric_definitions::count_items;
 use conclave_service::{
     keys::{KeyMaterial as StoredMaterial, KeyVersion, NewKeyVersion, VersionUse},
     operations::OperationError,
@@ -24,6 +25,19 @@ pub(crate) enum Logging {
 
 /// Audits these uses, and then returns the material for each, in order. Fails with `Changing` if `key` is outdated.
 pub(crate) async fn use_versions(
+    call: &Call,
+    key: &TransitKey,
+    uses: &[VersionUse],
+    logging: Logging,
+) -> Result<Vec<Arc<KeyMaterial>>, VaultError> {
+    let materials = open_versions(call, key, uses, logging).await?;
+    for version_use in uses {
+        count_items(version_use.operation, version_use.items);
+    }
+    Ok(materials)
+}
+
+async fn open_versions(
     call: &Call,
     key: &TransitKey,
     uses: &[VersionUse],

@@ -6,7 +6,7 @@ use crate::{
     errors::{deny, is_changing, key_error, retry_on_change},
     key::{self, TransitKey},
     settings::{KeySettings, NAME, Transfer},
-    versions,
+    usage, versions,
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::{Action, Version};
@@ -159,7 +159,10 @@ async fn restore(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     if replaced_key.is_some() && !is_forced {
         return Err(already_exists());
     }
-    let warnings = fields.warnings(&FIELDS);
+    let mut warnings = fields.warnings(&FIELDS);
+    if let Some(key) = &replaced_key {
+        warnings.extend(usage::removal_warnings(&call, key).await?);
+    }
     let latest = restored
         .versions
         .last()

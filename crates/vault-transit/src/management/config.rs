@@ -8,6 +8,7 @@ use crate::{
         ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, EXPORTABLE, KeySettings, LOG_EVERY_USE, NAME,
         optional_flag, optional_integer,
     },
+    usage,
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::{Action, Version};
@@ -119,7 +120,8 @@ async fn try_change(
         ))
     })?;
     let mut settings = KeySettings::clone(&key.settings);
-    let warnings = edit(&mut settings, fields, key.latest().get())?;
+    let mut warnings = edit(&mut settings, fields, key.latest().get())?;
+    warnings.extend(usage::settings_warnings(call, &key, &settings).await?);
     if is_dry_run || settings == *key.settings {
         // The response tells about the key, so it is audited as a read.
         TransitKey::read(call, name).await?;

@@ -114,7 +114,7 @@ async fn read_wrapping_key(call: Call) -> Result<ApiResponse, VaultError> {
         let _guard = lock.0.lock().await;
         if TransitKey::find_local(&call.app, &name).await?.is_none() {
             let settings = KeySettings::new(KeySpec::of(KeyType::Rsa4096));
-            creation::generate(&call, &name, &settings, "wrapping key for imports created").await?;
+            creation::generate(&call, &name, &settings, "key created to wrap imports").await?;
         }
         key = TransitKey::find_local(&call.app, &name).await?;
     }

@@ -6,6 +6,7 @@ use crate::{
     errors::{key_error, retry_on_change},
     key::{self, TransitKey},
     settings::{ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, EXPORTABLE, KeySettings, LOG_EVERY_USE, NAME},
+    usage,
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
@@ -196,7 +197,7 @@ async fn try_delete(call: &Call, name: &FullName) -> Result<Vec<String>, VaultEr
             "deletion is not allowed for this key; set deletion_allowed in its config first",
         ));
     }
-    let warnings = Vec::new();
+    let warnings = usage::removal_warnings(call, &key).await?;
     call.app
         .operations
         .delete_key(&call.caller, &key.stored, call.deadline())
