@@ -1,6 +1,9 @@
 //! The transit secrets engine. The helpers take paths within a mount at `transit/`.
 
 mod management;
+mod operations;
+mod reports;
+mod usage;
 
 use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::{Value, json};

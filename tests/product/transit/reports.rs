@@ -1,0 +1,97 @@
+//! Keys in the reports and in offboarding.
+
+use super::{call, read, start, text};
+use conclave_testkit::{TestCluster, programs::json_lines};
+use serde_json::{Value, json};
+
+const POLICY: &str = r#"
+path "transit/keys/+" { capabilities = ["update"] }
+path "transit/encrypt/*" { capabilities = ["update"] }
+path "transit/sign/orders/sha2-256" { capabilities = ["update"] }
+path "transit/export/+/legacy" { capabilities = ["read"] }
+"#;
+
+/// Runs a command, given as words, with `--json`.
+fn rows(cluster: &TestCluster, command: &str) -> Vec<Value> {
+    let arguments: Vec<&str> = ["--json"].into_iter().chain(command.split(' ')).collect();
+    let output = cluster.run(&arguments);
+    assert!(output.status.success(), "{output:?}");
+    json_lines(&output)
+}
+
+/// The key's name in a row's `transit/NAME/ID`.
+fn key_name(row: &Value) -> Option<&str> {
+    row["path"].as_str()?.strip_prefix("transit/")?.split('/').next()
+}
+
+#[tokio::test]
+async fn reports_tell_the_use_of_a_key_from_its_export() {
+    let (cluster, root) = start(&[("legacy", json!({"exportable": true})), ("idle", json!({}))]).await;
+    root.write_policy("app", POLICY).await;
+    root.post("sys/auth/userpass", json!({"type": "userpass"}))
+        .await
+        .expect(204);
+    let user = json!({"password": "correct horse", "token_policies": ["app"]});
+    root.post("auth/userpass/users/ada", user).await.expect(204);
+    let login = root
+        .post("auth/userpass/login/ada", json!({"password": "correct horse"}))
+        .await;
+    let ada = root.with(text(&login.expect(200).json()["auth"]["client_token"]));
+    call(&ada, "keys/orders", json!({})).await;
+    for key in ["orders", "legacy"] {
+        call(&ada, &format!("encrypt/{key}"), json!({"plaintext": "aGk="})).await;
+    }
+    read(&ada, "export/encryption-key/legacy").await;
+    call(&root, "keys/legacy/rotate", json!({})).await;
+
+    let access = |key: &str| -> Vec<Value> {
+        let rows = rows(&cluster, &format!("report access {key} --mount transit")).into_iter();
+        let rows = rows.filter(|row| row["who"] == "user:ada" && row["path"] == format!("transit/{key}"));
+        rows.map(|row| json!([row["permissions"], row["condition"]]))
+            .collect()
+    };
+    let encrypt = json!([[], "operations: encrypt"]);
+    assert_eq!(
+        access("orders"),
+        [encrypt.clone(), json!([[], "operations: sign"])]
+    );
+    assert_eq!(access("legacy"), [encrypt, json!([["read"], ""])]);
+
+    let consumers = rows(&cluster, "report consumers legacy --mount transit");
+    let consumers: Vec<&str> = consumers.iter().map(|row| text(&row["consumer"])).collect();
+    assert_eq!(consumers, ["user:ada (encrypt)", "user:ada (export)"]);
+
+    let exposure = rows(&cluster, "report exposure user:ada");
+    let summarize = |row: &Value| {
+        Some(format!(
+            "{} {} {}",
+            text(&row["action"]),
+            key_name(row)?,
+            row["must_rotate"]
+        ))
+    };
+    let exposure: Vec<String> = exposure.iter().filter_map(summarize).collect();
+    assert_eq!(
+        exposure,
+        [
+            "get legacy true",
+            "put orders false",
+            "use legacy false",
+            "use orders false"
+        ]
+    );
+
+    let stale = rows(&cluster, "report stale --mount transit --older-than 1ms");
+    assert_eq!(stale.iter().filter_map(key_name).collect::<Vec<_>>(), ["idle"]);
+
+    let plan = rows(&cluster, "user offboard ada --dry-run");
+    let checklist = plan[0]["rotate"].as_array().expect("a list");
+    assert_eq!(
+        checklist.iter().filter_map(key_name).collect::<Vec<_>>(),
+        ["legacy"]
+    );
+    assert!(
+        text(&checklist[0]["reason"]).contains("trim this version"),
+        "{checklist:?}"
+    );
+}
