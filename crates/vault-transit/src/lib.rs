@@ -10,6 +10,7 @@
 //! | `management` | the routes that manage keys |
 //! | `usage` | who uses each version, and the warnings before one is retired |
 //! | `monitoring` | the keys that a restore lost, and the requests of the `access` report |
+//! | `uses` | the routes that compute with a key |
 //! | `errors` | conversion of errors, and the retry after a concurrent change |
 //!
 //! `crates/operations/src/keys` stores the keys, and `conclave-key-algorithms` computes with them.
@@ -27,6 +28,7 @@ mod monitoring;
 mod mount_settings;
 mod settings;
 mod usage;
+mod uses;
 mod versions;
 
 use conclave_cluster::apply::KEY_USES;
@@ -53,6 +55,7 @@ pub static BACKEND: Backend = Backend {
 
 fn routes() -> Vec<(&'static str, RouteSpec)> {
     let mut routes = management::routes();
+    routes.extend(uses::routes());
     routes.extend(usage::routes());
     routes.extend(mount_settings::routes());
     routes
