@@ -4,6 +4,7 @@ mod management;
 mod operations;
 mod reports;
 mod usage;
+mod uses;
 
 use conclave_testkit::{TestCluster, vault::Vault};
 use serde_json::{Value, json};
