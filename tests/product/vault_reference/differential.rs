@@ -40,19 +40,35 @@ const UNSUPPORTED_KEYS: &[&str] = &["created_by", "last_updated_by", "mount_type
 #[tokio::test]
 #[ignore = "it needs a real Vault server: make references"]
 async fn conclave_responds_as_vault_does() {
+    assert_same_responses(include_str!("requests.txt"), |_| ()).await;
+}
+
+/// Runs a script in the format of `requests.txt`. `mask` removes from a body what cannot be equal.
+pub(super) async fn assert_same_responses(script: &'static str, mask: fn(&mut Value)) {
     let real = RealServer::start().await;
     let cluster = TestCluster::builder().nodes(1).start().await;
     let root = Vault::root(&cluster);
     let (mut at_vault, mut at_conclave) = (Session::new(ROOT_TOKEN), Session::new(root.token()));
 
     let mut failures = Vec::new();
-    for step in steps() {
-        let expected = at_vault
+    for step in steps(script) {
+        let mut expected = at_vault
             .run(&step, |method, path| real.without_token(method, path))
             .await;
-        let actual = at_conclave
+        let mut actual = at_conclave
             .run(&step, |method, path| root.without_token(method, path))
             .await;
+        for (phrase, body) in step
+            .phrases
+            .iter()
+            .flat_map(|phrase| [(phrase, &expected.1), (phrase, &actual.1)])
+        {
+            if !body.to_string().contains(phrase) {
+                failures.push(format!("{}\n    no {phrase:?} in {body}", step.request));
+            }
+        }
+        mask(&mut expected.1);
+        mask(&mut actual.1);
         let mut differences = BTreeMap::new();
         if expected.0 == actual.0 {
             compare(&expected.1, &actual.1, "", &mut differences);
@@ -80,17 +96,22 @@ struct Step {
     /// Names and JSON pointers.
     saves: Vec<(&'static str, &'static str)>,
     intended_differences: Vec<&'static str>,
+    /// Texts that both responses must contain.
+    phrases: Vec<&'static str>,
 }
 
-fn steps() -> Vec<Step> {
+fn steps(script: &'static str) -> Vec<Step> {
     let mut steps: Vec<Step> = Vec::new();
-    let lines = include_str!("requests.txt").lines();
-    for line in lines.filter(|line| !line.is_empty() && !line.starts_with('#')) {
+    for line in script
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+    {
         if !line.starts_with(' ') {
             steps.push(Step {
                 request: line,
                 saves: Vec::new(),
                 intended_differences: Vec::new(),
+                phrases: Vec::new(),
             });
             continue;
         }
@@ -98,6 +119,7 @@ fn steps() -> Vec<Step> {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["save", name, pointer] => step.saves.push((name, pointer)),
             ["differs", pointer, _reason, ..] => step.intended_differences.push(pointer),
+            ["contains", ..] => step.phrases.push(line.trim().trim_start_matches("contains ")),
             _ => panic!("malformed line: {line}"),
         }
     }
@@ -142,9 +164,11 @@ impl Session {
         let response = send(request).await;
         let body: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         for &(name, pointer) in &step.saves {
-            let value = body.pointer(pointer).and_then(Value::as_str);
+            let value = body.pointer(pointer).filter(|value| value.is_string());
             let value = value.unwrap_or_else(|| panic!("{}: no {pointer} in {body}", step.request));
-            self.saved.insert(name, value.to_owned());
+            // It stays escaped, because it is substituted in JSON.
+            self.saved
+                .insert(name, value.to_string().trim_matches('"').to_owned());
         }
         let text = self.saved.iter().fold(body.to_string(), |text, (name, value)| {
             text.replace(value.as_str(), &format!("${name}"))

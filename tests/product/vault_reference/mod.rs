@@ -12,3 +12,4 @@ mod second_spellings;
 pub(crate) mod server;
 mod settings;
 mod templates;
+mod transit;

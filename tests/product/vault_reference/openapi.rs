@@ -18,11 +18,12 @@ pub(super) const MOUNTS: [(&str, &str); 7] = [
 ];
 
 /// Paths of Vault's that Conclave serves, and documents, under a route with a wildcard.
-const WILDCARD_ROUTES: [(&str, &str); 4] = [
+const WILDCARD_ROUTES: [(&str, &str); 5] = [
     ("/sys/auth/{}/tune", "/sys/auth/{}"),
     ("/sys/mounts/{}/tune", "/sys/mounts/{}"),
     ("/sys/mounts/auth/{}/tune", "/sys/mounts/{}"),
     ("/sys/tools/random/{}/{}", "/sys/tools/random/{}"),
+    ("/transit/random/{}/{}", "/transit/random/{}"),
 ];
 
 pub(super) const DOCUMENT: &str = "sys/internal/specs/openapi";
@@ -42,9 +43,7 @@ async fn every_field_of_vault_has_a_class() {
 
     let (mut compared, mut missing) = (0, Vec::new());
     for (path, item) in paths(&theirs) {
-        let pattern = pattern(path);
-        let wildcard = WILDCARD_ROUTES.iter().find(|(specific, _)| *specific == pattern);
-        let Some(own) = served.get(wildcard.map_or(pattern.as_str(), |(_, route)| *route)) else {
+        let Some(own) = served.get(served_as(&pattern(path))) else {
             continue;
         };
         let own = fields(&ours, own);
@@ -122,6 +121,12 @@ pub(super) fn pattern(path: &str) -> String {
     let segments = path.trim_end_matches('/').split('/');
     let segments = segments.map(|segment| if segment.starts_with('{') { "{}" } else { segment });
     segments.collect::<Vec<_>>().join("/")
+}
+
+/// The pattern under which Conclave documents a pattern of Vault's.
+pub(super) fn served_as(pattern: &str) -> &str {
+    let wildcard = WILDCARD_ROUTES.iter().find(|(specific, _)| *specific == pattern);
+    wildcard.map_or(pattern, |(_, route)| route)
 }
 
 pub(super) struct DocumentedField<'a> {
