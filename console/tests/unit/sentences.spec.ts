@@ -65,6 +65,25 @@ test("other entries use no internal terms", () => {
   expect(cases.map(([fields]) => words(fields))).toEqual(cases.map(([, expected]) => expected));
 });
 
+test("entries about keys tell uses, counts and exports apart", () => {
+  const key = { store: "transit_1a2b3c4d", secret: "orders/0123456789abcdef", path: "t/orders/0123456789abcdef" };
+  const cases: [Partial<AuditEntry>, string][] = [
+    [{ action: "use", version: 2, detail: "sign, 1 item" }, "signed with the key t/orders (version 2)"],
+    [
+      { action: "use", attempts: 40, detail: "decrypt, 1200 items; counts earlier calls; opens a window" },
+      "decrypted with the key t/orders (1,200 items · counted over the preceding minute · repeats within a minute are counted)",
+    ],
+    [{ action: "use", detail: "rewrap to, 1 item" }, "encrypted for a rewrap with the key t/orders"],
+    [{ action: "use", detail: "juggle, 1 item" }, "used the key t/orders (juggle)"],
+    [{ action: "use", outcome: "denied" }, "tried to use the key t/orders"],
+    [{ action: "get", detail: "key exported: plaintext backup" }, "exported the key t/orders (plaintext backup)"],
+    [{ action: "delete-version", detail: "key trimmed below version 3" }, "trimmed the key t/orders (below version 3)"],
+    [{ action: "delete", detail: "recoverably: key deleted" }, "deleted the key t/orders"],
+    [{ action: "list", secret: null, path: "t/" }, "listed the keys in t/"],
+  ];
+  expect(cases.map(([fields]) => words({ ...key, attempts: 1, ...fields }))).toEqual(cases.map(([, text]) => text));
+});
+
 test("a detail or an action of a newer node is still shown", () => {
   for (const action of ACTIONS.filter((action) => !["login", "prune"].includes(action))) {
     expect(words({ action, detail: "a new # thing" }), action).toContain("a new # thing");

@@ -21,7 +21,7 @@ import { href } from "../../lib/router";
 import { command } from "../../lib/shell";
 import { secretHref } from "../secrets/paths";
 import { ActionBadge, EntryIcon, EntrySentence, identityFilter, Outcome, Who } from "./cells";
-import { type AuditEntry, entryDetail, entryPath, identityChain } from "./entry";
+import { type AuditEntry, entryDetail, entryPath, identityChain, isAboutKeys } from "./entry";
 import type { RecordPage, SignedCheckpoint } from "./export";
 import { type ProofStep, parseKeys, verifyEntry } from "./proof";
 import "./audit.css";
@@ -73,7 +73,7 @@ export function EntryDrawer({ entry, onClose }: { entry: AuditEntry; onClose: ()
             ["Outcome", <Outcome entry={entry} />],
             !!path &&
               entry.secret !== null && [
-                "Secret",
+                isAboutKeys(entry) ? "Key" : "Secret",
                 <a class="link mono" href={secretHref(path)}>
                   <SafeText text={path} />
                 </a>,

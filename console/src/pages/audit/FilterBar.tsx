@@ -27,7 +27,7 @@ export const PERIODS: Choice<string>[] = [
 ];
 
 const ACTION_LABELS: Record<string, string> = {
-  get: "Read a value",
+  get: "Read a value or export a key",
   info: "Read metadata or settings",
   list: "List or search",
   put: "Write",
@@ -48,6 +48,7 @@ const ACTION_LABELS: Record<string, string> = {
   renew: "Renew a credential",
   refill: "Update a credential",
   revoke: "Revoke a credential",
+  use: "Use a key",
 };
 
 const plain = (values: string[]) => values.map((value) => ({ value, label: value }));

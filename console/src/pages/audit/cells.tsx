@@ -1,12 +1,14 @@
 // The parts of an audit entry, as tables and the details show them.
 
-import { Ban, CircleDot, Eye, Info, KeyRound, LogIn, Plus, Server, Settings2, Trash2, Undo2 } from "lucide";
+import { Ban, CircleDot, Eye, FileLock, Info, KeyRound, LogIn, Plus, Server, Settings2, Trash2, Undo2 } from "lucide";
 import { Badge, Icon, type IconNode, SafeText, type Tone } from "../../components";
+import { plural } from "../../lib/format";
 import { type AuditEntry, type Identity, identityChain, identityLabel, outcomeLabel, ownLabel } from "./entry";
 import { describeEntry } from "./sentence";
 
 const ACTION_STYLES: Record<string, [icon: IconNode, tone: Tone]> = {
   get: [Eye, "accent"],
+  use: [FileLock, "accent"],
   redeem: [KeyRound, "accent"],
   put: [Plus, "success"],
   "create-version": [Plus, "success"],
@@ -63,7 +65,7 @@ export function EntrySentence({ entry, isSecretKnown }: { entry: AuditEntry; isS
       </span>{" "}
       <span class="entry-badges">
         {(entry.outcome !== "done" || entry.error) && <Outcome entry={entry} />}{" "}
-        {entry.attempts > 1 && <Badge>{entry.attempts} requests</Badge>}
+        {entry.attempts > 1 && <Badge>{plural(entry.attempts, entry.action === "use" ? "call" : "request")}</Badge>}
       </span>
     </>
   );

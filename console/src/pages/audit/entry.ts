@@ -74,11 +74,17 @@ export function otherGaps({ gaps = [], notices }: Coverage): Gap[] {
   return gaps.filter(({ text }) => notices.includes(text));
 }
 
-/** In the order of their numbers in a preimage. */
+/** In the order of their numbers. A preimage has that of `leafAction`. */
 export const ACTIONS = (
   "get info list put create-version activate delete-version delete restore move configure reseal " +
-  "audit-read operate login prune grant redeem renew refill revoke"
+  "audit-read operate login prune grant redeem renew refill revoke use"
 ).split(" ");
+
+/** The action in an entry's Merkle leaf. That of a key's use is `get`, which older verifiers know. */
+export const leafAction = (action: string): string => (action === "use" ? "get" : action);
+
+/** Whether the entry is about a transit mount or one of its keys. */
+export const isAboutKeys = ({ store }: AuditEntry): boolean => /(^|\/)transit_[^/]*$/.test(store ?? "");
 
 /** In the order of their numbers in a preimage. */
 export const OUTCOMES = ["done", "not-found", "denied", "refused", "abandoned"];
@@ -115,6 +121,9 @@ export function identityLabel(identity: Identity | null | undefined): string {
 export function entryPath(entry: AuditEntry): string | undefined {
   return entry.path ?? (entry.secret !== null && !entry.store ? `secret/${entry.secret}` : undefined);
 }
+
+/** Removes the ID that tells apart the keys that have had one name. */
+export const withoutKeyId = (path: string): string => path.replace(/\/[0-9a-f]{16}$/, "");
 
 const RECEIPT_PREFIX = "audit export ";
 

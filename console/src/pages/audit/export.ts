@@ -3,7 +3,7 @@
 import { native } from "../../api/client";
 import { formatNumber } from "../../lib/format";
 import { csvLine, ENTRY_HEADINGS, entryCells } from "./csv";
-import { type Coverage, type Gap, mergeCoverage, otherGaps } from "./entry";
+import { type Coverage, type Gap, leafAction, mergeCoverage, otherGaps } from "./entry";
 import type { SearchPage } from "./feed";
 import type { Selection } from "./filters";
 import { type ProvenRecord, readCheckpoint } from "./proof";
@@ -105,8 +105,9 @@ export class AuditExport {
   }
 
   async #writeComplete({ size }: SignedCheckpoint, header: BundleHeader): Promise<void> {
-    const { actions, outcome, since_ms, until_ms } = this.#selection;
+    const { since_ms, until_ms } = this.#selection;
     const { secret, scope } = header;
+    const { actions, outcome } = scope;
     // In a secret's bundle, one entry stays opened even if it is not selected: it shows which secret this is.
     let needsName = secret !== undefined;
     let [cursor, count, lastLeaf]: [string | undefined, number, number | undefined] = [undefined, 0, undefined];
@@ -162,7 +163,8 @@ export class AuditExport {
     if (since_ms !== undefined && since_ms > timeMs) throw new Error("the period starts in the future");
     if (prunedUntilMs > 0 && prunedUntilMs >= (since_ms ?? 0)) this.prunedUntilMs = prunedUntilMs;
     if (unsigned_by.length > 0) this.notices.push(`The checkpoint is not signed by ${unsigned_by.join(", ")}.`);
-    return { conclave_audit_bundle: 1, checkpoint, since_ms, until_ms, scope: { actions, outcome } };
+    const scope = { actions: actions && [...new Set(actions.map(leafAction))], outcome };
+    return { conclave_audit_bundle: 1, checkpoint, since_ms, until_ms, scope };
   }
 
   async *#search(selection: Selection, newest_first: boolean) {

@@ -68,6 +68,7 @@ export const VIEWS: readonly AuditView[] = [
     covers: "logins and credentials",
     actions: "login,grant,redeem,renew,refill,revoke",
   },
+  { id: "keys", label: "Key uses", covers: "uses of keys", actions: "use" },
   FULL_VIEW,
 ];
 

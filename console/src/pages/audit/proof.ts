@@ -2,7 +2,7 @@
 
 import { type Bytes, encodeText, fromBase64 } from "../../lib/bytes";
 import { formatNumber } from "../../lib/format";
-import { ACTIONS, type AuditEntry, identityLabel, OUTCOMES } from "./entry";
+import { ACTIONS, type AuditEntry, identityLabel, leafAction, OUTCOMES } from "./entry";
 
 /** An entry with its inclusion proof. Bytes are base64. */
 export interface ProvenRecord {
@@ -157,7 +157,7 @@ async function checkContents(entry: AuditEntry, { opening }: ProvenRecord, preim
   requireEqual({
     ID: [entry.id, `${view.getBigUint64(1)}-${view.getUint32(9)}-${view.getUint16(13)}`],
     time: [entry.time_ms, Number(view.getBigUint64(15))],
-    action: [entry.action, ACTIONS[view.getUint8(23)]],
+    action: [leafAction(entry.action), ACTIONS[view.getUint8(23)]],
     outcome: [entry.outcome, OUTCOMES[view.getUint8(24)]],
     version: [entry.version, hasVersion ? view.getUint32(90) : null],
     "number of requests": [entry.attempts, view.getUint32(118)],
@@ -181,7 +181,7 @@ async function checkContents(entry: AuditEntry, { opening }: ProvenRecord, preim
     return toHex(hash.slice(0, 16));
   });
   const isOtherOperation = plain.operation !== undefined && !(await Promise.all(operations)).includes(plain.operation);
-  if (isOtherOperation || (plain.action ?? entry.action) !== entry.action) {
+  if (isOtherOperation || (plain.action !== undefined && plain.action !== leafAction(entry.action))) {
     throw new Error("The entry is forged: its caller was copied from another entry.");
   }
   requireEqual({
@@ -190,9 +190,26 @@ async function checkContents(entry: AuditEntry, { opening }: ProvenRecord, preim
     address: [entry.remote, plain.remote],
     secret: [entry.secret, plain.name],
     mount: [entry.store ?? "secret", [plain.namespace, plain.store ?? "secret"].filter(Boolean).join("/")],
-    detail: [entry.detail, plain.detail],
+    action: [entry.action === "use", plain.key_use !== undefined],
+    detail: [entry.detail, plain.detail ?? describeKeyUse(plain.key_use)],
   });
   return "The time, action, outcome, caller, address and secret match what was logged.";
+}
+
+interface KeyUse {
+  operation: string;
+  items: number;
+  counts_earlier_calls?: boolean;
+  opens_window?: boolean;
+}
+
+/** The detail that a node shows for what was logged about a key's use. A denied use has no operation. */
+function describeKeyUse(use: KeyUse | undefined): string | undefined {
+  if (!use?.operation) return undefined;
+  const start = `${use.operation}, ${use.items} item${use.items === 1 ? "" : "s"}`;
+  return [start, use.counts_earlier_calls && "counts earlier calls", use.opens_window && "opens a window"]
+    .filter(Boolean)
+    .join("; ");
 }
 
 /** Throws unless each displayed value equals the proven one. */

@@ -1,6 +1,7 @@
 // Describes an audit entry in words. The details that the node logs never change, so they can be recognized here.
 
-import { type AuditEntry, entryDetail, entryPath } from "./entry";
+import { type AuditEntry, entryDetail, entryPath, isAboutKeys } from "./entry";
+import { describeKeyEntry } from "./keySentence";
 
 /** What a caller did or tried: `before`, then a name that users control, then `after`. */
 export interface Sentence {
@@ -12,7 +13,7 @@ export interface Sentence {
 }
 
 /** A phrase starts with an infinitive, and `#` stands for its name. */
-type Phrase = [text: string, name?: string | undefined, note?: string | undefined];
+export type Phrase = [text: string, name?: string | undefined, note?: string | undefined];
 
 /** A pattern for a detail, whose first group is the name. */
 type Rule = [pattern: RegExp, text: string];
@@ -27,6 +28,7 @@ const PAST: Record<string, string> = {
   spend: "spent",
   stop: "stopped",
   unwrap: "unwrapped",
+  trim: "trimmed",
   transfer: "transferred",
   verify: "verified",
   get: "got",
@@ -37,7 +39,11 @@ export function describeEntry(entry: AuditEntry, isSecretKnown = false): Sentenc
   // The live tail does not name the default mount.
   const isAboutStore =
     entry.secret !== null || !!entry.store || !!entry.path || (entry.action === "list" && !entry.detail);
-  const [text, name, note] = isAboutStore ? describeSecretEntry(entry, isSecretKnown) : describeOtherEntry(entry);
+  const [text, name, note] = isAboutKeys(entry)
+    ? describeKeyEntry(entry)
+    : isAboutStore
+      ? describeSecretEntry(entry, isSecretKnown)
+      : describeOtherEntry(entry);
   const conjugated =
     entry.outcome === "done"
       ? text.replace(/^[\w-]+/, (verb) => PAST[verb] ?? verb.replace(/e?$/, "ed"))
@@ -159,6 +165,7 @@ const OBJECTS: Rule[] = [
   [/^certificate authority/, "the CA for devices"],
   [/^certificates (?:for handshakes|that roles name)/, "the trusted client CAs"],
   [/^public keys/, "the nodes' public keys"],
+  [/^engine key/, "the record of a key"],
   [/^import record/, "the progress of an import"],
   [/^a record of what is no longer there/, "a record of a removed mount or namespace"],
   [/^a secret in an unknown mount/, "a secret in an unknown mount"],
