@@ -33,6 +33,8 @@ export async function loadMounts(signal?: AbortSignal): Promise<Mount[]> {
   return list.mounts;
 }
 
+export const isTransit = ({ kind }: Mount): boolean => kind === "transit";
+
 /** The path from the root namespace, such as `eu/team/kv/`. */
 export const mountPath = ({ namespace, path }: Pick<Mount, "namespace" | "path">): string =>
   namespace ? `${namespace}/${path}` : path;

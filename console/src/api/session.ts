@@ -19,7 +19,7 @@ export interface NodeDescription {
   dev: boolean;
 }
 
-/** The response of `whoami`, and which lists the user may see. */
+/** The response of `whoami`, and which sections the user may use. */
 export interface Caller {
   principal: string;
   identity: {
@@ -44,6 +44,7 @@ export interface Caller {
   is_administrator: boolean;
   can_list_people: boolean;
   can_list_applications: boolean;
+  can_enable_transit: boolean;
 }
 
 /** The times are in the node's clock. Neither expiry is after the token's. */
@@ -111,16 +112,22 @@ async function findState(hasEnded: boolean): Promise<LoginState> {
   }
 }
 
-/** Neither request is audited. If the node does not tell the capabilities, the lists are offered. */
+/** Neither request is audited. If the node does not tell the capabilities, the sections are offered. */
 async function describeCaller(): Promise<Caller> {
   const caller = await native<Caller>("whoami");
-  const [people, applications] = ["identity/entity/id/", "auth/approle/role/"];
-  const options = { body: { paths: [people, applications] }, namespace: caller.token?.namespace };
+  const [people, applications, transit] = ["identity/entity/id/", "auth/approle/role/", "sys/mounts/transit"];
+  const options = { body: { paths: [people, applications, transit] }, namespace: caller.token?.namespace };
   const granted = await vault<{ data: Record<string, string[]> }>("sys/capabilities-self", options).catch(
     () => undefined,
   );
-  const mayList = (path: string) => granted?.data[path]?.some((name) => name === "list" || name === "root") ?? true;
-  return { ...caller, can_list_people: mayList(people), can_list_applications: mayList(applications) };
+  const may = (capability: string, path: string) =>
+    granted?.data[path]?.some((name) => name === capability || name === "root") ?? true;
+  return {
+    ...caller,
+    can_list_people: may("list", people),
+    can_list_applications: may("list", applications),
+    can_enable_transit: may("update", transit),
+  };
 }
 
 /** Exchanges a token for a session. The token is not kept. */

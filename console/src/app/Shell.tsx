@@ -3,6 +3,7 @@
 import { ChevronsUpDown, Ellipsis, Keyboard, LogOut, Search, UserRound } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useMounts } from "../api/mounts";
 import { displayName, logOut, useSession } from "../api/session";
 import { Badge, confirmDiscard, Icon, Kbd, Menu, SafeText, toast } from "../components";
 import { isShortcut, toError, useShortcut } from "../lib/hooks";
@@ -24,6 +25,8 @@ export function Shell({ children }: { children: ComponentChildren }) {
   const currentTheme = useObservable(theme);
   const [overlay, setOverlay] = useState<"palette" | "shortcuts" | "account">();
   const main = useRef<HTMLElement>(null);
+  // A new mount can add a section.
+  useMounts();
   const sections = offeredSections(caller);
   const close = () => setOverlay(undefined);
   useGlobalKeys(sections, () => setOverlay((shown) => (shown === "palette" ? undefined : "palette")));

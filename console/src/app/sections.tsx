@@ -1,7 +1,8 @@
 // The top-level pages, for the sidebar, the command palette and the router. Each is downloaded when it is first shown.
 
-import { Boxes, ClipboardList, House, KeyRound, ScrollText, Server, ShieldCheck, Users } from "lucide";
+import { Boxes, ClipboardList, FileLock, House, KeyRound, ScrollText, Server, ShieldCheck, Users } from "lucide";
 import type { ComponentType } from "preact";
+import { isTransit, mounts } from "../api/mounts";
 import type { Caller } from "../api/session";
 import { type IconNode, type LazyComponent, lazy, Page } from "../components";
 import { Gate } from "./Gate";
@@ -34,6 +35,9 @@ export const SECTIONS: readonly Section[] = [
       ["Compare stages", "/secrets?view=stages"],
       ["Share a value", "/share/new"],
     ],
+  }),
+  section("Transit", FileLock, "t", async () => (await import("../pages/transit/TransitPage")).TransitPage, {
+    isOffered: (caller) => caller.can_enable_transit || mounts.value.some(isTransit),
   }),
   section("People", Users, "u", async () => (await import("../pages/people/PeoplePage")).PeoplePage, {
     isOffered: (caller) => caller.can_list_people,

@@ -1,8 +1,8 @@
-// The KV mounts of a namespace, and the removed mounts that can still be restored.
+// The KV and transit mounts of a namespace, and the removed mounts that can still be restored.
 
 import { Database, History, Pencil, Plus, Trash2 } from "lucide";
 import { native } from "../../api/client";
-import { loadMounts, type Mount, mountPath, useMounts } from "../../api/mounts";
+import { isTransit, loadMounts, type Mount, mountPath, useMounts } from "../../api/mounts";
 import { useSession } from "../../api/session";
 import {
   Badge,
@@ -23,6 +23,7 @@ import { setQuery, useRoute } from "../../lib/router";
 import { command, option } from "../../lib/shell";
 import { trimSlashes } from "../../lib/vaultLinks";
 import { directoryHref } from "../secrets/paths";
+import { mountHref } from "../transit/links";
 import { Expiry, RowName } from "./parts";
 import { creationRoute } from "./requests";
 import { formHref, readSettings, SettingsDialog, useOpenForm, writeSettings } from "./SettingsDialog";
@@ -49,13 +50,22 @@ interface RemovedMount {
 const nameOf = ({ path }: Mount) => path.slice(0, -1);
 const routeOf = (mount: Mount) => `sys/mounts/${nameOf(mount)}`;
 
+function describeRemoval(mount: Mount): string {
+  if (isTransit(mount)) {
+    return "Every call with its keys fails. An operator can restore it for seven days. Then all its keys are destroyed, and what they encrypted can never be decrypted.";
+  }
+  return mount.is_default
+    ? "Vault clients and the console lose access to it immediately. The CLI and setec's API still serve its secrets."
+    : "Nothing can read its secrets any more. An operator can restore it for seven days. Then all its secrets are destroyed, including protected ones.";
+}
+
 export function Mounts() {
   const scope = useScope();
   const { namespace } = scope;
   const { can_operate } = useSession().caller;
   const [chosen, form] = [useRoute().query.get("mount"), useOpenForm()];
   const all = useMounts();
-  const mounts = all.filter((mount) => mount.namespace === namespace && mount.kv_version);
+  const mounts = all.filter((mount) => mount.namespace === namespace && (mount.kv_version || isTransit(mount)));
   const can = useCapabilities([
     ANY_MOUNT,
     ...mounts.flatMap((mount) => [routeOf(mount), `${routeOf(mount)}/tune`, `${mount.path}config`]),
@@ -63,9 +73,7 @@ export function Mounts() {
   async function remove(mount: Mount) {
     const isRemoved = await confirm({
       title: `Remove the mount ${nameOf(mount)}?`,
-      message: mount.is_default
-        ? "Vault clients and the console lose access to it immediately. The CLI and setec's API still serve its secrets."
-        : "Nothing can read its secrets any more. An operator can restore it for seven days. Then all its secrets are destroyed, including protected ones.",
+      message: describeRemoval(mount),
       confirmLabel: "Remove",
       isDangerous: true,
       typeToConfirm: mountPath(mount).slice(0, -1),
@@ -102,7 +110,7 @@ export function Mounts() {
       <Card
         flush
         title="Mounts"
-        description="Each mount is a separate tree of secrets, with its own rules for versions."
+        description="Each KV mount is a separate tree of secrets, with its own rules for versions."
         actions={
           can?.(ANY_MOUNT, "update") && (
             <Button variant="primary" icon={Plus} href={formHref("mount")}>
@@ -117,9 +125,10 @@ export function Mounts() {
           columns={[
             {
               header: "Mount",
-              cell: ({ path, is_default }) => (
+              cell: (mount) => (
                 <>
-                  <RowName text={path} /> {is_default && <Badge>Default</Badge>}
+                  <RowName text={mount.path} /> {mount.is_default && <Badge>Default</Badge>}
+                  {isTransit(mount) && <Badge>Transit</Badge>}
                 </>
               ),
             },
@@ -131,13 +140,14 @@ export function Mounts() {
             {
               header: "Versions",
               width: "150px",
-              cell: ({ kv_version }) => (kv_version === 2 ? "Kept (KV v2)" : "Not kept (KV v1)"),
+              cell: ({ kv_version }) =>
+                kv_version === 2 ? "Kept (KV v2)" : kv_version ? "Not kept (KV v1)" : <None />,
             },
             { header: "", width: "56px", align: "right", cell: menu },
           ]}
           rows={mounts}
           rowKey={({ accessor }) => accessor}
-          rowHref={(mount) => directoryHref(mountPath(mount))}
+          rowHref={(mount) => (isTransit(mount) ? mountHref(mount) : directoryHref(mountPath(mount)))}
           empty={<EmptyState icon={Database} title="No mounts" />}
         />
       </Card>

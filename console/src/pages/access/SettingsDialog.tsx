@@ -50,7 +50,7 @@ export interface SettingsForm {
   storedSecret?: (stored: Settings) => string | false;
   /** `operands` gives values as `conclave api write` takes them. */
   cli: (body: Settings, operands: (values: Settings) => string[], stored: Settings | undefined) => string;
-  /** Sends the request. The dialog then closes, unless this has navigated. */
+  /** Sends the request. The dialog then closes, unless this has navigated, or returns `false` because the user declined. */
   save: (body: Settings, stored: Settings | undefined) => Promise<unknown>;
 }
 
@@ -118,8 +118,8 @@ function Editing({ table, stored, ...form }: SettingsForm & { table: SettingFiel
     const current = stored && (await form.read?.());
     if (stored) checkUnchanged(fields, changes, stored, current);
     const url = location.href;
-    await form.save(bodyFrom(current), current);
-    if (location.href === url) closeForm();
+    const result = await form.save(bodyFrom(current), current);
+    if (result !== false && location.href === url) closeForm();
   });
   function control(field: SettingField, index: number) {
     const original = toEntry(field, start[field.name] ?? field.defaultValue);

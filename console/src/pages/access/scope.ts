@@ -33,7 +33,7 @@ export function useScope(): Scope {
 }
 
 /** The caller's capabilities on paths in a namespace, by path. The request is not audited. */
-export async function ownCapabilities(caller: Caller, namespace: string, paths: string[], signal: AbortSignal) {
+export async function ownCapabilities(caller: Caller, namespace: string, paths: string[], signal?: AbortSignal) {
   // The default policy allows this route only in the token's own namespace, so the paths are made relative to that.
   const own = ownNamespace(caller);
   const prefix = namespace === own ? "" : `${namespace.slice(own ? own.length + 1 : 0)}/`;

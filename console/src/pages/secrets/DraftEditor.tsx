@@ -20,7 +20,7 @@ import { formatBytes, plural, sentence } from "../../lib/format";
 import { useAction } from "../../lib/hooks";
 import { convertDraft, type Draft } from "./draft";
 import { fieldProblem, generatePassword, type SecretField, withFields } from "./fields";
-import { RevealAllButton, RevealButton, type Reveals, useReveals } from "./masking";
+import { MASKED_INPUT, RevealAllButton, RevealButton, type Reveals, useReveals } from "./masking";
 
 /** Far above any node's limit for a value. It keeps a wrong file from freezing the page. */
 const FILE_BYTES_MAX = 32 << 20;
@@ -30,14 +30,6 @@ const FORMATS = [
   { value: "text", label: "Text" },
   { value: "file", label: "File" },
 ] as const;
-
-/** A browser would put the dots on the clipboard, and the user could paste them into another masked field unnoticed. */
-function rejectSelectionCopy(event: Event): void {
-  event.preventDefault();
-  toast("Reveal the value before you copy a part of it.", "warning");
-}
-
-const MASKED = { class: "masked-input", onCopy: rejectSelectionCopy, onCut: rejectSelectionCopy };
 
 export function DraftEditor({ draft, onDraft }: { draft: Draft; onDraft: (draft: Draft) => void }) {
   const loading = useAction(async (file: File) => {
@@ -71,7 +63,7 @@ export function DraftEditor({ draft, onDraft }: { draft: Draft; onDraft: (draft:
       {draft.format === "text" && (
         <TextArea
           aria-label="Value"
-          {...(!reveals.has(0) && MASKED)}
+          {...(!reveals.has(0) && MASKED_INPUT)}
           mono
           rows={9}
           value={draft.text}
@@ -206,7 +198,7 @@ function FieldRow({ field, number, problem, isRevealed, onToggle, onChange, onRe
         aria-label={`Value of field ${number}`}
         aria-invalid={!!problem}
         placeholder="value"
-        {...(!isRevealed && MASKED)}
+        {...(!isRevealed && MASKED_INPUT)}
         mono
         rows={field.text.split("\n", isRevealed ? 8 : 3).length}
         value={field.text}

@@ -1,10 +1,12 @@
 // Routes the URLs below /secrets: all mounts, a directory, a secret, or directories side by side.
 
 import { SearchX } from "lucide";
+import { useLayoutEffect } from "preact/hooks";
 import { loadMounts, useMounts } from "../../api/mounts";
 import { Async, Button, Card, EmptyState, lazy, Page } from "../../components";
 import { useResource } from "../../lib/hooks";
-import { href, useRoute } from "../../lib/router";
+import { href, navigate, useRoute } from "../../lib/router";
+import { transitHref } from "../transit/links";
 import { BrowsePage } from "./BrowsePage";
 import { resolveRoute } from "./paths";
 import { SecretPage } from "./SecretPage";
@@ -14,12 +16,19 @@ const StagesPage = lazy(async () => (await import("../stages/StagesPage")).Stage
 
 export function SecretsPage() {
   const { path, segments, query } = useRoute();
-  const mounts = useMounts()
+  const all = useMounts();
+  const mounts = all
     .filter((mount) => mount.kv_version)
     .sort((left, right) => Number(right.is_default) - Number(left.is_default));
   const location = resolveRoute(path, mounts);
   // The mounts may have changed since the login.
   const refreshed = useResource(loadMounts, [location ? "" : path]);
+  // Vault's UI has transit mounts among the secrets, and so do the links to it.
+  const transitUrl = transitHref(segments.slice(1).join("/"), all);
+  useLayoutEffect(() => {
+    if (transitUrl) navigate(transitUrl, { replace: true });
+  }, [transitUrl]);
+  if (transitUrl) return null;
   if (segments.length <= 1 && query.get("view") === "stages") return <StagesPage mounts={mounts} />;
   if (segments.length <= 1) return <BrowsePage key="all" location={undefined} mounts={mounts} />;
   if (location?.isDirectory) return <BrowsePage key={path} location={location} mounts={mounts} />;

@@ -2,12 +2,21 @@
 
 import { Eye, EyeOff } from "lucide";
 import { useState } from "preact/hooks";
-import { Badge, Button, SafeText } from "../../components";
+import { Badge, Button, SafeText, toast } from "../../components";
 import { plural } from "../../lib/format";
 import { splitInvisible } from "../../lib/invisible";
 
 /** Every value has the same dots, so that they do not show its length. */
 export const MASK = "••••••••••••";
+
+/** A browser would put the dots on the clipboard, and the user could paste them into another masked field unnoticed. */
+function rejectSelectionCopy(event: Event): void {
+  event.preventDefault();
+  toast("Reveal the value before you copy a part of it.", "warning");
+}
+
+/** The attributes that mask a text control. */
+export const MASKED_INPUT = { class: "masked-input", onCopy: rejectSelectionCopy, onCut: rejectSelectionCopy };
 
 export interface Reveals<K> {
   has: (key: K) => boolean;

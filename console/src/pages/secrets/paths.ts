@@ -4,6 +4,7 @@ import { type Mount, mountPath, mounts } from "../../api/mounts";
 import type { SecretRef } from "../../api/secrets";
 import { decodePath, href, type QueryValues } from "../../lib/router";
 import { type Argument, command, option } from "../../lib/shell";
+import { transitHref } from "../transit/links";
 
 const PREFIX = "/secrets/";
 
@@ -11,9 +12,10 @@ const PREFIX = "/secrets/";
 export const secretPath = ({ namespace, mount, name }: SecretRef): string =>
   mountPath({ namespace, path: mount }) + name;
 
-/** The URL of a secret, given as a reference or as its full path. */
+/** The URL of a secret, given as a reference or as its full path. Reports name transit keys by such paths too. */
 export function secretHref(secret: SecretRef | string, query?: QueryValues): string {
-  return href(PREFIX + encode(typeof secret === "string" ? secret : secretPath(secret)), query);
+  if (typeof secret !== "string") return href(PREFIX + encode(secretPath(secret)), query);
+  return transitHref(secret, mounts.value) ?? href(PREFIX + encode(secret), query);
 }
 
 /** The URL of a directory or mount, whose path ends in a slash. */
@@ -52,6 +54,7 @@ export function typedPaths(
 ): string[] {
   const path = typed.trim().replace(/^\/(v1\/)?/, "");
   if (!path.includes("/")) return [];
+  if (transitHref(path, known)) return [path];
   const mount = findMount(path, known) ?? usualMount;
   if (!mount) return [];
   const top = mountPath(mount);

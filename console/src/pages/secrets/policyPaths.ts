@@ -41,8 +41,8 @@ export async function loadMergedRules({ token }: Caller, signal: AbortSignal): P
   return (await request.catch(ignoreStatus(403)))?.data ?? {};
 }
 
-/** The distinct paths that rules other than denials name in these mounts, in order. */
-export function policyPaths(rules: MergedRules, mounts: readonly Mount[]): PolicyPath[] {
+/** The distinct paths that rules other than denials name in these mounts, in order. `routes` replace those of KV. */
+export function policyPaths(rules: MergedRules, mounts: readonly Mount[], routes?: readonly string[]): PolicyPath[] {
   const granting = (group: Rules = {}, suffix = "") =>
     Object.entries(group)
       .filter(([, { capabilities }]) => !capabilities.includes("deny"))
@@ -54,7 +54,7 @@ export function policyPaths(rules: MergedRules, mounts: readonly Mount[]): Polic
   ];
   const paths = new Map<string, PolicyPath>();
   for (const mount of mounts) {
-    for (const route of mount.kv_version === 2 ? ROUTES : [""]) {
+    for (const route of routes ?? (mount.kv_version === 2 ? ROUTES : [""])) {
       for (const { pattern, capabilities } of grants) {
         const rest = patternBelow(pattern, mountPath(mount) + route);
         // The literal start of the pattern.

@@ -1,0 +1,177 @@
+// A key: its versions and settings, and a form to try it. It offers only what the user may do.
+
+import { RefreshCw, ScrollText, SearchX, Settings2, Trash2 } from "lucide";
+import { ApiError, ignoreStatus } from "../../api/errors";
+import { mountPath } from "../../api/mounts";
+import { type Caller, useSession } from "../../api/session";
+import { Async, Badge, Button, Card, Cli, EmptyState, ErrorBanner, Menu, Page, Properties } from "../../components";
+import { formatDuration } from "../../lib/format";
+import { useAction, useResource } from "../../lib/hooks";
+import { href, useRoute } from "../../lib/router";
+import { formHref, readSettings, useOpenForm } from "../access/SettingsDialog";
+import { includesCapability, ownCapabilities } from "../access/scope";
+import { deleteKey, rotateKey } from "./changes";
+import { KeySettingsDialog } from "./forms";
+import { keyHref, mountHref } from "./links";
+import {
+  isKeyName,
+  KEY_OPERATIONS,
+  type KeyDescription,
+  type KeyPermission,
+  type KeyRef,
+  keyCommand,
+  keyRoute,
+  type OpenKey,
+} from "./model";
+import { operationsOf, TryKey } from "./TryKey";
+import { Versions } from "./Versions";
+
+type Requirement = [permission: KeyPermission, path: string, capability: string];
+
+/** Reads the key only if that is allowed, so that opening the page leaves no denial in the audit log. */
+async function loadKey(caller: Caller, key: KeyRef, signal: AbortSignal) {
+  if (!isKeyName(key.name)) return { allowed: new Set<KeyPermission>(), description: undefined, exists: false };
+  const requirements: Requirement[] = [
+    ["read", keyRoute(key), "read"],
+    ["delete", keyRoute(key), "delete"],
+    ["usage", keyRoute(key, "keys", "usage"), "read"],
+    ["upsert", keyRoute(key, "encrypt"), "create"],
+    ...(["config", "rotate", "trim"] as const).map(
+      (name): Requirement => [name, keyRoute(key, "keys", name), "update"],
+    ),
+    ...KEY_OPERATIONS.map((name): Requirement => [name, keyRoute(key, name), "update"]),
+  ];
+  const [paths, { namespace }] = [[...new Set(requirements.map(([, path]) => path))], key.mount];
+  const capabilities = await ownCapabilities(caller, namespace, paths, signal).catch(ignoreStatus(403));
+  const granted = requirements.filter(
+    ([, path, capability]) => !capabilities || includesCapability(capabilities.get(path), capability),
+  );
+  const allowed = new Set(granted.map(([permission]) => permission));
+  if (allowed.size === 0) throw new ApiError(403, "denied", "access denied");
+  try {
+    const description = allowed.has("read")
+      ? await readSettings<KeyDescription>(keyRoute(key), namespace, signal)
+      : undefined;
+    return { allowed, description, exists: !!description || !allowed.has("read") };
+  } catch (error) {
+    // Without the default policy, a token cannot ask for its capabilities.
+    ignoreStatus(403)(error);
+    allowed.delete("read");
+    return { allowed, description: undefined, exists: true };
+  }
+}
+
+export function KeyPage({ mount, name }: KeyRef) {
+  const { caller } = useSession();
+  const [tab, form] = [useRoute().query.get("tab"), useOpenForm()];
+  const loaded = useResource((signal) => loadKey(caller, { mount, name }, signal), []);
+  const key: OpenKey | undefined = loaded.data?.exists
+    ? { mount, name, ...loaded.data, reload: loaded.reload }
+    : undefined;
+  const deletion = useAction(deleteKey);
+  const hasVersions = !!key && (key.allowed.has("read") || key.allowed.has("usage"));
+  const isTrying = tab === "try" || !hasVersions;
+  const auditQuery = { namespace: mount.namespace || "root", mount: mount.path.slice(0, -1), secret: name };
+  const auditHref = href("/audit", { ...auditQuery, view: "all", since: "all" });
+  const tabs = [
+    { label: "Versions", href: keyHref(mount, name), isCurrent: !isTrying },
+    { label: "Try it", href: keyHref(mount, name, { tab: "try" }), isCurrent: isTrying },
+  ];
+  const actions = (
+    <>
+      {caller.can_audit && (
+        <Button icon={ScrollText} href={auditHref}>
+          Audit entries
+        </Button>
+      )}
+      {key?.allowed.has("config") && (
+        <Button icon={Settings2} href={formHref("settings")}>
+          Settings
+        </Button>
+      )}
+      {key?.allowed.has("rotate") && (
+        <Button variant="primary" icon={RefreshCw} onClick={() => rotateKey(key)}>
+          Rotate
+        </Button>
+      )}
+      {key?.allowed.has("delete") && (
+        <Menu
+          label="More actions"
+          class="button secondary square"
+          items={[{ label: "Delete", icon: Trash2, isDangerous: true, onSelect: () => deletion.run(key) }]}
+        />
+      )}
+    </>
+  );
+  return (
+    <Page
+      title={name}
+      breadcrumbs={[
+        { label: "Transit", href: href("/transit", { namespace: mount.namespace }) },
+        { label: mountPath(mount).slice(0, -1), href: mountHref(mount) },
+      ]}
+      badges={key?.description && <KeyBadges description={key.description} />}
+      actions={actions}
+      tabs={hasVersions && operationsOf(key).length > 0 ? tabs : undefined}
+    >
+      <ErrorBanner error={deletion.error} />
+      {!key ? (
+        <Card flush>
+          <Async resource={loaded} denied="Your policies allow nothing with this key.">
+            {() => (
+              <EmptyState
+                icon={SearchX}
+                title="There is no such key"
+                action={<Button href={mountHref(mount)}>Show all keys</Button>}
+              >
+                If it was deleted in the last seven days, the list of keys offers to recover it.
+              </EmptyState>
+            )}
+          </Async>
+        </Card>
+      ) : isTrying ? (
+        <TryKey openKey={key} />
+      ) : (
+        <>
+          {key.description && <Facts openKey={key} description={key.description} />}
+          <Versions openKey={key} />
+        </>
+      )}
+      {key && form === "settings" && <KeySettingsDialog openKey={key} />}
+    </Page>
+  );
+}
+
+const KeyBadges = ({ description }: { description: KeyDescription }) => (
+  <>
+    <Badge>{description.type}</Badge>
+    {description.imported_key && <Badge>Imported</Badge>}
+    {description.exportable && <Badge tone="warning">Exportable</Badge>}
+  </>
+);
+
+function Facts({ openKey: key, description }: { openKey: OpenKey; description: KeyDescription }) {
+  const { auto_rotate_period: periodS, min_decryption_version: decryptsFrom, derived } = description;
+  const exportRule = description.allow_plaintext_backup ? "Allowed, also as a backup" : "Allowed";
+  return (
+    <Card footer={<Cli command={keyCommand("show", key)} />}>
+      <div class="columns key-facts">
+        <Properties
+          items={[
+            ["Rotation", periodS ? `Every ${formatDuration(periodS * 1000, 4)}` : "On request"],
+            ["Decrypts and verifies", `From version ${decryptsFrom}`],
+            ["Encrypts and signs", `From version ${Math.max(decryptsFrom, description.min_encryption_version)}`],
+            ["Derivation", description.convergent_encryption ? "Convergent" : derived ? "For each context" : "None"],
+          ]}
+        />
+        <Properties
+          items={[
+            ["Audit log", description.log_every_use ? "Every call" : "Repeated calls are counted"],
+            ["Export", description.exportable ? exportRule : "Not allowed"],
+            ["Deletion", description.deletion_allowed ? "Allowed" : "Not allowed"],
+          ]}
+        />
+      </div>
+    </Card>
+  );
+}
