@@ -85,6 +85,9 @@ async fn the_link_logs_in_once_to_a_cluster_with_demo_data() {
     )
     .await;
     assert_eq!(texts(&denials.expect(200).json()["records"], "path").len(), 2);
+    let key = http.get(format!("{api}/v1/transit/keys/orders"));
+    let key = send(key.header("x-vault-token", token)).await.expect(200).json();
+    assert_eq!(key["data"]["latest_version"], 3, "{key}");
     // Approving needs an administrator.
     call("devices/approve", json!({"device": "build-3"}))
         .await

@@ -91,6 +91,10 @@ path "secret/+/staging/*" {
 path "payments/data/prod/*" {
   capabilities = ["read"]
 }
+
+path "transit/encrypt/orders" {
+  capabilities = ["update"]
+}
 "#,
     ),
     (
@@ -106,11 +110,25 @@ path "secret/data/prod/search/index" {
     ),
     (
         "reporting",
-        "path \"secret/data/prod/+/database\" {\n  capabilities = [\"read\"]\n}\n",
+        r#"path "secret/data/prod/+/database" {
+  capabilities = ["read"]
+}
+
+path "transit/decrypt/orders" {
+  capabilities = ["update"]
+}
+"#,
     ),
     (
         "ci",
-        "path \"platform/data/ci/*\" {\n  capabilities = [\"read\"]\n}\n",
+        r#"path "platform/data/ci/*" {
+  capabilities = ["read"]
+}
+
+path "transit/sign/releases" {
+  capabilities = ["update"]
+}
+"#,
     ),
 ];
 

@@ -1,9 +1,10 @@
-//! `conclave dev --demo`: fills a new cluster with the secrets, identities and audit history of a small online shop.
+//! `conclave dev --demo`: fills a new cluster with the secrets, keys, identities and audit history of a small online shop.
 //!
 //! Everything goes through the public APIs, so the history is real and starts now. All credentials in the values are random.
 
 mod catalog;
 mod team;
+mod transit;
 
 use super::{
     DevClusterInfo, DevError,
@@ -24,6 +25,14 @@ pub const DEMO_SETTINGS: [(&str, &str); 2] = [
     ("usage.write_every_ms", "30000"),
 ];
 
+/// An application that has logged in.
+struct Application {
+    name: &'static str,
+    client: TokenClient,
+    /// The secrets that it reads.
+    paths: &'static [&'static str],
+}
+
 /// Fills a cluster that was just created.
 pub async fn fill_with_demo(cluster: &DevClusterInfo) -> Result<(), DevError> {
     let first = cluster
@@ -35,7 +44,9 @@ pub async fn fill_with_demo(cluster: &DevClusterInfo) -> Result<(), DevError> {
         configure(&root).await?;
         let (ada, linus) = (log_in(&root, "ada").await?, log_in(&root, "linus").await?);
         write_secrets(&ada, &linus).await?;
-        run_applications(&root, &ada).await?;
+        let applications = run_applications(&root, &ada).await?;
+        transit::create_keys(&ada).await?;
+        transit::use_keys(&ada, &applications).await?;
         team::add_team(&ada).await?;
         team::connect_applications(&ada, cluster).await?;
         make_mistakes(&root, &linus).await?;
@@ -122,7 +133,7 @@ async fn write_secrets(ada: &TokenClient, linus: &TokenClient) -> Result<(), Dev
 }
 
 /// Lets each application read its secrets. A rotation in between leaves one of them on an old version.
-async fn run_applications(root: &TokenClient, ada: &TokenClient) -> Result<(), DevError> {
+async fn run_applications(root: &TokenClient, ada: &TokenClient) -> Result<Vec<Application>, DevError> {
     let mut applications = Vec::new();
     for (name, paths) in APPLICATIONS {
         let role = format!("v1/auth/approle/role/{name}");
@@ -136,7 +147,8 @@ async fn run_applications(root: &TokenClient, ada: &TokenClient) -> Result<(), D
             .with_token("")
             .post("v1/auth/approle/login", credentials)
             .await?;
-        applications.push((root.with_token(text_at(&login, "/auth/client_token")?), paths));
+        let client = root.with_token(text_at(&login, "/auth/client_token")?);
+        applications.push(Application { name, client, paths });
     }
     read_secrets(&applications).await?;
     let database = "v1/secret/data/prod/checkout/database";
@@ -146,13 +158,13 @@ async fn run_applications(root: &TokenClient, ada: &TokenClient) -> Result<(), D
     for _ in 0..4 {
         read_secrets(&applications[1..]).await?;
     }
-    Ok(())
+    Ok(applications)
 }
 
-async fn read_secrets(applications: &[(TokenClient, &[&str])]) -> Result<(), DevError> {
-    for (application, paths) in applications {
+async fn read_secrets(applications: &[Application]) -> Result<(), DevError> {
+    for Application { client, paths, .. } in applications {
         for path in *paths {
-            application.get(&format!("v1/{path}")).await?;
+            client.get(&format!("v1/{path}")).await?;
         }
     }
     Ok(())
