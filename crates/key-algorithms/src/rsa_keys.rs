@@ -12,6 +12,7 @@ use crate::{
 use der::{Decode, Encode, asn1::UintRef};
 use rsa::{
     BoxedUint, Oaep, Pkcs1v15Encrypt, Pkcs1v15Sign, Pss,
+    hazmat::rsa_decrypt_and_check,
     traits::{PrivateKeyParts, PublicKeyParts},
 };
 use zeroize::Zeroizing;
@@ -93,9 +94,22 @@ impl RsaKey {
         let random = &mut RandomSource::default();
         let plaintext =
             with_hash!(hash, Hash => self.0.decrypt_blinded(random, Oaep::<Hash>::new(), ciphertext));
+        // Only a ciphertext that passed all other checks reaches the last one. Otherwise its timing would allow
+        // Manger's attack.
+        let plaintext = plaintext.ok().map(SecretBytes::new);
         plaintext
-            .map(SecretBytes::new)
-            .map_err(|_| KeyError::DecryptionFailed)
+            .filter(|_| self.padding_starts_with_zero(ciphertext))
+            .ok_or(KeyError::DecryptionFailed)
+    }
+
+    /// RFC 8017, section 7.1.2, requires this check, which `rsa` 0.10.0 leaves out. The library does not return the padded
+    /// message, so this decrypts a second time.
+    fn padding_starts_with_zero(&self, ciphertext: &[u8]) -> bool {
+        let key = &self.0;
+        let ciphertext = BoxedUint::from_be_slice_truncated(ciphertext, key.n_bits_precision());
+        let message =
+            rsa_decrypt_and_check(key, Some(&mut RandomSource::default()), &ciphertext).map(Zeroizing::new);
+        message.is_ok_and(|message| message.bit_width() as usize <= 8 * (key.size() - 1))
     }
 
     pub(crate) fn sign(&self, digest: &[u8], options: &SignatureOptions) -> Result<Vec<u8>> {
