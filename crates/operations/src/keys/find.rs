@@ -20,6 +20,9 @@ use futures::{FutureExt, future::BoxFuture};
 use std::sync::Arc;
 use tokio::time::Instant;
 
+/// The names and records of some of a mount's keys.
+type KeyPage = Page<(SecretName, Arc<KeyRecord>)>;
+
 impl Operations {
     /// The caller for an engine's background job, such as automatic rotation.
     pub fn job_caller(&self) -> Caller {
@@ -171,7 +174,7 @@ impl Operations {
         after: Option<&'a SecretName>,
         limit: usize,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<Page<(SecretName, Arc<KeyRecord>)>, OperationError>> {
+    ) -> BoxFuture<'a, Result<KeyPage, OperationError>> {
         async move {
             let after = after.map(|name| record_name(&store.secret(name.clone())));
             let pick = |record_name: &str, record: Arc<KeyRecord>| {
