@@ -63,7 +63,7 @@ async fn only_its_engine_reaches_a_key() {
     let mut actions = Vec::new();
     for entry in audit(&cluster).await {
         let is_about_key = entry.store.as_ref() == Some(&secret.accessor) && entry.secret.is_some();
-        if is_about_key && entry.outcome == "done" && entry.action != "info" {
+        if is_about_key && entry.outcome == "done" && !matches!(&*entry.action, "info" | "audit-read") {
             actions.push(entry.action);
         }
     }

@@ -21,14 +21,14 @@ pub(super) async fn workload(cluster: &TestCluster, root: &str) {
         .await
         .expect(204);
     let version = json!({
-        "key": STANDARD.encode(KEY), "hmac_key": STANDARD.encode(HMAC_KEY), "time": "2026-01-01T00:00:00Z",
+        "key": STANDARD.encode(KEY), "hmac_key": STANDARD.encode(HMAC_KEY), "creation_time": 1_767_225_600,
     });
     let backup = json!({
         "policy": {
             "name": KEY_NAME, "type": 0, "keys": {"1": version}, "latest_version": 1, "archive_version": 1,
             "min_decryption_version": 1, "exportable": true, "deletion_allowed": true,
         },
-        "archived_keys": {"keys": [{}, version]},
+        "archived_keys": {"keys": [{"creation_time": 0}, version]},
     });
     let backup = json!({"backup": STANDARD.encode(backup.to_string())});
     vault.post("transit/restore", backup).await.expect(204);
