@@ -6,12 +6,22 @@
 use conclave_cluster::{
     command::{AuditLimitAction, AuditRetention},
     node::{Cluster, ClusterDependencies, ClusterOptions, RejoinPolicy},
+    time::{Clocks, SystemClocks},
 };
 use conclave_pki::{CaKind, CertificateAuthority, NodeName, Validity, write_private_key};
 use conclave_raft::storage::fatal::OnFatal;
 use conclave_testkit::loopback::unique_address;
 use futures::future::join_all;
-use std::{fs, net::SocketAddr, path::Path, time::Duration};
+use std::{
+    fs,
+    net::SocketAddr,
+    path::Path,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 /// Starts it with all its files in this folder, its data in `data`.
 pub(crate) async fn start(folder: &Path) -> Cluster {
@@ -22,6 +32,25 @@ pub(crate) async fn start(folder: &Path) -> Cluster {
 pub(crate) async fn start_with(folder: &Path, change: impl FnOnce(&mut ClusterDependencies)) -> Cluster {
     let nodes = [("n1".to_owned(), unique_address())];
     start_one(folder, &new_ca(), &nodes, 0, change).await
+}
+
+/// The same with clocks that run ahead by the returned number of milliseconds, which starts at 0.
+pub(crate) async fn start_with_fast_clocks(folder: &Path) -> (Cluster, Arc<AtomicU64>) {
+    struct FastClocks(Arc<AtomicU64>);
+    impl Clocks for FastClocks {
+        fn wall_ms(&self) -> u64 {
+            SystemClocks::default().wall_ms() + self.0.load(Ordering::SeqCst)
+        }
+        fn since_boot(&self) -> Duration {
+            SystemClocks::default().since_boot() + Duration::from_millis(self.0.load(Ordering::SeqCst))
+        }
+    }
+    let ahead_ms = Arc::new(AtomicU64::new(0));
+    let clocks = FastClocks(ahead_ms.clone());
+    (
+        start_with(folder, |parts| parts.clocks = Arc::new(clocks)).await,
+        ahead_ms,
+    )
 }
 
 /// Starts a cluster of three nodes, each with its files in a folder of its own in this one.

@@ -15,7 +15,13 @@ use conclave_types::{
 };
 use futures::future::join;
 use serde_json::json;
-use std::sync::Arc;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 use tempfile::TempDir;
 use tokio::time::Instant;
 
@@ -24,6 +30,7 @@ struct KeyNode {
     sealer: Arc<Sealer>,
     operations: Arc<Operations>,
     caller: Caller,
+    ahead_ms: Arc<AtomicU64>,
     _directory: TempDir,
 }
 
@@ -65,7 +72,7 @@ fn new_key(version_count: u32) -> NewKey<'static> {
 impl KeyNode {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let cluster = lone_node::start(directory.path()).await;
+        let (cluster, ahead_ms) = lone_node::start_with_fast_clocks(directory.path()).await;
         let key_file = directory.path().join("seal.key");
         KeyFile::generate(&key_file).unwrap();
         let options = SealOptions {
@@ -85,6 +92,7 @@ impl KeyNode {
             cluster,
             sealer,
             operations,
+            ahead_ms,
             _directory: directory,
         }
     }
@@ -102,6 +110,17 @@ impl KeyNode {
             .await
             .unwrap();
         self.find(name).await.unwrap()
+    }
+
+    /// Lets this much time pass since the start, and returns the number of secrets that the sweep then destroys.
+    async fn sweep_after(&self, elapsed: Duration) -> usize {
+        self.ahead_ms.store(elapsed.as_secs() * 1000, Ordering::SeqCst);
+        // State time advances with commands.
+        self.operations
+            .audit_key_listing(&self.caller, &store(), deadline())
+            .await
+            .unwrap();
+        self.operations.destroy_overdue(Duration::ZERO).await.unwrap()
     }
 
     async fn material(&self, key: &Key, number: u32) -> Result<String, OperationError> {
@@ -209,9 +228,7 @@ async fn an_interrupted_import_changes_no_key_and_leaves_its_versions_to_the_swe
             .unwrap()
             .is_empty()
     );
-    let secrets = node.cluster.view().secrets(None, 100).unwrap();
-    let deletions: Vec<_> = secrets.iter().filter_map(|(_, secret)| secret.deleted).collect();
-    assert!(matches!(deletions[..], [deletion] if deletion.until_ms - deletion.deleted_ms < 3_600_000));
+    assert_eq!(node.sweep_after(Duration::from_secs(3600)).await, 1);
 
     assert_eq!(node.create("a", &replacement).await.record.latest(), version(300));
 }
@@ -293,12 +310,15 @@ async fn a_replaced_key_is_recoverable_until_it_is_destroyed_with_its_record() {
         .delete_key(caller, &recovered, deadline())
         .await
         .unwrap();
-    for deleted_key in deleted_keys().await {
-        operations
-            .destroy_key(caller, &deleted_key, deadline())
-            .await
-            .unwrap();
-    }
+    let newest = deleted_keys().await.remove(0);
+    operations.destroy_key(caller, &newest, deadline()).await.unwrap();
+    assert_eq!(
+        node.sweep_after(KEY_RECOVERY_PERIOD - Duration::from_secs(3600))
+            .await,
+        0
+    );
+    assert_eq!(deleted_keys().await.len(), 1);
+    assert_eq!(node.sweep_after(KEY_RECOVERY_PERIOD).await, 1);
     assert!(deleted_keys().await.is_empty());
     assert_eq!(
         node.cluster.view().secrets(None, 100).unwrap().len(),

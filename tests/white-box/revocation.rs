@@ -7,7 +7,6 @@ use conclave_cluster::{
     command::{Command, Operation, Outcome, SecretRef, Step},
     model::{NameHmac, SecretSettings},
     node::Cluster,
-    time::{Clocks, SystemClocks},
 };
 use conclave_identity::Revocations;
 use conclave_pki::{CaKind, CertificateAuthority, ClientName, NodeName, Validity};
@@ -28,10 +27,7 @@ use rustls_pki_types::{CertificateDer, pem::PemObject};
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::{Duration, SystemTime},
 };
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -500,19 +496,8 @@ async fn made_up_fingerprints_cannot_crowd_out_real_revocations() {
 /// The host was suspended and resumed, like a laptop or a virtual machine.
 #[tokio::test]
 async fn revocation_state_is_stale_after_a_suspend() {
-    struct SuspendedClocks(SystemClocks, Arc<AtomicU64>);
-    impl Clocks for SuspendedClocks {
-        fn wall_ms(&self) -> u64 {
-            self.0.wall_ms() + self.1.load(Ordering::SeqCst)
-        }
-        fn since_boot(&self) -> Duration {
-            self.0.since_boot() + Duration::from_millis(self.1.load(Ordering::SeqCst))
-        }
-    }
     let folder = tempfile::tempdir().expect("a directory");
-    let suspended_ms = Arc::new(AtomicU64::new(0));
-    let clocks = SuspendedClocks(SystemClocks::default(), suspended_ms.clone());
-    let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
+    let (cluster, suspended_ms) = lone_node::start_with_fast_clocks(folder.path()).await;
     // The bound is long enough that no new confirmation happens during the test.
     let revocations = follow(&cluster, &Arc::default(), &[], 8 * TIMEOUT);
     let now = tokio::time::Instant::now;

@@ -3,10 +3,7 @@
 use super::fixture::{OneNode, ServiceLayer, audit, caller, deadline, root};
 use crate::lone_node;
 use conclave_audit::{AuditEntry, AuditQuery};
-use conclave_cluster::{
-    model::{Action, OutcomeKind},
-    time::{Clocks, SystemClocks},
-};
+use conclave_cluster::model::{Action, OutcomeKind};
 use conclave_pki::CsrPublicKey;
 use conclave_proto::{Approval, tailnet_permissions::AuthKeyCapabilities};
 use conclave_service::{
@@ -23,10 +20,7 @@ use futures::{StreamExt, future::join_all, stream};
 use rcgen::{CertificateParams, KeyPair};
 use serde_json::json;
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 use tokio::time::Instant;
@@ -200,19 +194,8 @@ async fn a_single_use_key_enrolls_one_device_and_retries_succeed_on_every_node()
 /// A device that retries after more than an hour keeps its identity and gets a new certificate.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retry_gets_the_same_certificate_for_an_hour() {
-    /// Clocks that run ahead.
-    struct SkewedClocks(Arc<AtomicU64>);
-    impl Clocks for SkewedClocks {
-        fn wall_ms(&self) -> u64 {
-            SystemClocks::default().wall_ms() + self.0.load(Ordering::SeqCst)
-        }
-        fn since_boot(&self) -> Duration {
-            SystemClocks::default().since_boot() + Duration::from_millis(self.0.load(Ordering::SeqCst))
-        }
-    }
-    let (folder, ahead_ms) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
-    let clocks = SkewedClocks(ahead_ms.clone());
-    let cluster = lone_node::start_with(folder.path(), |parts| parts.clocks = Arc::new(clocks)).await;
+    let folder = tempfile::tempdir().unwrap();
+    let (cluster, ahead_ms) = lone_node::start_with_fast_clocks(folder.path()).await;
     // Dropping the node deletes its data directory.
     let node = OneNode { cluster, folder };
     let joins = DeviceFixture::of(&node, DeviceSettings::default()).await;
