@@ -119,11 +119,11 @@ async fn a_restored_cluster_names_the_period_of_its_lost_keys() {
         .post("transit/decrypt/lost", json!({"batch_input": [of_lost_key]}))
         .await;
     assert!(batch.text().contains(&replaced), "{}", batch.text());
-    // A key from the backup is the right one, so the restore does not explain this failure.
-    let failure = root.post("transit/decrypt/kept", of_lost_key).await.expect(400);
-    assert!(!failure.text().contains("may be lost"), "{}", failure.text());
 
     let usage = read(&root, "keys/kept/usage").await;
     let states = [0, 1].map(|position| text(&usage["versions"][position]["state"]));
     assert_eq!(states, ["unused", "unknown"], "{usage}");
+    // A key from the backup is the right one, so the restore does not explain this failure.
+    let failure = root.post("transit/decrypt/kept", of_lost_key).await.expect(400);
+    assert!(!failure.text().contains("may be lost"), "{}", failure.text());
 }

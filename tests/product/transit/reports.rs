@@ -1,7 +1,7 @@
 //! Keys in the reports and in offboarding.
 
 use super::{call, read, start, text};
-use conclave_testkit::{TestCluster, programs::json_lines};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, programs::json_lines};
 use serde_json::{Value, json};
 
 const POLICY: &str = r#"
@@ -81,8 +81,12 @@ async fn reports_tell_the_use_of_a_key_from_its_export() {
         ]
     );
 
-    let stale = rows(&cluster, "report stale --mount transit --older-than 1ms");
-    assert_eq!(stale.iter().filter_map(key_name).collect::<Vec<_>>(), ["idle"]);
+    eventually("the key without a use is stale", TIMEOUT, async || {
+        let stale = rows(&cluster, "report stale --mount transit --older-than 1s");
+        let names: Vec<&str> = stale.iter().filter_map(key_name).collect();
+        (names == ["idle"]).then_some(()).ok_or(format!("{stale:?}"))
+    })
+    .await;
 
     let plan = rows(&cluster, "user offboard ada --dry-run");
     let checklist = plan[0]["rotate"].as_array().expect("a list");
