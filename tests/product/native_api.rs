@@ -882,6 +882,7 @@ async fn every_metric_is_described_and_none_names_a_secret_or_principal() {
                         "follower" | "member" => &["node-1", "node-2", "node-3"],
                         "of" => &["clients", "nodes"],
                         "slot" => &["file"],
+                        "operation" => &["encrypt"],
                         "device" => &["conclave/"],
                         "kind" => &["segment", "heads", "pruned", "retired"],
                         "outcome" | "action" | "reason" | "database" | "column_family" | "task" => &[],
