@@ -163,7 +163,7 @@ async fn versions_are_retired_and_then_trimmed() {
         assert_rejected(&root, &format!("keys/a/{path}"), body, message).await;
     }
     assert_eq!(read(&root, "keys/a").await, key);
-    let changes = audit_details(&cluster, "a", "configure", "ok").await;
+    let changes = audit_details(&cluster, "a", "configure", "done").await;
     let expected = "key settings changed: min_decryption_version=3, min_encryption_version=4";
     assert!(changes.iter().any(|detail| detail == expected), "{changes:?}");
 }
@@ -176,7 +176,7 @@ async fn a_key_can_log_every_use() {
         for _ in 0..3 {
             encrypt(&root, key).await;
         }
-        assert_eq!(audit_details(&cluster, key, "use", "ok").await.len(), 3);
+        assert_eq!(audit_details(&cluster, key, "use", "done").await.len(), 3);
     }
 }
 
@@ -236,5 +236,5 @@ async fn an_overdue_key_is_rotated_once() {
     for key in ["recent", "manual"] {
         assert_eq!(read(&root, &format!("keys/{key}")).await["latest_version"], 1);
     }
-    assert_eq!(audit_details(&cluster, "overdue", "put", "ok").await.len(), 2);
+    assert_eq!(audit_details(&cluster, "overdue", "put", "done").await.len(), 2);
 }

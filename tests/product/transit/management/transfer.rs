@@ -41,7 +41,7 @@ async fn a_key_leaves_only_as_its_settings_allow() {
     ] {
         root.get(&format!("transit/{path}")).await.expect(400);
     }
-    assert!(audit_details(&cluster, "a", "get", "ok").await.is_empty());
+    assert!(audit_details(&cluster, "a", "get", "done").await.is_empty());
     for suffix in ["", "/latest", "/v2"] {
         assert_eq!(
             numbers(&read(&root, &format!("export/encryption-key/a{suffix}")).await),
@@ -49,7 +49,7 @@ async fn a_key_leaves_only_as_its_settings_allow() {
         );
     }
     assert_eq!(
-        audit_details(&cluster, "a", "get", "ok").await,
+        audit_details(&cluster, "a", "get", "done").await,
         ["key exported: encryption-key"; 3]
     );
 
