@@ -1,6 +1,7 @@
 //! `batch_input`: results by position, partial failures and limits.
 
 use super::{ONE, TWO, assert_rejected, call, start, text, with};
+use conclave_testkit::requests;
 use serde_json::{Value, json};
 
 /// One field of each result.
@@ -135,4 +136,32 @@ async fn a_malformed_or_oversized_batch_is_rejected_as_a_whole() {
     let mut ciphertexts = column(&data, "ciphertext");
     ciphertexts.dedup();
     assert_eq!(ciphertexts.len(), 10_000);
+}
+
+#[tokio::test]
+async fn a_batch_has_one_audit_entry_per_version_and_none_of_its_data() {
+    const SECRET: &str = "c2VjcmV0IGRhdGEh";
+    let (cluster, root) = start(&[("key", json!({"log_every_use": true}))]).await;
+    call(&root, "keys/key/rotate", json!({})).await;
+    let item = |version: u32| json!({"plaintext": SECRET, "associated_data": SECRET, "key_version": version});
+    let body = json!({"batch_input": [item(1), item(2), item(9), item(0)]});
+    let data = root.post("transit/encrypt/key", body).await.expect(400).json()["data"].take();
+    let ciphertext = column(&data, "ciphertext").remove(0);
+    let item = json!({"ciphertext": ciphertext, "associated_data": SECRET});
+    call(&root, "rewrap/key", json!({"batch_input": [item, item]})).await;
+
+    let entries = requests::audit(&cluster).await;
+    let uses = entries.iter().filter(|entry| entry.action == "use");
+    let uses: Vec<_> = uses.map(|entry| json!([entry.version, entry.detail])).collect();
+    let expected = json!([
+        [1, "encrypt, 1 item"],
+        [2, "encrypt, 2 items"],
+        [1, "rewrap from, 2 items"],
+        [2, "rewrap to, 2 items"],
+    ]);
+    assert_eq!(json!(uses), expected);
+    let logs = json!(entries).to_string() + &cluster.logs();
+    for secret in [SECRET, "secret data!", text(&ciphertext)] {
+        assert!(!logs.contains(secret), "{secret}");
+    }
 }

@@ -248,7 +248,7 @@ async fn inputs_are_read_as_clients_send_them() {
         ("decrypt/key", json!({"ciphertext": ONE}), "no prefix"),
         (
             "decrypt/key",
-            json!({"ciphertext": "vault:v4294967297:b25l"}),
+            json!({"ciphertext": "vault:v4294967295:b25l"}),
             "too new",
         ),
         (
