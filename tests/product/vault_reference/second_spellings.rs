@@ -57,7 +57,7 @@ const ROOT_ONLY: [(&str, &str); 5] = [
 ];
 
 /// The other routes that the OpenAPI document of a development Vault lacks.
-const WITHOUT_EQUIVALENT: [&str; 22] = [
+const WITHOUT_EQUIVALENT: [&str; 23] = [
     // They take no token.
     "auth/jwt/oidc/poll",
     "sys/generate-root-token/update",
@@ -76,6 +76,7 @@ const WITHOUT_EQUIVALENT: [&str; 22] = [
     "sys/storage/raft/snapshot-force",
     // No path of Vault's does the same.
     "sys/internal/counters/tokens",
+    "sys/internal/ui/policy-holders/{}",
     "sys/storage/raft/demote",
     "sys/storage/raft/promote",
     "transit/deleted-keys",
