@@ -193,8 +193,15 @@ test("the audit log and the reports describe uses and exports, and lead to the k
 
   await visit(page, `/reports/exposure?identity=${accessor}`);
   await expect(rows(page, "Other activity")).toHaveText([/use.*logged\/data.*encrypt/]);
+  await expect(page.getByText("has a copy of a transit key")).toBeVisible();
   await rows(page, "Rotation checklist").getByRole("link").click();
   await expect(page).toHaveURL(/\/ui\/transit\/key\?mount=logged\/&name=data$/);
+
+  await visit(page, "/transit/key?mount=transit/&name=orders&tab=access");
+  const reporting = rows(page, "Applications").filter({ hasText: "reporting" });
+  await expect(reporting).toContainText("operations: decrypt");
+  const marks = await reporting.getByRole("img").evaluateAll((cells) => cells.map((cell) => cell.ariaLabel));
+  expect(marks).toEqual(["Yes", "No", "No", "No"]);
 
   await visit(page, "/secrets");
   await expect(page.locator(".row-target").filter({ hasText: "payments" }).first()).toBeVisible();

@@ -40,7 +40,7 @@ import { hasGaps } from "../audit/entry";
 import { PERIODS, withValue } from "../audit/FilterBar";
 import { ALL_TIME, CREDENTIAL_ERROR, looksLikeCredential, toSelection } from "../audit/filters";
 import { secretHref } from "../secrets/paths";
-import { type ChecklistItem, type ExposureRow, toChecklist } from "./checklist";
+import { type ChecklistItem, type ExposureRow, isKeyCopy, toChecklist } from "./checklist";
 import { Meter, Path, ReportActions, ReportView, timeCell } from "./ReportView";
 
 const STATES: Record<string, [label: string, tone: Tone]> = {
@@ -320,6 +320,11 @@ function Findings({
           Together with a seal key, a backup discloses every secret.
         </Banner>
       )}
+      {rows.some((row) => row.must_rotate && isKeyCopy(row)) && (
+        <Banner tone="danger" title="This identity has a copy of a transit key">
+          Rotating it is not enough. Also rewrap its data, and trim the versions in the checklist.
+        </Banner>
+      )}
       <div class="stat-row">
         <Stat
           label="To rotate"
@@ -367,7 +372,7 @@ function Findings({
               </EmptyState>
             ) : (
               <EmptyState icon={ShieldCheck} tone="success" title="Nothing to rotate">
-                This identity read no secret in the period.
+                This identity read no secret and exported no key in the period.
               </EmptyState>
             )
           }

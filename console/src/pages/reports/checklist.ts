@@ -54,10 +54,13 @@ const stateOf = ({ reason, status }: ExposureRow): string =>
 
 const union = (known: string[], added: string[] = []): string[] => [...new Set([...known, ...added])];
 
-/** The secrets to rotate come first. */
+/** Whether the identity has a copy of a key's version, because it exported or imported it. */
+export const isKeyCopy = ({ explanation }: ExposureRow): boolean => !!explanation?.startsWith("a copy of this key");
+
+/** The secrets and keys to rotate come first. */
 export function toChecklist(rows: readonly ExposureRow[]): ChecklistItem[] {
   const items = new Map<string, ChecklistItem>();
-  for (const row of rows.filter(({ kind }) => kind === "read")) {
+  for (const row of rows.filter((row) => row.kind === "read" || isKeyCopy(row))) {
     const [path, state] = [row.current_path ?? row.path ?? row.detail ?? "", stateOf(row)];
     const item = items.get(path) ?? {
       path,

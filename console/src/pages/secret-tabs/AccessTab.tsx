@@ -1,4 +1,5 @@
-// Who can read, write or delete a secret now, by person and application. The node's authorization code decides it.
+// Who can read, write or delete a secret now, or use a key, by person and application. The node's authorization code
+// decides it.
 
 import { ArrowRight, Check, CircleHelp, Lock } from "lucide";
 import type { ComponentChildren } from "preact";
@@ -17,6 +18,15 @@ import { filtersFor, isPattern } from "./selection";
 import "./secret-tabs.css";
 
 const PAGE_ROWS = 50;
+
+/** The column headers, by permission. */
+type ColumnHeaders = Record<string, string>;
+
+const SECRET_HEADERS: ColumnHeaders = { read: "Read", write: "Write", delete: "Delete" };
+const KEY_HEADERS: ColumnHeaders = { use: "Use", read: "Export", write: "Change", delete: "Delete" };
+
+/** A row that allows only using a key has no permission. The CLI shows it as `use` too. */
+const withUse = (row: AccessRow): AccessRow => (row.permissions.length > 0 ? row : { ...row, permissions: ["use"] });
 
 const twoLines = (first: ComponentChildren, second: string) => (
   <span class="two-lines">
@@ -63,13 +73,13 @@ function Rules({ rows }: AccessHolder) {
   );
 }
 
-const columnsOf = (section: string): Column<AccessHolder>[] => [
+const columnsOf = (section: string, headers: ColumnHeaders): Column<AccessHolder>[] => [
   { header: section, cell: (holder) => <HolderName holder={holder} /> },
-  ...["Read", "Write", "Delete"].map(
-    (header): Column<AccessHolder> => ({
+  ...Object.entries(headers).map(
+    ([permission, header]): Column<AccessHolder> => ({
       header,
       width: "1%",
-      cell: ({ rows }) => <Allowed {...permissionOf(rows, header.toLowerCase())} />,
+      cell: ({ rows }) => <Allowed {...permissionOf(rows, permission)} />,
     }),
   ),
   { header: "Rule", width: "45%", from: 640, cell: (holder) => <Rules {...holder} /> },
@@ -84,17 +94,26 @@ export function Allowed({ isAllowed, isUncertain }: { isAllowed: boolean; isUnce
   );
 }
 
-export function AccessTab(secret: SecretRef) {
+export function AccessTab({ isKey, ...secret }: SecretRef & { isKey?: boolean }) {
   const filters = filtersFor(secret);
   const report = useReport<AccessRow>("access", () => ({ selection: toSelection(filters, Date.now()) }), [filters]);
   return (
-    <ReportView report={report}>{({ rows }) => <Holders secret={secret} report={report} all={rows} />}</ReportView>
+    <ReportView report={report}>
+      {({ rows }) => <Holders secret={secret} report={report} all={rows} isKey={isKey} />}
+    </ReportView>
   );
 }
 
-function Holders({ secret, report, all }: { secret: SecretRef; report: RunningReport<AccessRow>; all: AccessRow[] }) {
+interface HoldersProps {
+  secret: SecretRef;
+  report: RunningReport<AccessRow>;
+  all: AccessRow[];
+  isKey: boolean | undefined;
+}
+
+function Holders({ secret, report, all, isKey }: HoldersProps) {
   const [rows, holders] = useMemo(() => {
-    const own = all.filter(({ path }) => !isPattern(secret) || path === secretPath(secret));
+    const own = all.filter(({ path }) => !isPattern(secret) || path === secretPath(secret)).map(withUse);
     return [own, toHolders(own, shortPrincipal)] as const;
   }, [all]);
   const [opened, setOpened] = useState<AccessHolder>();
@@ -124,13 +143,16 @@ function Holders({ secret, report, all }: { secret: SecretRef; report: RunningRe
     >
       {holders.length === 0 && (
         <EmptyState icon={Lock} title="No one has access">
-          No grant or policy allows reading, writing or deleting this secret.
+          {isKey
+            ? "No policy allows anything with this key."
+            : "No grant or policy allows reading, writing or deleting this secret."}
         </EmptyState>
       )}
       {SECTIONS.map((section) => (
         <Section
           key={section}
           label={section}
+          headers={isKey ? KEY_HEADERS : SECRET_HEADERS}
           holders={holders.filter((holder) => holder.section === section)}
           onOpen={setOpened}
         />
@@ -142,10 +164,12 @@ function Holders({ secret, report, all }: { secret: SecretRef; report: RunningRe
 
 function Section({
   label,
+  headers,
   holders,
   onOpen,
 }: {
   label: string;
+  headers: ColumnHeaders;
   holders: AccessHolder[];
   onOpen: (holder: AccessHolder) => void;
 }) {
@@ -157,7 +181,7 @@ function Section({
       {limit > 0 && (
         <Table
           label={label}
-          columns={columnsOf(label)}
+          columns={columnsOf(label, headers)}
           rows={holders.slice(0, limit)}
           rowKey={({ key }) => key}
           onRowClick={onOpen}

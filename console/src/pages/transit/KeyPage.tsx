@@ -1,10 +1,22 @@
-// A key: its versions and settings, and a form to try it. It offers only what the user may do.
+// A key: its versions and settings, a form to try it, and who has access. It offers only what the user may do.
 
 import { RefreshCw, ScrollText, SearchX, Settings2, Trash2 } from "lucide";
 import { ApiError, ignoreStatus } from "../../api/errors";
 import { mountPath } from "../../api/mounts";
 import { type Caller, useSession } from "../../api/session";
-import { Async, Badge, Button, Card, Cli, EmptyState, ErrorBanner, Menu, Page, Properties } from "../../components";
+import {
+  Async,
+  Badge,
+  Button,
+  Card,
+  Cli,
+  EmptyState,
+  ErrorBanner,
+  lazy,
+  Menu,
+  Page,
+  Properties,
+} from "../../components";
 import { formatDuration } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
 import { href, useRoute } from "../../lib/router";
@@ -25,6 +37,8 @@ import {
 } from "./model";
 import { operationsOf, TryKey } from "./TryKey";
 import { Versions } from "./Versions";
+
+const AccessTab = lazy(async () => (await import("../secret-tabs/AccessTab")).AccessTab);
 
 type Requirement = [permission: KeyPermission, path: string, capability: string];
 
@@ -47,7 +61,7 @@ async function loadKey(caller: Caller, key: KeyRef, signal: AbortSignal) {
     ([, path, capability]) => !capabilities || includesCapability(capabilities.get(path), capability),
   );
   const allowed = new Set(granted.map(([permission]) => permission));
-  if (allowed.size === 0) throw new ApiError(403, "denied", "access denied");
+  if (allowed.size === 0 && !caller.can_audit) throw new ApiError(403, "denied", "access denied");
   try {
     const description = allowed.has("read")
       ? await readSettings<KeyDescription>(keyRoute(key), namespace, signal)
@@ -69,15 +83,69 @@ export function KeyPage({ mount, name }: KeyRef) {
     ? { mount, name, ...loaded.data, reload: loaded.reload }
     : undefined;
   const deletion = useAction(deleteKey);
-  const hasVersions = !!key && (key.allowed.has("read") || key.allowed.has("usage"));
-  const isTrying = tab === "try" || !hasVersions;
+  const offered = [
+    key && (key.allowed.has("read") || key.allowed.has("usage")) && { id: undefined, label: "Versions" },
+    key && operationsOf(key).length > 0 && { id: "try", label: "Try it" },
+    key && caller.can_audit && { id: "access", label: "Access" },
+  ].filter((offer) => !!offer);
+  const current = offered.find(({ id }) => id === tab) ?? offered[0] ?? { id: "try" };
+  const tabs = offered.map(({ id, label }) => ({
+    label,
+    href: keyHref(mount, name, { tab: id }),
+    isCurrent: id === current.id,
+  }));
+  return (
+    <Page
+      title={name}
+      breadcrumbs={[
+        { label: "Transit", href: href("/transit", { namespace: mount.namespace }) },
+        { label: mountPath(mount).slice(0, -1), href: mountHref(mount) },
+      ]}
+      badges={key?.description && <KeyBadges description={key.description} />}
+      actions={<Actions mount={mount} name={name} openKey={key} onDelete={deletion.run} />}
+      tabs={tabs.length > 1 ? tabs : undefined}
+    >
+      <ErrorBanner error={deletion.error} />
+      {!key ? (
+        <Card flush>
+          <Async resource={loaded} denied="Your policies allow nothing with this key.">
+            {() => (
+              <EmptyState
+                icon={SearchX}
+                title="There is no such key"
+                action={<Button href={mountHref(mount)}>Show all keys</Button>}
+              >
+                If it was deleted in the last seven days, the list of keys offers to recover it.
+              </EmptyState>
+            )}
+          </Async>
+        </Card>
+      ) : current.id === "access" ? (
+        <AccessTab namespace={mount.namespace} mount={mount.path} name={name} isKey />
+      ) : current.id === "try" ? (
+        <TryKey openKey={key} />
+      ) : (
+        <>
+          {key.description && <Facts openKey={key} description={key.description} />}
+          <Versions openKey={key} />
+        </>
+      )}
+      {key && form === "settings" && <KeySettingsDialog openKey={key} />}
+    </Page>
+  );
+}
+
+interface ActionsProps extends KeyRef {
+  /** A key that does not exist still has audit entries. */
+  openKey: OpenKey | undefined;
+  onDelete: (key: OpenKey) => void;
+}
+
+function Actions({ mount, name, openKey: key, onDelete }: ActionsProps) {
+  const { caller } = useSession();
   const auditQuery = { namespace: mount.namespace || "root", mount: mount.path.slice(0, -1), secret: name };
   const auditHref = href("/audit", { ...auditQuery, view: "all", since: "all" });
-  const tabs = [
-    { label: "Versions", href: keyHref(mount, name), isCurrent: !isTrying },
-    { label: "Try it", href: keyHref(mount, name, { tab: "try" }), isCurrent: isTrying },
-  ];
-  const actions = (
+  return (
     <>
       {caller.can_audit && (
         <Button icon={ScrollText} href={auditHref}>
@@ -98,47 +166,10 @@ export function KeyPage({ mount, name }: KeyRef) {
         <Menu
           label="More actions"
           class="button secondary square"
-          items={[{ label: "Delete", icon: Trash2, isDangerous: true, onSelect: () => deletion.run(key) }]}
+          items={[{ label: "Delete", icon: Trash2, isDangerous: true, onSelect: () => onDelete(key) }]}
         />
       )}
     </>
-  );
-  return (
-    <Page
-      title={name}
-      breadcrumbs={[
-        { label: "Transit", href: href("/transit", { namespace: mount.namespace }) },
-        { label: mountPath(mount).slice(0, -1), href: mountHref(mount) },
-      ]}
-      badges={key?.description && <KeyBadges description={key.description} />}
-      actions={actions}
-      tabs={hasVersions && operationsOf(key).length > 0 ? tabs : undefined}
-    >
-      <ErrorBanner error={deletion.error} />
-      {!key ? (
-        <Card flush>
-          <Async resource={loaded} denied="Your policies allow nothing with this key.">
-            {() => (
-              <EmptyState
-                icon={SearchX}
-                title="There is no such key"
-                action={<Button href={mountHref(mount)}>Show all keys</Button>}
-              >
-                If it was deleted in the last seven days, the list of keys offers to recover it.
-              </EmptyState>
-            )}
-          </Async>
-        </Card>
-      ) : isTrying ? (
-        <TryKey openKey={key} />
-      ) : (
-        <>
-          {key.description && <Facts openKey={key} description={key.description} />}
-          <Versions openKey={key} />
-        </>
-      )}
-      {key && form === "settings" && <KeySettingsDialog openKey={key} />}
-    </Page>
   );
 }
 
