@@ -46,6 +46,7 @@ test("the proof of every real entry verifies, and none does once it is altered",
     { time_ms: 1 },
     { outcome: "denied" },
     { version: 99 },
+    { attempts: 2 },
     { secret: "other" },
     { store: "other" },
   ]) {

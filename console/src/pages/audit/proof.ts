@@ -160,13 +160,17 @@ async function checkContents(entry: AuditEntry, { opening }: ProvenRecord, preim
     action: [leafAction(entry.action), ACTIONS[view.getUint8(23)]],
     outcome: [entry.outcome, OUTCOMES[view.getUint8(24)]],
     version: [entry.version, hasVersion ? view.getUint32(90) : null],
-    "number of requests": [entry.attempts, view.getUint32(118)],
   });
+  const leafAttempts = view.getUint32(118);
   const commitment = preimage.slice(162);
   if (!opening) {
     if (commitment.some(Boolean))
       throw new Error("Only the time, action and outcome are proven: the node sent no caller.");
-    requireEqual({ caller: [entry.principal, null], secret: [entry.secret, null] });
+    requireEqual({
+      caller: [entry.principal, null],
+      secret: [entry.secret, null],
+      "number of requests": [entry.attempts, leafAttempts],
+    });
     return "The time, action and outcome match. The cluster wrote this entry itself, so it has no caller.";
   }
   const algorithm = { name: "HMAC", hash: "SHA-256" };
@@ -190,6 +194,8 @@ async function checkContents(entry: AuditEntry, { opening }: ProvenRecord, preim
     address: [entry.remote, plain.remote],
     secret: [entry.secret, plain.name],
     mount: [entry.store ?? "secret", [plain.namespace, plain.store ?? "secret"].filter(Boolean).join("/")],
+    // The count of repeated reads or uses is in the details, and the leaf says 1.
+    "number of requests": [entry.attempts, plain.attempts ?? leafAttempts],
     action: [entry.action === "use", plain.key_use !== undefined],
     detail: [entry.detail, plain.detail ?? describeKeyUse(plain.key_use)],
   });
