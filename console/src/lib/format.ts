@@ -64,6 +64,11 @@ export function formatTime(timeMs: number): string {
   return local.toISOString().slice(0, 19).replace("T", " ");
 }
 
+/** The node writes the times in its sentences in UTC. The console shows local times throughout. */
+export function withLocalTimes(text: string): string {
+  return text.replace(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g, (time) => formatTime(Date.parse(time)));
+}
+
 /** Whether a time is before the year 10000. Later ones stand for "never". */
 export const isDate = (timeMs: number): boolean => Math.abs(timeMs) < 253_402_214_400_000;
 

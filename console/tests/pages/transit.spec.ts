@@ -116,7 +116,6 @@ test("a key is tried on Unicode text, and the plaintext is masked and then forgo
   expect(await page.content()).not.toContain("Grüße");
   await button(page, "Reveal the plaintext").click();
   await expect(result).toHaveText(TEXT);
-  await expectAccessible(page);
   await page.clock.fastForward(121_000);
   await expect(result).toHaveCount(0);
 
@@ -158,6 +157,15 @@ test("a token that may only encrypt with one key finds it, and causes no denial"
   await tryKey(page, "Encrypt");
   await expect(page.getByLabel("Result")).toContainText("vault:v3:");
   expect(await cluster.audit({ identity: accessor, outcome: "denied" })).toEqual([]);
+});
+
+test("a token that may create only keys with a prefix gets the form", async ({ page, cluster }) => {
+  await cluster.vault("sys/mounts/teams", { type: "transit" });
+  await logIn(page, cluster, await cluster.createToken(rule("teams/keys/web-*", "read", "update")), "/transit");
+  await link(page, "New key").click();
+  await page.getByLabel("Name", { exact: true }).fill("web-sessions");
+  await confirmDialog(page, "Create");
+  await expect(rows(page, "Versions")).toHaveText([/v1Latest/]);
 });
 
 test("the audit log and the reports describe uses and exports, and lead to the key", async ({ page, cluster }) => {

@@ -38,6 +38,8 @@ export interface SettingsForm {
   submitLabel: string;
   /** The route whose field table it shows. For a new object, with any name. */
   path: string;
+  /** The form describes all its fields itself. The table would need a capability on `path`, whose name is made up. */
+  hasOwnFields?: boolean;
   /** Reads what is stored, or `undefined` if nothing is. A form that creates something has none. */
   read?: (signal?: AbortSignal) => Promise<Settings | undefined>;
   /** The values to start from if nothing is stored. They are sent. */
@@ -59,7 +61,10 @@ export function SettingsDialog(form: SettingsForm) {
   const { caller } = useSession();
   const loaded = useResource(
     async (signal) => {
-      const [table, stored] = await Promise.all([loadFields(form.path, namespace, signal), form.read?.(signal)]);
+      const [table, stored] = await Promise.all([
+        form.hasOwnFields ? [] : loadFields(form.path, namespace, signal),
+        form.read?.(signal),
+      ]);
       const hasPolicies = table.some(({ name }) => isPolicyList(name));
       const options = hasPolicies ? await policyOptions(caller, namespace, signal) : [];
       return { stored, table: table.map((field) => (isPolicyList(field.name) ? { ...field, options } : field)) };

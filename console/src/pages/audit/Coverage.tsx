@@ -1,11 +1,8 @@
 // Says what a search or report covers, and what is missing from it.
 
 import { Banner, SafeText } from "../../components";
-import { formatTime, sentence } from "../../lib/format";
+import { formatTime, sentence, withLocalTimes } from "../../lib/format";
 import { type Coverage, type Gap, otherGaps } from "./entry";
-
-/** The node writes times in UTC. The console shows local times throughout. */
-const UTC_TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 
 export function CoverageWarnings({ coverage }: { coverage: Coverage | undefined }) {
   if (!coverage) return null;
@@ -35,7 +32,7 @@ export function GapsAndNotices({ gaps, notices }: { gaps: readonly Gap[]; notice
         <Banner tone="warning" title="This result may be incomplete">
           {gaps.map(({ text }) => (
             <p>
-              <SafeText text={sentence(text).replace(UTC_TIME, (time) => formatTime(Date.parse(time)))} />
+              <SafeText text={withLocalTimes(sentence(text))} />
             </p>
           ))}
         </Banner>

@@ -5,15 +5,12 @@ import type { ComponentChildren } from "preact";
 import type { Report, RunningReport } from "../../api/reports";
 import { Button, Card, ErrorState, Loading, SafeText } from "../../components";
 import { download } from "../../lib/bytes";
-import { formatTime, sentence } from "../../lib/format";
+import { formatTime, sentence, withLocalTimes } from "../../lib/format";
 import { visibleText } from "../../lib/invisible";
 import { NEEDS_AUDIT } from "../access/permissions";
 import { CoverageWarnings, describeCoverage } from "../audit/Coverage";
 import { type CsvCell, csvLine } from "../audit/csv";
 import "./reports.css";
-
-/** The node writes the times of its notes in UTC. The console shows local times throughout. */
-const UTC_TIME = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 
 interface ReportViewProps<Row> {
   report: RunningReport<Row>;
@@ -40,8 +37,7 @@ export function ReportView<Row>({ report: { data, error, progress, reload }, chi
       <ul class="report-notes" aria-label="Notes on this report">
         {notes.map((note) => (
           <li>
-            {visibleText(sentence(note))
-              .replace(UTC_TIME, (time) => formatTime(Date.parse(time)))
+            {withLocalTimes(visibleText(sentence(note)))
               .split("`")
               .map((part, index) => (index % 2 === 1 ? <code>{part}</code> : part))}
           </li>

@@ -1,6 +1,6 @@
 // A key: its versions and settings, a form to try it, and who has access. It offers only what the user may do.
 
-import { RefreshCw, ScrollText, SearchX, Settings2, Trash2 } from "lucide";
+import { RefreshCw, SearchX, Settings2, Trash2 } from "lucide";
 import { ApiError, ignoreStatus } from "../../api/errors";
 import { mountPath } from "../../api/mounts";
 import { type Caller, useSession } from "../../api/session";
@@ -147,11 +147,7 @@ function Actions({ mount, name, openKey: key, onDelete }: ActionsProps) {
   const auditHref = href("/audit", { ...auditQuery, view: "all", since: "all" });
   return (
     <>
-      {caller.can_audit && (
-        <Button icon={ScrollText} href={auditHref}>
-          Audit entries
-        </Button>
-      )}
+      {caller.can_audit && <Button href={auditHref}>Audit entries</Button>}
       {key?.allowed.has("config") && (
         <Button icon={Settings2} href={formHref("settings")}>
           Settings

@@ -24,7 +24,7 @@ import {
 import "../audit/audit.css";
 import "../reports/reports.css";
 import { download } from "../../lib/bytes";
-import { formatNumber, formatTime } from "../../lib/format";
+import { formatNumber, withLocalTimes } from "../../lib/format";
 import { useAction, useResource } from "../../lib/hooks";
 import { Holder, shortPrincipal } from "../audit/cells";
 import { Sentence } from "../tasks/text";
@@ -141,7 +141,7 @@ export function Versions({ openKey: key }: { openKey: OpenKey }) {
         <ul class="report-notes" aria-label="Notes on the usage">
           {usage.data.notices.map((notice) => (
             <li>
-              <Sentence text={notice} />
+              <Sentence text={withLocalTimes(notice)} />
             </li>
           ))}
         </ul>
@@ -246,7 +246,7 @@ function VersionDrawer({ openKey: key, row, usage: report, onClose }: VersionDra
         items={[
           ["Created", <Time ms={createdMs} exact />],
           usage && ["State", <UseState usage={usage} />],
-          !!usage?.known_since && ["Uses known since", formatTime(Date.parse(usage.known_since))],
+          !!usage?.known_since && ["Uses known since", <Time ms={Date.parse(usage.known_since)} exact />],
           !!report &&
             !!usage &&
             usage.encryptions !== null && ["Encryptions", <Encryptions usage={usage} report={report} />],

@@ -3,7 +3,7 @@
 import { encodePath, vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
 import { confirm, toast } from "../../components";
-import { formatRelative, plural, sentence } from "../../lib/format";
+import { formatRelative, plural, sentence, withLocalTimes } from "../../lib/format";
 import { navigate } from "../../lib/router";
 import { openForm } from "../access/SettingsDialog";
 import type { Settings } from "../access/settings";
@@ -37,13 +37,15 @@ export async function loadUsage(key: KeyRef, version?: number, signal?: AbortSig
 export async function previewChange(key: KeyRef, action: "config" | "trim", body: Settings): Promise<string[]> {
   // A policy can allow the change, but not the parameter `dry_run`.
   const response = await post(key, action, { ...body, dry_run: true }).catch(ignoreStatus(403));
-  return response ? (response.warnings ?? []) : ["You may not ask whether these versions are in use."];
+  return response
+    ? (response.warnings ?? []).map(withLocalTimes)
+    : ["You may not ask whether these versions are in use."];
 }
 
 /** `previewed` are the warnings that the user has accepted. Without any, a use since the preview is reported. */
 export async function applyChange(key: OpenKey, action: "config" | "trim", body: Settings, previewed: string[]) {
   const { warnings } = await post(key, action, body).finally(key.reload);
-  if (previewed.length === 0) for (const warning of warnings ?? []) toast(sentence(warning), "warning");
+  if (previewed.length === 0) for (const warning of warnings ?? []) toast(sentence(withLocalTimes(warning)), "warning");
 }
 
 const Consequence = ({ warnings, text }: { warnings: string[]; text: string }) => (

@@ -94,9 +94,9 @@ export function EnableDialog({ isFirst }: { isFirst: boolean }) {
       initial={isFirst ? { path: "transit" } : {}}
       common={[
         { name: "path", kind: "text", isRequired: true },
-        { name: "description", description: undefined },
+        { name: "description", kind: "text" },
       ]}
-      isOther={() => false}
+      hasOwnFields
       cli={({ path, description }) =>
         mountCommand(
           "enable",
@@ -146,7 +146,7 @@ export function CreateDialog({ mount }: { mount: Mount }) {
       path={keyRoute({ mount, name: "name" })}
       initial={{ type: "aes256-gcm96" }}
       common={[
-        { name: "name", kind: "text", description: undefined, isRequired: true, placeholder: "orders" },
+        { name: "name", kind: "text", isRequired: true, placeholder: "orders" },
         { name: "type", kind: "text", description: "Every type also computes HMACs.", options: toOptions(KEY_TYPES) },
         ROTATION,
         flag("derived", "Derive a key for each context", "Every call must name its context, such as a tenant's ID."),
@@ -158,7 +158,7 @@ export function CreateDialog({ mount }: { mount: Mount }) {
         LOG_EVERY_USE,
         ...IRREVERSIBLE,
       ]}
-      isOther={() => false}
+      hasOwnFields
       cli={(body) =>
         keyCommand(
           "create",
@@ -229,7 +229,7 @@ export function KeySettingsDialog({ openKey: key }: { openKey: OpenKey }) {
         flag("deletion_allowed", "Allow deletion", "A deleted key can be recovered for seven days."),
         ...IRREVERSIBLE.filter(({ name }) => !description?.[name as keyof KeyDescription]),
       ]}
-      isOther={() => false}
+      hasOwnFields
       cli={cli}
       save={save}
     />
