@@ -229,7 +229,7 @@ fn rows(description: &Value) -> Vec<(&'static str, String)> {
         ("Name", text(&description["name"])),
         ("Type", text(&description["type"])),
         ("Newest version", latest_version.to_string()),
-        ("Its creation", creation_time),
+        ("Version created", creation_time),
         (
             "Encrypts from",
             format!(
