@@ -65,10 +65,6 @@ pub enum AgeFileError {
 }
 
 impl DataKey {
-    #[expect(
-        deprecated,
-        reason = "the public key is never disclosed, so a quantum computer has nothing to attack"
-    )]
     pub fn generate() -> Self {
         Self(x25519::Identity::generate())
     }
