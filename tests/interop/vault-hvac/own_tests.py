@@ -11,6 +11,7 @@ import re
 import tempfile
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import hvac
 import pytest
@@ -27,6 +28,7 @@ FILES = (
     "api/secrets_engines/test_identity.py",
     "api/secrets_engines/test_kv_v1.py",
     "api/secrets_engines/test_kv_v2.py",
+    "api/secrets_engines/test_transit.py",
     "api/system_backend",
     "v1",
 )
@@ -34,7 +36,6 @@ FILES = (
 # Why they cannot pass, and which: what their names have in them.
 LEFT_OUT = {
     "PKI is not served, which they take for a lease": "TestLease|test_read_lease|test_missing_token$",
-    "transit is not served": "test_write_with_response",
     "ID tokens are not served": "TestIdentity.*(token|_key|_role|well_known)",
     "their audit file is outside audit_devices.directories": "test_audit_(backend|hash_0)",
     "they enable github or gcp, which OpenBao has not either": "test_auth_backend_manipulation|test_auth_gcp",
@@ -122,6 +123,10 @@ hvac_integration_test_case.ServerManager = RunningCluster
 utils.get_vault_version_string.cache = "1.14.8"
 importlib.import_module("tests.integration_tests.api.system_backend.test_quota")
 utils.get_vault_version_string.cache = "2.6.2"
+# Two tests expect Vault's 500 for a caller's mistake: a backup that the key does not allow, and a restore over an existing key.
+# Conclave returns 400 (docs/api/vault-differences.md). They still check the message.
+with mock.patch("hvac.exceptions.InternalServerError", hvac.exceptions.InvalidRequest):
+    importlib.import_module("tests.integration_tests.api.secrets_engines.test_transit")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
