@@ -56,7 +56,7 @@ help:
 	@echo '  make lint                   run rustfmt and clippy, with warnings denied'
 	@echo '  make check-macos            type-check the client for macOS on ARM64'
 	@echo 'Test against other software:'
-	@echo '  make clients                test with Terraform, External Secrets, Cerbos and a Vault server (needs Go, Python)'
+	@echo '  make clients                test with OpenTofu, SOPS, cosign, Spring, Vault and more (needs Go, Python, Maven)'
 	@echo '  make references             compare with a real Vault 2.0, Vault Agent and Kubernetes API server'
 	@echo '  make first-day              set up a team by CLI and in the console, with a real OIDC provider and Kubernetes'
 	@echo '  make openbao OPENBAO=PATH   test an import from OpenBao; PATH is its bao binary'

@@ -302,7 +302,7 @@ async fn create_token(vault: &RealServer, path: &str, mut parameters: Value) -> 
 }
 
 /// Sets the table `[seal.KIND.NAME]` on every node, and reloads the nodes.
-fn set_slot(cluster: &mut TestCluster, kind: &str, name: &str, settings: &Value) {
+pub(crate) fn set_slot(cluster: &mut TestCluster, kind: &str, name: &str, settings: &Value) {
     for node in 0..cluster.len() {
         configure(cluster, node, |config| {
             let settings = toml::Value::try_from(settings).expect("TOML");
@@ -313,7 +313,7 @@ fn set_slot(cluster: &mut TestCluster, kind: &str, name: &str, settings: &Value)
 }
 
 /// Replaces the key file of a one-node cluster with a configured slot, and checks that the node unseals after a restart.
-async fn use_only_slot(cluster: &mut TestCluster, name: &str) {
+pub(crate) async fn use_only_slot(cluster: &mut TestCluster, name: &str) {
     cluster
         .client()
         .put("app/before", b"value")

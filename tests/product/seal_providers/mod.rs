@@ -1,6 +1,6 @@
 //! The `transit`, `awskms` and `command` seal slots, against Vault, moto and SoftHSM2 on this host. AWS
 //! itself is never contacted. `mocks` has the tests that need none of those programs.
 
-mod clients;
+pub(crate) mod clients;
 mod mocks;
-mod moto;
+pub(crate) mod moto;

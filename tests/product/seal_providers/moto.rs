@@ -134,7 +134,7 @@ impl Moto {
 }
 
 /// Writes a file with mode 0600.
-pub(super) fn write_private(path: &Path, text: &str) {
+pub(crate) fn write_private(path: &Path, text: &str) {
     let file = OpenOptions::new()
         .write(true)
         .create(true)

@@ -1,17 +1,18 @@
 //! Unmodified Vault clients, run against every node and after a failover.
 
 mod audit_devices;
+mod transit;
 
 use conclave_testkit::{
     TestCluster,
     go::GoModule,
     programs::{assert_succeeded, interop, run},
-    skip,
+    repository, skip,
 };
 use std::{
     env,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
 };
 
 #[tokio::test]
@@ -44,12 +45,9 @@ async fn unmodified_clients_work_at_every_node() {
 
 #[tokio::test]
 async fn hvac_passes_its_own_tests() {
-    let installed = Command::new(conclave_testkit::repository().join("scripts/install-hvac-tests")).output();
-    let installed = match installed {
-        Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
-        _ => return skip("hvac's own tests: they could not be installed (scripts/install-hvac-tests)"),
+    let Some(folder) = install("install-hvac-tests") else {
+        return skip("hvac's own tests: they could not be installed (scripts/install-hvac-tests)");
     };
-    let folder = Path::new(installed.trim_end());
     let cluster = TestCluster::builder().nodes(3).with_shamir_seal().launch();
     let shares = cluster.unseal().await;
     let mut tests = Command::new(folder.join("bin/python"));
@@ -63,18 +61,15 @@ async fn hvac_passes_its_own_tests() {
 /// The official Vault CLI on a new cluster: first the operator commands, then the everyday ones.
 #[tokio::test]
 async fn the_vault_cli_works() {
-    let installed =
-        Command::new(conclave_testkit::repository().join("scripts/install-vault-server")).output();
-    let program = match installed {
-        Ok(output) if output.status.success() => String::from_utf8(output.stdout).expect("a path"),
-        _ => return skip("the Vault CLI could not be installed (scripts/install-vault-server)"),
+    let Some(program) = install("install-vault-server") else {
+        return skip("the Vault CLI could not be installed (scripts/install-vault-server)");
     };
     let cluster = TestCluster::builder().nodes(3).with_shamir_seal().launch();
     for script in ["try_operator.py", "try_vault.py"] {
         let mut command = Command::new("python3");
         command
             .arg(interop("vault-command").join(script))
-            .arg(program.trim_end())
+            .arg(&program)
             .args((0..cluster.len()).map(|node| cluster.api(node)));
         run_at(script, &cluster, 0, command).await;
     }
@@ -167,6 +162,29 @@ async fn run_at(name: &str, cluster: &TestCluster, node: usize, mut program: Com
         .env("VAULT_CACERT", cluster.layout().ca_certificate())
         .env("VAULT_TOKEN", token.as_str());
     run(&format!("{name} at node {node}"), program).await;
+}
+
+/// A client that runs in `home`. It inherits no variables, so that the user's own addresses and credentials are not used.
+fn client_command(program: &Path, home: &Path, cluster: &TestCluster, node: usize, token: &str) -> Command {
+    let mut command = Command::new(program);
+    command
+        .current_dir(home)
+        .env_clear()
+        .env("HOME", home)
+        .env("VAULT_ADDR", cluster.api(node))
+        .env("VAULT_CACERT", cluster.layout().ca_certificate())
+        .env("VAULT_TOKEN", token);
+    command
+}
+
+/// Runs an installation script, and returns the path that it prints.
+fn install(script: &str) -> Option<PathBuf> {
+    let output = Command::new(repository().join("scripts").join(script))
+        .stderr(Stdio::inherit())
+        .output()
+        .ok()?;
+    let path = String::from_utf8(output.stdout).expect("a path");
+    output.status.success().then(|| path.trim_end().into())
 }
 
 /// Builds the vaultrs program, which has its own workspace to keep its dependencies out of the product's.

@@ -1,15 +1,16 @@
 //! Audit devices with their real counterparts: Vault's CLI, rsyslog, and OpenTofu with Terraform's provider.
 
+use super::{client_command, install};
 use conclave_testkit::{
-    TIMEOUT, TestCluster, eventually, loopback::unique_address, programs::assert_succeeded, repository,
-    requests, skip, vault::Vault,
+    TIMEOUT, TestCluster, eventually, loopback::unique_address, programs::assert_succeeded, requests, skip,
+    vault::Vault,
 };
 use serde_json::{Value, json};
 use std::{
     fs,
     net::{SocketAddr, TcpStream},
-    path::{Path, PathBuf},
-    process::{Command, Stdio},
+    path::Path,
+    process::Stdio,
 };
 use tempfile::TempDir;
 
@@ -182,14 +183,9 @@ impl Lab {
     /// Runs a client of Vault's API with space-separated arguments, and returns its output.
     #[track_caller]
     fn run(&self, program: &Path, arguments: &str) -> String {
-        let output = Command::new(program)
+        let root = Vault::root(&self.cluster);
+        let output = client_command(program, self.directory.path(), &self.cluster, 0, root.token())
             .args(arguments.split(' '))
-            .current_dir(self.directory.path())
-            .env_clear()
-            .env("HOME", self.directory.path())
-            .env("VAULT_ADDR", self.cluster.api(0))
-            .env("VAULT_CACERT", self.cluster.layout().ca_certificate())
-            .env("VAULT_TOKEN", Vault::root(&self.cluster).token())
             .output();
         assert_succeeded(arguments, &output.expect("it runs"))
     }
@@ -209,15 +205,6 @@ impl Lab {
         paths.sort();
         paths
     }
-}
-
-/// Runs an installation script, and returns the path that it prints.
-fn install(script: &str) -> Option<PathBuf> {
-    let output = Command::new(repository().join("scripts").join(script))
-        .output()
-        .ok()?;
-    let path = String::from_utf8(output.stdout).expect("a path");
-    output.status.success().then(|| path.trim_end().into())
 }
 
 /// The secrets in the response lines of a device's output, in order. Other text may precede a line's JSON.
