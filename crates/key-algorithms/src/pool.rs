@@ -1,6 +1,6 @@
 //! Runs slow key operations off the async threads, on a bounded number of cores.
 //!
-//! There are two lanes, each with its own threads and queue, so a job of seconds never delays one of milliseconds.
+//! There are three lanes, each with its own threads and queue, so a job never waits behind a slower kind of job.
 
 use crate::{
     KeyMaterial, KeySpec,
@@ -18,16 +18,18 @@ const LONG_QUEUE_LIMIT: usize = 64;
 
 /// The pool. Jobs start in order of arrival. Dropping a job's future removes it from the queue, or cancels it.
 pub struct SlowPool {
+    bulk: Lane,
     short: Lane,
     long: Lane,
 }
 
 impl SlowPool {
-    /// The process's pool. Short jobs use at most half of the cores, and long jobs a quarter; each has at least one.
+    /// The process's pool. Bulk and short jobs each use at most half of the cores, and long jobs a quarter; each has at least one.
     pub fn shared() -> &'static Self {
         static POOL: LazyLock<SlowPool> = LazyLock::new(|| {
             let cores = std::thread::available_parallelism().map_or(1, usize::from);
             SlowPool {
+                bulk: Lane::new((cores / 2).max(1), SHORT_QUEUE_LIMIT),
                 short: Lane::new((cores / 2).max(1), SHORT_QUEUE_LIMIT),
                 long: Lane::new((cores / 4).max(1), LONG_QUEUE_LIMIT),
             }
@@ -54,6 +56,14 @@ impl SlowPool {
         job: impl FnOnce(&Cancellation) -> T + Send + 'static,
     ) -> Result<T> {
         self.short.run(job).await
+    }
+
+    /// Like [`Self::run`], for a part of a large request to a fast key.
+    pub async fn run_bulk<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&Cancellation) -> T + Send + 'static,
+    ) -> Result<T> {
+        self.bulk.run(job).await
     }
 
     /// Like [`Self::run`], for a job that can take seconds, such as reading or writing a backup.
@@ -143,6 +153,7 @@ mod tests {
 
     fn small_pool() -> SlowPool {
         SlowPool {
+            bulk: Lane::new(1, 1),
             short: Lane::new(1, 1),
             long: Lane::new(1, 1),
         }
@@ -188,6 +199,13 @@ mod tests {
         drop(blocker.release);
         assert_eq!((blocker.caller.await, waiting.await), (Ok(()), Ok(1)));
         assert_eq!(blocker.was_cancelled.await, Ok(false));
+    }
+
+    #[tokio::test]
+    async fn a_bulk_job_does_not_wait_for_slow_keys() {
+        let pool = small_pool();
+        let _blockers = (block(&pool.short).await, block(&pool.long).await);
+        assert_eq!(pool.run_bulk(|_| 1).await, Ok(1));
     }
 
     #[tokio::test]

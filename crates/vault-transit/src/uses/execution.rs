@@ -103,10 +103,10 @@ impl<'a> Execution<'a> {
         let tasks = self.audit_uses(call, &key).await?;
         let is_small =
             tasks.len() <= INLINE_ITEMS_MAX && self.request.parameters.size_bytes <= INLINE_BYTES_MAX;
-        let results = match (is_slow, is_small) {
-            (false, true) => compute(tasks),
-            (false, false) => compute_in_pool(tasks, ITEMS_PER_TURN).boxed().await?,
-            (true, _) => compute_in_pool(tasks, 1).boxed().await?,
+        let results = if is_small && !is_slow {
+            compute(tasks)
+        } else {
+            compute_in_pool(tasks, is_slow).boxed().await?
         };
         outcomes(call, Some(&key), results)
     }
@@ -174,14 +174,18 @@ fn compute(tasks: Vec<ReadyTask>) -> Vec<Result<Output, Failure>> {
 /// Computes a few items per turn, so that a large batch does not hold up other callers.
 async fn compute_in_pool(
     tasks: Vec<ReadyTask>,
-    items_per_turn: usize,
+    is_slow: bool,
 ) -> Result<Vec<Result<Output, Failure>>, VaultError> {
     let deadline = tokio::time::Instant::now() + POOL_TIMEOUT;
     let mut results = Vec::with_capacity(tasks.len());
     let mut remaining = tasks.into_iter();
+    let items_per_turn = if is_slow { 1 } else { ITEMS_PER_TURN };
     while remaining.len() > 0 {
         let turn: Vec<ReadyTask> = remaining.by_ref().take(items_per_turn).collect();
-        let job = SlowPool::shared().run(move |_| compute(turn));
+        let job = match is_slow {
+            true => SlowPool::shared().run(move |_| compute(turn)).left_future(),
+            false => SlowPool::shared().run_bulk(move |_| compute(turn)).right_future(),
+        };
         let Ok(turn_results) = tokio::time::timeout_at(deadline, job).await else {
             let message = "this node is too busy to finish the request in time; send smaller batches";
             return Err(VaultError::Unfinished(message.to_owned()));
