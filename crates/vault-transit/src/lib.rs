@@ -49,6 +49,7 @@ pub static BACKEND: Backend = Backend {
     // Plaintexts and signatures are not the key, and an export is audited when it happens.
     has_secret_value: |_| false,
     key_requests: monitoring::key_requests,
+    vault_path: management::vault_path,
     jobs: &[management::ROTATION_JOB],
     ..Backend::new(Engine::Registered(&TYPE), "transit", routes)
 };

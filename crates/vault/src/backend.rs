@@ -32,6 +32,8 @@ pub struct Backend {
     pub trailing_slash_is_significant: bool,
     /// The field of a response's `data` that becomes `wrapped_accessor` when the response is wrapped.
     pub accessor_field: Option<&'static str>,
+    /// For a path within the mount that Vault lacks, returns Vault's path whose `deny` also applies to it.
+    pub vault_path: fn(&str) -> Option<String>,
     /// Its periodic jobs.
     pub jobs: &'static [MountJob],
     /// Returns the requests that use, reveal, change or delete the key with this name, for the `access` report. Those with the
@@ -96,6 +98,7 @@ impl Backend {
             has_secret_value: |response| response.object_in("data").is_some(),
             trailing_slash_is_significant: false,
             accessor_field: None,
+            vault_path: |_| None,
             jobs: &[],
             key_requests: |_| Vec::new(),
             auth: None,

@@ -18,15 +18,16 @@ pub(super) fn is_denied(acl: &Acl, target: &RequestTarget, path: &str, operation
         return lists.any(|list| acl.has_deny(namespace, list))
             || acl.denies_other_spelling(namespace, path.trim_end_matches('/'));
     }
-    let kv = target.mounted.as_ref();
-    let Some(located_mount) =
-        kv.filter(|located_mount| is_listing && located_mount.mount.engine == Engine::KvV2)
-    else {
+    let Some(located_mount) = &target.mounted else {
         return false;
     };
-    let rest = path.strip_prefix(located_mount.path.as_str());
-    rest.and_then(|rest| rest.strip_prefix("detailed-metadata/"))
-        .is_some_and(|directory| {
-            acl.has_deny(namespace, &format!("{}metadata/{directory}", located_mount.path))
-        })
+    let rest = path.strip_prefix(located_mount.path.as_str()).unwrap_or_default();
+    let vault_path = if is_listing && located_mount.mount.engine == Engine::KvV2 {
+        let directory = rest.strip_prefix("detailed-metadata/");
+        directory.map(|directory| format!("metadata/{directory}"))
+    } else {
+        (target.backend.vault_path)(rest)
+    };
+    vault_path
+        .is_some_and(|vault_path| acl.has_deny(namespace, &format!("{}{vault_path}", located_mount.path)))
 }

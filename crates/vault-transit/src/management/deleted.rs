@@ -45,6 +45,12 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     ]
 }
 
+/// A policy that was written for Vault protects a key with a `deny` on `keys/NAME`, which must outlast the key's deletion.
+pub(crate) fn vault_path(path: &str) -> Option<String> {
+    let name = path.strip_prefix("deleted-keys/")?.split('/').next()?;
+    Some(format!("keys/{name}"))
+}
+
 async fn list(call: Call) -> Result<ApiResponse, VaultError> {
     let mut by_name: BTreeMap<String, Vec<DeletedKey>> = BTreeMap::new();
     for deleted_key in all_deleted(&call).await? {

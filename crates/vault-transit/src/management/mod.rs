@@ -22,6 +22,7 @@ mod keys;
 mod rotation;
 mod view;
 
+pub(crate) use deleted::vault_path;
 pub(crate) use rotation::ROTATION_JOB;
 
 use crate::{errors::key_error, key::TransitKey};

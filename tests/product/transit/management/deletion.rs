@@ -1,7 +1,7 @@
 //! Deleting, recovering and destroying keys.
 
 use super::{assert_decrypts, encrypt};
-use crate::transit::{assert_rejected, call, read, start, text};
+use crate::transit::{assert_rejected, call, read, start, text, token_with};
 use conclave_testkit::vault::Vault;
 use serde_json::json;
 
@@ -62,4 +62,23 @@ async fn a_deleted_key_is_recoverable_until_it_is_destroyed() {
     }
     root.get("transit/deleted-keys/a").await.expect(404);
     assert_decrypts(&root, "a", &ciphertext).await;
+}
+
+#[tokio::test]
+async fn a_deny_on_a_key_outlasts_its_deletion() {
+    let (_cluster, root) = start(&[("prod", json!({})), ("test", json!({}))]).await;
+    let policy = r#"path "transit/*" { capabilities = ["read", "list", "update", "delete"] }
+                    path "transit/keys/" { capabilities = ["deny"] }
+                    path "transit/keys/prod" { capabilities = ["deny"] }"#;
+    let token = token_with(&root, policy).await;
+    delete(&root, "prod").await;
+    delete(&root, "test").await;
+    token.get("transit/deleted-keys?list=true").await.expect(403);
+    token.get("transit/deleted-keys/prod").await.expect(403);
+    token.delete("transit/deleted-keys/prod").await.expect(403);
+    token
+        .post("transit/deleted-keys/prod/recover", json!({}))
+        .await
+        .expect(403);
+    token.delete("transit/deleted-keys/test").await.expect(204);
 }
