@@ -71,6 +71,14 @@ pub(crate) const LOG_EVERY_USE: Field = field(
     "Whether every call gets an audit entry. Otherwise repeated calls are counted.",
 );
 
+/// Routes whose change cannot simply be undone reject `dry_run`, because ignoring it would apply the change.
+pub(crate) const NO_DRY_RUN: Field = field(
+    "dry_run",
+    Kind::Flag,
+    "Only a key's `config` and `trim` have one. Read the key's `usage` before you delete or replace it.",
+)
+.rejected();
+
 const AUTO_ROTATE_PERIOD_MIN: Duration = Duration::from_secs(60 * 60);
 
 impl KeySettings {

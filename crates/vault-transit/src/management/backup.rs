@@ -5,7 +5,7 @@ use crate::{
     creation,
     errors::{deny, is_changing, key_error, retry_on_change},
     key::{self, TransitKey},
-    settings::{KeySettings, NAME, Transfer},
+    settings::{KeySettings, NAME, NO_DRY_RUN, Transfer},
     usage, versions,
 };
 use conclave_api::ApiResponse;
@@ -38,7 +38,7 @@ const FORCE: Field = field(
     Kind::Flag,
     "Whether to replace a key with that name. The replaced key can be recovered for seven days.",
 );
-const FIELDS: [Field; 3] = [BACKUP, FORCE, NAME];
+const FIELDS: [Field; 5] = [BACKUP, FORCE, NAME, NO_DRY_RUN, NO_DRY_RUN.in_query()];
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let backup_route =
@@ -50,6 +50,8 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
             BACKUP,
             FORCE,
             field("name", Kind::Text, "Put the name into the path.").rejected(),
+            NO_DRY_RUN,
+            NO_DRY_RUN.in_query(),
         ]);
     let rename_route = RouteSpec::new("Restores a key from a backup, under this name.")
         .write(Action::Put, restore)

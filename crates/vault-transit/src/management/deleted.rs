@@ -3,7 +3,12 @@
 //! A name is free as soon as its key is deleted, so several deleted keys can have it. `id` selects one.
 
 use super::view;
-use crate::{creation, errors::retry_on_change, key, settings::KeySettings};
+use crate::{
+    creation,
+    errors::retry_on_change,
+    key,
+    settings::{KeySettings, NO_DRY_RUN},
+};
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
 use conclave_service::{keys::DeletedKey, operations::OperationError};
@@ -33,7 +38,7 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let key_route = RouteSpec::new("The deleted keys with this name. Deleting one destroys it permanently.")
         .read(Action::Info, read)
         .delete(Action::Delete, destroy)
-        .fields(&[ID.in_query()]);
+        .fields(&[ID.in_query(), NO_DRY_RUN.in_query()]);
     let recover_route = RouteSpec::new("Recovers a deleted key: by default the one that was deleted last.")
         .write(Action::Restore, recover)
         .fields(&[ID]);
@@ -121,10 +126,9 @@ async fn try_recover(call: &Call, name: &FullName, id: &str) -> Result<(), Vault
 }
 
 async fn destroy(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
-    let (name, id) = (
-        key::name_from_path(&call)?,
-        requested_id(&call, &Fields::read(&body)?)?,
-    );
+    let (name, fields) = (key::name_from_path(&call)?, Fields::read(&body)?);
+    fields.check(&[NO_DRY_RUN])?;
+    let id = requested_id(&call, &fields)?;
     // It is not retried, because the name could then select another key.
     match find(&call, &name, &id).await?.as_slice() {
         [] => Err(not_found()),

@@ -12,7 +12,7 @@ use crate::{
     errors::{is_changing, key_error, retry_on_change},
     key::{self, TransitKey},
     settings::{
-        ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, EXPORTABLE, KeySettings, LOG_EVERY_USE, NAME,
+        ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, EXPORTABLE, KeySettings, LOG_EVERY_USE, NAME, NO_DRY_RUN,
         optional_integer,
     },
     versions::{self, PublicPart},
@@ -81,7 +81,15 @@ const IMPORT_FIELDS: [Field; 13] = [
     )
     .rejected(),
 ];
-const VERSION_FIELDS: [Field; 5] = [CIPHERTEXT, HASH_FUNCTION, PUBLIC_KEY, VERSION, NAME];
+const VERSION_FIELDS: [Field; 7] = [
+    CIPHERTEXT,
+    HASH_FUNCTION,
+    PUBLIC_KEY,
+    VERSION,
+    NAME,
+    NO_DRY_RUN,
+    NO_DRY_RUN.in_query(),
+];
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let wrapping_route = RouteSpec::new(

@@ -5,7 +5,9 @@ use crate::{
     creation,
     errors::{key_error, retry_on_change},
     key::{self, TransitKey},
-    settings::{ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, EXPORTABLE, KeySettings, LOG_EVERY_USE, NAME},
+    settings::{
+        ALLOW_PLAINTEXT_BACKUP, AUTO_ROTATE_PERIOD, EXPORTABLE, KeySettings, LOG_EVERY_USE, NAME, NO_DRY_RUN,
+    },
     usage,
 };
 use conclave_api::ApiResponse;
@@ -69,7 +71,7 @@ const CONTEXT: Field = field(
 )
 .in_query();
 
-const FIELDS: [Field; 17] = [
+const FIELDS: [Field; 18] = [
     TYPE,
     DERIVED,
     CONVERGENT,
@@ -86,13 +88,8 @@ const FIELDS: [Field; 17] = [
     field("hybrid_key_type_ec", Kind::Text, ENTERPRISE_ONLY).rejected(),
     field("hybrid_key_type_pqc", Kind::Text, ENTERPRISE_ONLY).rejected(),
     CONTEXT,
-    field(
-        "dry_run",
-        Kind::Flag,
-        "Read the key's `usage` before you delete it.",
-    )
-    .rejected()
-    .in_query(),
+    NO_DRY_RUN,
+    NO_DRY_RUN.in_query(),
 ];
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
@@ -181,7 +178,9 @@ pub(super) fn parse_type(fields: &Fields) -> Result<KeyType, VaultError> {
     }
 }
 
-async fn delete(call: Call) -> Result<ApiResponse, VaultError> {
+async fn delete(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
+    // The router checks only the bodies of writes.
+    Fields::read(&body)?.check(&[NO_DRY_RUN])?;
     let name = key::name_from_path(&call)?;
     let warnings = retry_on_change(&call, || try_delete(&call, &name)).await?;
     Ok(envelope::no_content(&call.caller, &warnings))

@@ -9,7 +9,7 @@ use crate::{
     creation::generate_version,
     errors::{is_changing, retry_on_change},
     key::{self, TransitKey},
-    settings::{KeySettings, NAME},
+    settings::{KeySettings, NAME, NO_DRY_RUN},
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
@@ -38,7 +38,13 @@ pub(crate) const ROTATION_JOB: MountJob = MountJob {
     run: rotate_due_keys,
 };
 
-const FIELDS: [Field; 3] = [NAME, MANAGED_KEY_NAME, MANAGED_KEY_ID];
+const FIELDS: [Field; 5] = [
+    NAME,
+    MANAGED_KEY_NAME,
+    MANAGED_KEY_ID,
+    NO_DRY_RUN,
+    NO_DRY_RUN.in_query(),
+];
 
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let route = RouteSpec::new("Adds a version to a key. It encrypts and signs from then on.")

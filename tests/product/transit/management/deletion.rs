@@ -2,7 +2,7 @@
 
 use super::{assert_decrypts, encrypt};
 use crate::transit::{assert_rejected, call, read, start, text, token_with};
-use conclave_testkit::vault::Vault;
+use conclave_testkit::{setec::send, vault::Vault};
 use serde_json::json;
 
 async fn delete(root: &Vault, key: &str) {
@@ -81,4 +81,26 @@ async fn a_deny_on_a_key_outlasts_its_deletion() {
         .await
         .expect(403);
     token.delete("transit/deleted-keys/test").await.expect(204);
+}
+
+#[tokio::test]
+async fn a_route_without_a_dry_run_rejects_one() {
+    let (_cluster, root) = start(&[("a", json!({})), ("deleted", json!({}))]).await;
+    call(&root, "keys/a/config", json!({"deletion_allowed": true})).await;
+    delete(&root, "deleted").await;
+    for (method, path) in [
+        ("DELETE", "deleted-keys/deleted"),
+        ("POST", "keys/a/rotate"),
+        ("POST", "keys/a/import_version"),
+        ("POST", "restore"),
+        ("POST", "restore/a"),
+        ("DELETE", "keys/a"),
+    ] {
+        for (query, body) in [("?dry_run=true", "{}"), ("", r#"{"dry_run": true}"#)] {
+            let response = send(root.request(method, &format!("transit/{path}{query}")).body(body)).await;
+            assert!(response.expect(400).text().contains("dry_run"), "{path}{query}");
+        }
+    }
+    assert_eq!(read(&root, "keys/a").await["latest_version"], 1);
+    read(&root, "deleted-keys/deleted").await;
 }
