@@ -11,7 +11,10 @@ use crate::{
 };
 use conclave_api::ApiResponse;
 use conclave_cluster::model::Action;
-use conclave_service::{keys::DeletedKey, operations::OperationError};
+use conclave_service::{
+    keys::{DeletedKey, Key},
+    operations::OperationError,
+};
 use conclave_types::name::FullName;
 use conclave_vault::{
     body::Body,
@@ -144,6 +147,17 @@ async fn destroy(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
             deleted_keys.len()
         ))),
     }
+}
+
+/// Destroys a key that a complete copy has replaced. Otherwise its versions would survive a trim or a destruction of the copy.
+pub(super) async fn destroy_original(call: &Call, original: &Key) -> Result<(), OperationError> {
+    for deleted_key in find(call, &original.name, &original.record.id()).await? {
+        call.app
+            .operations
+            .destroy_key(&call.caller, &deleted_key, call.deadline())
+            .await?;
+    }
+    Ok(())
 }
 
 /// The `id` in the body or the query, or an empty string. Ignoring either would select another key.

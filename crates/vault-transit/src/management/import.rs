@@ -2,6 +2,7 @@
 
 use super::{
     change_key,
+    deleted::destroy_original,
     export::parse_wrapping_hash,
     in_pool,
     keys::{DERIVED, TYPE, UNUSED_CONTEXT, parse_type},
@@ -172,14 +173,25 @@ async fn import(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
 
 async fn import_version(call: Call, body: Body) -> Result<ApiResponse, VaultError> {
     let (name, fields) = (key::name_from_path(&call)?, Fields::read(&body)?);
-    retry_on_change(&call, || try_import_version(&call, &name, &fields)).await?;
-    Ok(envelope::no_content(
-        &call.caller,
-        &fields.warnings(&VERSION_FIELDS),
-    ))
+    let original = retry_on_change(&call, || try_import_version(&call, &name, &fields)).await?;
+    let mut warnings = fields.warnings(&VERSION_FIELDS);
+    // The import has succeeded, and a client that repeated it after an error would add a version.
+    if let Some(original) = original
+        && destroy_original(&call, &original.stored).await.is_err()
+    {
+        warnings.push(
+            "a copy of the key from before this import may remain in deleted-keys for seven days".to_owned(),
+        );
+    }
+    Ok(envelope::no_content(&call.caller, &warnings))
 }
 
-async fn try_import_version(call: &Call, name: &FullName, fields: &Fields) -> Result<(), VaultError> {
+/// Returns the former key if a copy has replaced it.
+async fn try_import_version(
+    call: &Call,
+    name: &FullName,
+    fields: &Fields,
+) -> Result<Option<TransitKey>, VaultError> {
     let key = TransitKey::current(call, name).await?;
     let key = key.ok_or_else(|| {
         invalid(format!(
@@ -195,7 +207,8 @@ async fn try_import_version(call: &Call, name: &FullName, fields: &Fields) -> Re
     }
     let material = read_material(call, fields, spec.key_type, spec.derivation).await?;
     if let Some(version) = version_to_complete(call, &key, fields, &material).await? {
-        return add_private_key(call, &key, version, &material).await;
+        add_private_key(call, &key, version, &material).await?;
+        return Ok(Some(key));
     }
     // The size of an HMAC key is that of its latest version.
     let settings = KeySettings {
@@ -205,7 +218,7 @@ async fn try_import_version(call: &Call, name: &FullName, fields: &Fields) -> Re
     let new_version = versions::encode(&material, None);
     let mut change = version_addition("key version imported", &new_version);
     change.settings = Some(settings.to_value());
-    change_key(call, &key, &change).await
+    change_key(call, &key, &change).await.map(|()| None)
 }
 
 /// The version that lacks the imported private key. `None` if the request adds a version.

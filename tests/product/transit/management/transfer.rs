@@ -192,6 +192,7 @@ async fn a_wrapped_key_is_imported() {
         json!({"ciphertext": wrapped, "version": 1}),
     )
     .await;
+    root.get("transit/deleted-keys/c").await.expect(404);
     let signature = call(&root, "sign/c", input).await["signature"].take();
     let verified = call(
         &root,
