@@ -10,7 +10,7 @@ use super::{
     authorize::{self, RouteOperation},
     backend::Backends,
     body::{Body, BodyFormat, BodyLimit, FieldTypes},
-    errors::{VaultError, invalid},
+    errors::{VaultError, error_response, invalid},
     fields::{Fields, Location},
     help::Help,
     openapi, query, wrapping,
@@ -24,10 +24,11 @@ use axum::{
 };
 use conclave_api::{AppState, BoxedHandler, session_auth};
 use conclave_cluster::model::Action;
+use conclave_server::BodyError;
 use conclave_service::operations::OperationError;
 use conclave_vault_policy::Operation;
 use futures::{FutureExt, future::BoxFuture};
-use hyper::{HeaderMap, Method, header::CONTENT_TYPE, http::request::Parts};
+use hyper::{HeaderMap, Method, StatusCode, header::CONTENT_TYPE, http::request::Parts};
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -50,6 +51,8 @@ pub struct RouteSpec {
     is_only_in_root: bool,
     /// The body is the caller's own JSON, which may have any number of values.
     has_data_body: bool,
+    /// What to do about a body that is too large, if the advice for a secret's value does not apply.
+    size_advice: Option<&'static str>,
     /// The route has no operations. It exists only to return an error, such as a hint at the correct path.
     pub(super) is_catch_all: bool,
 }
@@ -281,6 +284,7 @@ impl RouteSpec {
             public_operations: &[],
             is_only_in_root: false,
             has_data_body: false,
+            size_advice: None,
             is_catch_all: false,
         }
     }
@@ -336,6 +340,14 @@ impl RouteSpec {
     pub fn with_data_body(self) -> Self {
         Self {
             has_data_body: true,
+            ..self
+        }
+    }
+
+    /// Sets the advice in the error for a body that exceeds `limits.body_bytes`.
+    pub fn with_size_advice(self, advice: &'static str) -> Self {
+        Self {
+            size_advice: Some(advice),
             ..self
         }
     }
@@ -535,8 +547,15 @@ impl Handler<(), Arc<AppState>> for RouteService {
 
     fn call(self, request: Request, app: Arc<AppState>) -> Self::Future {
         Box::pin(async move {
-            let response = self.0.handle(request, app).await;
-            response.unwrap_or_else(IntoResponse::into_response)
+            match (self.0.handle(request, app).await, self.0.spec.size_advice) {
+                (Err(VaultError::Body(BodyError::TooLarge { limit_bytes })), Some(advice)) => {
+                    let message = format!(
+                        "the request body has more than {limit_bytes} bytes (limits.body_bytes); {advice}"
+                    );
+                    error_response(StatusCode::PAYLOAD_TOO_LARGE, &message).into_response()
+                }
+                (result, _) => result.unwrap_or_else(IntoResponse::into_response),
+            }
         })
     }
 }

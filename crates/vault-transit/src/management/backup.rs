@@ -40,6 +40,11 @@ const FORCE: Field = field(
 );
 const FIELDS: [Field; 5] = [BACKUP, FORCE, NAME, NO_DRY_RUN, NO_DRY_RUN.in_query()];
 
+const SIZE_ADVICE: &str =
+    "raise that limit on the node that restores the key, or trim the key's old versions and back it up again";
+/// How much a request to `restore` adds to the backup, with room for the client's formatting.
+const RESTORE_OVERHEAD_BYTES: usize = 1_024;
+
 pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let backup_route =
         RouteSpec::new("Returns a key in plaintext, if it has `exportable` and `allow_plaintext_backup`.")
@@ -58,8 +63,11 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
         .fields(&FIELDS);
     vec![
         ("/transit/backup/{name}", backup_route),
-        ("/transit/restore", restore_route),
-        ("/transit/restore/{name}", rename_route),
+        ("/transit/restore", restore_route.with_size_advice(SIZE_ADVICE)),
+        (
+            "/transit/restore/{name}",
+            rename_route.with_size_advice(SIZE_ADVICE),
+        ),
     ]
 }
 
@@ -70,7 +78,15 @@ async fn back_up(call: Call) -> Result<ApiResponse, VaultError> {
     }
     let name = key::name_from_path(&call)?;
     let backup = retry_on_change(&call, || try_back_up(&call, &name)).await?;
-    Ok(envelope::ok(&call.caller, &BackupView { backup: &backup }))
+    let (needed_bytes, limit_bytes) = (backup.len() + RESTORE_OVERHEAD_BYTES, call.app.limits.body_bytes);
+    let warning = (needed_bytes > limit_bytes).then(|| {
+        format!("restoring this backup needs a limits.body_bytes of {needed_bytes}, but it is {limit_bytes}; {SIZE_ADVICE}")
+    });
+    Ok(envelope::ok_with_warnings(
+        &call.caller,
+        &BackupView { backup: &backup },
+        warning.as_slice(),
+    ))
 }
 
 async fn try_back_up(call: &Call, name: &FullName) -> Result<SecretText, VaultError> {

@@ -60,7 +60,7 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
             .write(Action::Use, signatures::verify)
             .fields(fields::VERIFY)
     };
-    vec![
+    let routes = [
         ("/transit/encrypt/{name}", encrypt),
         ("/transit/decrypt/{name}", decrypt),
         ("/transit/rewrap/{name}", rewrap),
@@ -75,5 +75,9 @@ pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
         ("/transit/hash/{*algorithm}", tools::hash_route()),
         ("/transit/random", tools::random_route()),
         ("/transit/random/{*wanted}", tools::random_route()),
-    ]
+    ];
+    let advice = "send smaller batches, encrypt large data with a data key, and sign its hash with prehashed";
+    routes
+        .map(|(path, route)| (path, route.with_size_advice(advice)))
+        .into()
 }

@@ -2,7 +2,8 @@
 
 use super::{PLAINTEXT, assert_decrypts, audit_details, encrypt, numbers};
 use crate::transit::{assert_rejected, call, read, start, text};
-use conclave_testkit::vault::Vault;
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use conclave_testkit::{TestCluster, vault::Vault};
 use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
 use serde_json::{Value, json};
 
@@ -87,6 +88,53 @@ async fn a_key_leaves_only_as_its_settings_allow() {
         read(&root, "keys?list=true").await["keys"],
         json!(["a", "copy", "signer"])
     );
+}
+
+#[tokio::test]
+async fn a_backup_that_is_too_large_to_restore_names_the_limit() {
+    const VERSIONS: usize = 300;
+    let builder = TestCluster::builder()
+        .nodes(1)
+        .setting("limits.value_bytes", "65536");
+    let cluster = builder.setting("limits.body_bytes", "131072").start().await;
+    let root = Vault::root(&cluster);
+    root.post("sys/mounts/transit", json!({"type": "transit"}))
+        .await
+        .expect(204);
+    call(
+        &root,
+        "keys/a",
+        json!({"exportable": true, "allow_plaintext_backup": true}),
+    )
+    .await;
+    let small = root.get("transit/backup/a").await.expect(200).json();
+    assert!(small["warnings"].is_null(), "{}", small["warnings"]);
+
+    // This backup has each version once. The next has each twice, because none is retired.
+    let json = STANDARD.decode(text(&small["data"]["backup"])).unwrap();
+    let mut backup: Value = serde_json::from_slice(&json).unwrap();
+    backup["archived_keys"]["keys"] = vec![backup["policy"]["keys"]["1"].clone(); VERSIONS + 1].into();
+    backup["policy"]["latest_version"] = VERSIONS.into();
+    write(
+        &root,
+        "restore/many",
+        json!({"backup": STANDARD.encode(backup.to_string())}),
+    )
+    .await;
+    let large = root.get("transit/backup/many").await.expect(200).json();
+    assert!(text(&large["warnings"][0]).contains("limits.body_bytes"));
+    for (path, advice) in [
+        ("restore", "trim"),
+        ("restore/b", "trim"),
+        ("encrypt/a", "data key"),
+    ] {
+        let response = root.post(&format!("transit/{path}"), large["data"].clone()).await;
+        let error = response.expect(413).json()["errors"][0].take();
+        assert!(
+            text(&error).contains("limits.body_bytes") && text(&error).contains(advice),
+            "{error}"
+        );
+    }
 }
 
 #[tokio::test]
