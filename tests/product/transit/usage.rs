@@ -139,6 +139,26 @@ async fn encryptions_and_callers_survive_a_crash_and_the_audit_log() {
 }
 
 #[tokio::test]
+async fn reading_all_keys_does_not_reveal_their_callers() {
+    let (_cluster, root) = start(&[("orders", json!({}))]).await;
+    call(&root, "encrypt/orders", json!({"plaintext": "aGk="})).await;
+    for (path, capabilities, is_hidden) in [
+        ("keys/*", r#"["read"]"#, true),
+        ("keys/*", r#"["read", "update"]"#, false),
+        ("keys/+/usage", r#"["read"]"#, false),
+        ("keys/orders/usage", r#"["read"]"#, false),
+    ] {
+        let policy = format!(r#"path "transit/{path}" {{ capabilities = {capabilities} }}"#);
+        let usage = read(&token_with(&root, &policy).await, "keys/orders/usage").await;
+        let last_use = &usage["versions"][0]["callers"][0];
+        assert_eq!(last_use["operation"], "encrypt");
+        for member in ["caller", "address"] {
+            assert_eq!(last_use[member] == "hidden", is_hidden, "{policy}: {usage}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn retiring_a_version_warns_and_names_callers_only_to_readers_of_the_usage() {
     let settings = json!({"exportable": true, "allow_plaintext_backup": true});
     let (_cluster, root) = start(&[("orders", settings)]).await;

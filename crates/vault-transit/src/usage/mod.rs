@@ -18,6 +18,7 @@ use conclave_cluster::model::Version;
 use conclave_key_monitor::{VersionUsage, key_usage};
 use conclave_service::operations::OperationError;
 use conclave_vault::{call::Call, errors::VaultError, times::format_time};
+use conclave_vault_policy::{Operation, Parameters, Request};
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -121,4 +122,25 @@ impl Gap {
             format_time(self.until_ms())
         )
     }
+}
+
+/// Whether the token may learn who uses a key. Policies that were written for Vault give applications `read` on `keys/*`, so
+/// a wildcard is enough only for a token that may also configure the key.
+fn may_see_callers(call: &Call, key: &TransitKey) -> bool {
+    let Some(acl) = call.bearer.acl() else {
+        return true;
+    };
+    let namespace = &call.address.namespace.path;
+    let key_path = format!("{}keys/{}", call.address.mounted.path, key.name());
+    let request = Request {
+        namespace,
+        path: &format!("{key_path}/usage"),
+        operation: Operation::Read,
+        parameters: Parameters::None,
+        wrap_for: None,
+    };
+    let pattern = acl.deciding_pattern(namespace, request.path);
+    acl.decide(&request).is_some()
+        && (pattern.is_some_and(|pattern| pattern.ends_with("/usage"))
+            || acl.may_allow(namespace, &format!("{key_path}/config"), Operation::Update))
 }

@@ -1,6 +1,6 @@
 //! `keys/NAME/usage`: who last used each version, how much it has encrypted, and whether a backup has it.
 
-use super::{Gap, UsageReport, VersionReport};
+use super::{Gap, UsageReport, VersionReport, may_see_callers};
 use crate::{
     errors::retry_on_change,
     key::{self, TransitKey},
@@ -26,6 +26,8 @@ const VERSION: Field = field("version", Kind::Integer, "Selects one version.").i
 /// The versions of a response share this many callers, but each has at least one.
 const CALLERS_MAX: usize = 10_000;
 const GAP_NOTICES_MAX: usize = 5;
+/// Replaces a caller and its address for a token that may not see them.
+const HIDDEN: &str = "hidden";
 
 pub(crate) fn routes() -> Vec<(&'static str, RouteSpec)> {
     let route = RouteSpec::new("Who last used each version of a key, and how many items it has encrypted.")
@@ -56,6 +58,7 @@ async fn try_read(call: &Call, name: &FullName, version: Option<Version>) -> Res
     let renderer = Renderer {
         in_use_since_ms: report.in_use_since_ms,
         backed_up_until_ms: backed_up_until_ms.ok_or(OperationError::Changing)?,
+        names_callers: may_see_callers(call, &key),
         has_nonces: key.key_type().is_aead(),
         callers_max: (CALLERS_MAX / report.versions.len().max(1)).max(1),
     };
@@ -79,6 +82,7 @@ async fn try_read(call: &Call, name: &FullName, version: Option<Version>) -> Res
 struct Renderer {
     in_use_since_ms: u64,
     backed_up_until_ms: u64,
+    names_callers: bool,
     has_nonces: bool,
     callers_max: usize,
 }
@@ -96,12 +100,13 @@ impl Renderer {
             Some(gap) => Some(gap.until_ms()),
             None => Some(report.created_ms),
         };
-        let callers: Vec<Value> = usage
-            .callers
-            .iter()
-            .take(self.callers_max)
-            .map(render_caller)
-            .collect();
+        // Without the callers, only the last use of each operation is left.
+        let mut operations = BTreeSet::new();
+        let mut caller_uses: Vec<&CallerUse> = usage.callers.iter().collect();
+        caller_uses
+            .retain(|caller_use| self.names_callers || operations.insert(caller_use.operation.clone()));
+        let listed_uses = caller_uses.iter().take(self.callers_max);
+        let callers: Vec<Value> = listed_uses.map(|caller_use| self.caller(caller_use)).collect();
         json!({
             "version": usage.version.get(),
             "creation_time": format_time(report.created_ms),
@@ -111,7 +116,7 @@ impl Renderer {
             "encryptions": self.has_nonces.then(|| usage.encryptions()),
             "encryptions_complete": report.gap.is_none(),
             "backed_up": report.stored_ms < self.backed_up_until_ms,
-            "callers_complete": !usage.has_dropped_callers && callers.len() == usage.callers.len(),
+            "callers_complete": !usage.has_dropped_callers && callers.len() == caller_uses.len(),
             "callers": callers,
         })
     }
@@ -129,18 +134,28 @@ impl Renderer {
                 "repeated calls are logged together, so counts and times can be a minute behind".to_owned(),
             );
         }
+        if !self.names_callers {
+            notices.push(
+                "callers are hidden; the token needs a rule that ends in /usage, or update on the key's config".to_owned(),
+            );
+        }
         if self.backed_up_until_ms == 0 && !has_backup_schedule {
             notices.push("no backups are scheduled, and downloaded ones are not tracked".to_owned());
         }
         notices
     }
-}
 
-fn render_caller(caller_use: &CallerUse) -> Value {
-    json!({
-        "caller": caller_use.caller,
-        "operation": caller_use.operation,
-        "address": caller_use.address,
-        "time": format_time(caller_use.time_ms),
-    })
+    fn caller(&self, caller_use: &CallerUse) -> Value {
+        let mut view = json!({
+            "caller": HIDDEN,
+            "operation": caller_use.operation,
+            "address": HIDDEN,
+            "time": format_time(caller_use.time_ms),
+        });
+        if self.names_callers {
+            view["caller"] = json!(caller_use.caller);
+            view["address"] = json!(caller_use.address);
+        }
+        view
+    }
 }

@@ -2,11 +2,10 @@
 //!
 //! A token that may change a key need not be allowed to see who uses it, so callers are named only if it may read the usage.
 
-use super::{UsageReport, VersionReport};
+use super::{UsageReport, VersionReport, may_see_callers};
 use crate::{key::TransitKey, settings::KeySettings};
 use conclave_cluster::model::Version;
 use conclave_vault::{call::Call, errors::VaultError, times::format_time};
-use conclave_vault_policy::{Operation, Parameters, Request};
 
 const NAMED_VERSIONS_MAX: usize = 10;
 /// The operations that `min_encryption_version` restricts.
@@ -49,7 +48,7 @@ async fn warnings(
     // Each version is compared with its successor.
     versions.extend(key.stored.record.versions().find(|version| *version > last));
     let report = UsageReport::read(call, key, versions).await?;
-    let names_callers = may_read_usage(call, key);
+    let names_callers = may_see_callers(call, key);
     let mut warnings = Vec::new();
     for (position, version) in report.versions.iter().enumerate().take(count).rev() {
         let successor = report.versions.get(position + 1);
@@ -118,16 +117,4 @@ fn gap_warning(version: &VersionReport, since_ms: u64) -> Option<String> {
         version.usage.version,
         gap.describe()
     ))
-}
-
-fn may_read_usage(call: &Call, key: &TransitKey) -> bool {
-    let path = format!("{}keys/{}/usage", call.address.mounted.path, key.name());
-    let request = Request {
-        namespace: &call.address.namespace.path,
-        path: &path,
-        operation: Operation::Read,
-        parameters: Parameters::None,
-        wrap_for: None,
-    };
-    call.bearer.acl().is_none_or(|acl| acl.decide(&request).is_some())
 }
