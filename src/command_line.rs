@@ -104,6 +104,9 @@ mod tests {
                 if words[0] == "eval" {
                     words = shlex::split(words[1].trim_matches(['$', '(', ')'])).expect("balanced quotes");
                 }
+                if let Some(position) = words.iter().position(|word| word == "|") {
+                    words.drain(..=position);
+                }
                 let words: Vec<OsString> = words
                     .iter()
                     .take_while(|word| *word != ">")
