@@ -90,9 +90,10 @@ impl DataKey {
         let recipient = TransitRecipient(self, wrapped_key);
         let encryptor = Encryptor::with_recipients(iter::once(&recipient as &dyn Recipient));
         let encryptor = encryptor.map_err(|error| AgeFileError::Io(io::Error::other(error.to_string())))?;
-        let mut writer = encryptor.wrap_output(output)?;
+        // `age` garbles an error that occurs while it writes the header.
+        let mut writer = encryptor.wrap_output(io::BufWriter::new(output))?;
         let length_bytes = copy(input, &mut writer)?;
-        writer.finish()?;
+        writer.finish()?.flush()?;
         Ok(length_bytes)
     }
 }
@@ -220,6 +221,17 @@ mod tests {
             assert!(matches!(decrypt(&key, extended), Err(AgeFileError::Corrupt)));
             assert!(decrypt(&DataKey::generate(), file).is_err());
         }
+    }
+
+    #[test]
+    fn a_failed_write_keeps_its_error() {
+        let wrapped_key = WrappedKey {
+            ciphertext: "c".to_owned(),
+            key_path: "k".to_owned(),
+        };
+        let mut full_output: &mut [u8] = &mut [];
+        let result = DataKey::generate().encrypt(&wrapped_key, &mut io::empty(), &mut full_output);
+        assert!(matches!(result, Err(AgeFileError::Io(error)) if error.kind() == ErrorKind::WriteZero));
     }
 
     #[test]

@@ -7,7 +7,7 @@
 //! | [`login`] | `conclave login`, `logout` and `whoami` |
 //! | [`join`] | `conclave join`, and the renewal of a device's certificate |
 //! | [`location`] | the `--mount` and `--namespace` options |
-//! | `interruption` | revoking a credential before a signal ends the command |
+//! | [`interruption`] | cleaning up before a signal ends the command |
 //! | [`vault`] | requests to Vault's API with the current login |
 //!
 //! May depend on `conclave-cli-io`, the client and the crates that read certificates; never on a server crate.
@@ -16,7 +16,7 @@
 
 pub mod connection;
 pub mod context;
-mod interruption;
+pub mod interruption;
 pub mod join;
 pub mod location;
 pub mod login;

@@ -97,6 +97,11 @@ impl NewFile {
         matches!(self.sink, Sink::Unfinished(_))
     }
 
+    /// The file's name until it is finished. `None` for a pipe or a device.
+    pub fn temporary_path(&self) -> Option<PathBuf> {
+        self.is_restartable().then(|| durable::temporary_path(&self.path))
+    }
+
     /// The stream for the command's summary: standard error if the file goes to standard output.
     pub fn summary_stream(&self) -> Stream {
         match self.sink {

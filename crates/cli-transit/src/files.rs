@@ -6,17 +6,17 @@
 use crate::{
     data::{Derivation, encode, field, input_error, open, plaintext, version_of},
     encryption::encrypt,
+    output_file::OutputFile,
     target::{Key, KeyArgs, is_about_missing_key},
 };
 use clap::Args;
 use conclave_age_file::{AgeFileError, DataKey, EncryptedFile, WrappedKey, copy};
 use conclave_cli_admin::text::file_name;
-use conclave_cli_io::{CliError, new_file::NewFile, output::Format};
+use conclave_cli_io::{CliError, output::Format};
 use conclave_client::ClientError;
 use serde_json::json;
 use std::{
     fs,
-    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -46,7 +46,7 @@ pub(crate) struct DecryptFile {
 
 /// Encrypt files of `encrypt-file` again with the key's newest version
 ///
-/// Each file gets a new data key and is replaced atomically, unless it already has that version. Its content is never written
+/// Each file gets a new data key and is replaced atomically, with its owner and mode, unless it already has that version. Its content is never written
 /// in plaintext. A token needs `update` on decrypt/KEY and encrypt/KEY.
 #[derive(Args, Debug)]
 pub(crate) struct RewrapFile {
@@ -71,16 +71,14 @@ struct Files {
     derivation: Derivation,
 }
 
-const OUTPUT_MODE: u32 = 0o600;
-
 impl EncryptFile {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
         let (files, data_key) = (&self.files, DataKey::generate());
         let mut input = open(&files.input)?;
         let wrap_key = async |key: &Key<'_>| wrap(key, &files.derivation, &data_key).await;
         let wrapped_key = self.key.run(format, wrap_key).await?;
-        let mut output = NewFile::begin(&files.output, OUTPUT_MODE)?;
-        let length_bytes = data_key.encrypt(&wrapped_key, &mut input, &mut output);
+        let mut output = OutputFile::begin(&files.output)?;
+        let length_bytes = data_key.encrypt(&wrapped_key, &mut input, &mut output.file);
         let length_bytes = length_bytes.map_err(|error| file_error(&files.input, error))?;
         files.finish(output, length_bytes, &wrapped_key, format)
     }
@@ -96,8 +94,8 @@ impl DecryptFile {
             async |key: &Key<'_>| unwrap(key, &files.derivation, &wrapped_key, &files.input).await;
         let data_key = self.key.run(format, unwrap_key).await?;
         let mut content = file.decrypt(&data_key).map_err(failure)?;
-        let mut output = NewFile::begin(&files.output, OUTPUT_MODE)?;
-        let length_bytes = copy(&mut content, &mut output).map_err(failure)?;
+        let mut output = OutputFile::begin(&files.output)?;
+        let length_bytes = copy(&mut content, &mut output.file).map_err(failure)?;
         files.finish(output, length_bytes, &wrapped_key, format)
     }
 }
@@ -106,12 +104,12 @@ impl Files {
     /// Completes the output. Like other filters, the command prints no text if it succeeds.
     fn finish(
         &self,
-        output: NewFile,
+        output: OutputFile,
         length_bytes: u64,
         wrapped_key: &WrappedKey,
         format: Format,
     ) -> Result<(), CliError> {
-        let stream = output.summary_stream();
+        let stream = output.file.summary_stream();
         output.finish()?;
         let (path, version) = (
             self.output.display().to_string(),
@@ -148,10 +146,16 @@ impl RewrapFile {
         let is_outdated = old_version != version;
         if is_outdated {
             let mut content = file.decrypt(&old_key).map_err(failure)?;
-            let mut output = NewFile::begin(path, metadata.permissions().mode() & 0o777)?;
+            let mut output = OutputFile::begin(path)?;
             new_key
-                .encrypt(&wrapped_key, &mut content, &mut output)
+                .encrypt(&wrapped_key, &mut content, &mut output.file)
                 .map_err(failure)?;
+            if let Err(error) = output.inherit_access(&metadata) {
+                format.warn(&format!(
+                    "{} cannot keep its owner, group or mode: {error}",
+                    file_name(path)
+                ));
+            }
             output.finish()?;
         }
         let name = file_name(path);

@@ -12,6 +12,7 @@
 //! | `import` | `import` |
 //! | `encryption` | `encrypt`, `decrypt`, `rewrap` and `data-key` |
 //! | `files` | `encrypt-file`, `decrypt-file` and `rewrap-file` |
+//! | `output_file` | their output, which a signal removes |
 //! | `signatures` | `sign`, `verify` and `hmac` |
 //!
 //! May depend on `conclave-age-file`, `conclave-cli-admin` and the crates below it; never on a server crate.
@@ -25,6 +26,7 @@ mod export;
 mod files;
 mod import;
 mod keys;
+mod output_file;
 mod settings;
 mod signatures;
 mod target;

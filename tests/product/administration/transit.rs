@@ -6,7 +6,12 @@ use conclave_testkit::{TestCluster, terminal::Terminal};
 use hmac::{Hmac, Mac};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-use std::fs;
+use std::{
+    fs,
+    io::Write,
+    os::unix::fs::{MetadataExt, PermissionsExt},
+    process::Stdio,
+};
 
 /// Starts a node with the key `transit/orders`.
 async fn start() -> TestCluster {
@@ -151,11 +156,22 @@ async fn only_an_intact_file_is_decrypted() {
         &["its key is transit/keys/orders"],
     );
 
+    let path = cluster.path().join("file.age");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o666)).expect("the mode is set");
+    // Only root may give a file away.
+    let _ = std::os::unix::fs::chown(&path, Some(1), Some(1));
+    let access = || {
+        fs::metadata(&path)
+            .map(|file| (file.mode(), file.uid(), file.gid()))
+            .expect("the file")
+    };
+    let original_access = access();
     admin.expect(
         "transit rewrap-file orders file.age file.age",
         0,
         &["from version 1 to 2", "already has"],
     );
+    assert_eq!(access(), original_access);
     admin.succeed("transit configure orders --min-decryption-version 2 --yes");
     let summary = admin.json("transit decrypt-file orders file.age out");
     assert_eq!(
@@ -163,6 +179,27 @@ async fn only_an_intact_file_is_decrypted() {
         json!({"file": "out", "bytes": 3 << 16, "key_version": 2})
     );
     assert!(read("out") == content);
+}
+
+#[tokio::test]
+async fn an_interrupted_decryption_leaves_no_plaintext() {
+    use rustix::process::{Pid, Signal, kill_process};
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.succeed_with("transit encrypt-file orders - file.age", content(4 << 20));
+    let file = fs::read(cluster.path().join("file.age")).expect("the file");
+    let mut command = cluster.command_as(admin.certificate.as_ref());
+    command.args(["transit", "decrypt-file", "orders", "-", "out"]);
+    command.current_dir(cluster.path()).stdin(Stdio::piped());
+    let mut child = command.spawn().expect("it starts");
+    let mut input = child.stdin.take().expect("a pipe");
+    // That is more than a pipe holds, so the command is writing its output when this returns.
+    input.write_all(&file[..3 << 20]).expect("it reads");
+    let exists = |name: &str| cluster.path().join(name).exists();
+    assert!(exists("out.unfinished"));
+    kill_process(Pid::from_child(&child), Signal::TERM).expect("it runs");
+    assert!(!child.wait().expect("it exits").success());
+    assert!(!exists("out.unfinished") && !exists("out"));
 }
 
 #[tokio::test]
