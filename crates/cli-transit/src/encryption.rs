@@ -55,7 +55,7 @@ pub(crate) struct Rewrap {
     #[arg(long, value_name = "FILE", default_value = "-")]
     file: PathBuf,
     #[command(flatten)]
-    derivation: Derivation,
+    binding: Binding,
     #[command(flatten)]
     key: KeyArgs,
 }
@@ -136,7 +136,7 @@ impl Decrypt {
 
 impl Rewrap {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
-        let (ciphertexts, mut body) = (read_ciphertexts(&self.file)?, self.derivation.body()?);
+        let (ciphertexts, mut body) = (read_ciphertexts(&self.file)?, self.binding.body()?);
         let rewrap_all = async |key: &Key<'_>| {
             let mut responses = Vec::new();
             for ciphertext in ciphertexts {

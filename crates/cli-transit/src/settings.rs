@@ -127,7 +127,17 @@ impl Trim {
         let body = || Body::default().with("min_available_version", version);
         let trim = async |key: &Key<'_>| {
             let route = key.action_route("trim");
-            let retirement = preview(key, &route, body(), version).await?;
+            let retirement = match preview(key, &route, body(), version).await {
+                Err(CliError::Client(ClientError::Invalid(reason)))
+                    if reason.contains("cryption version") =>
+                {
+                    return Err(CliError::Invalid(format!(
+                        "{reason}; first raise --min-decryption-version and --min-encryption-version to at least {version} with {}",
+                        key.command("configure", "")
+                    )));
+                }
+                retirement => retirement?,
+            };
             self.confirmation.require(&format!(
                 "Destroy the versions of {key} below {version}? What they encrypted can never be decrypted again."
             ))?;

@@ -65,7 +65,15 @@ async fn values_are_encrypted_with_the_least_permission() {
             .contains("hunter2")
     );
 
+    let output = admin.run("transit encrypt orders --derive tenant", "text");
+    assert!(
+        String::from_utf8_lossy(&output.stderr).contains("the context is ignored"),
+        "{output:?}"
+    );
+
     admin.succeed("transit rotate orders");
+    let bound_ciphertext = admin.succeed_with("transit encrypt orders --associated-data 7", "text");
+    admin.succeed_with("transit rewrap orders --associated-data 7", bound_ciphertext);
     let rewrapper = admin.with_rules("rewrapper", &[("transit/rewrap/orders", "update")]);
     let rewrapped = rewrapper.succeed_with("transit rewrap orders", ciphertext.repeat(2));
     assert_eq!(rewrapped.matches("vault:v2:").count(), 2);
@@ -255,6 +263,11 @@ async fn a_version_in_use_is_retired_only_after_a_question() {
     let admin = Cli::administrator(&cluster);
     admin.succeed("transit rotate orders");
     admin.succeed("transit configure orders --min-decryption-version 2");
+    admin.expect(
+        "transit trim orders --below 2",
+        5,
+        &["--min-encryption-version to at least 2"],
+    );
     admin.succeed("auth enable userpass");
     admin.with_rules("writer", &[("transit/encrypt/orders", "update")]);
     let ada = admin.add_user("ada", "token_policies=writer");

@@ -101,6 +101,14 @@ impl<'a> Execution<'a> {
             return Err(failure.into());
         }
         let tasks = self.audit_uses(call, &key).await?;
+        // Vault accepts this silently, but the caller may rely on the context to separate tenants.
+        let mut items = self.request.items().iter();
+        if !key.settings.spec.derivation.is_derived() && items.any(|item| item.is_set("context")) {
+            let _ = self
+                .request
+                .key_warning
+                .set("the context is ignored, because the key is not derived");
+        }
         let is_small =
             tasks.len() <= INLINE_ITEMS_MAX && self.request.parameters.size_bytes <= INLINE_BYTES_MAX;
         let results = if is_small && !is_slow {

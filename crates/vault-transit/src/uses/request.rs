@@ -10,7 +10,11 @@ use conclave_vault::{
     errors::{VaultError, invalid},
     fields::{Field, Fields, Kind, batch_items, decode_base64, parse_flag, parse_integer, scalar_text},
 };
-use std::{collections::BTreeSet, slice, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    slice,
+    sync::{Arc, OnceLock},
+};
 use zeroize::Zeroizing;
 
 /// The maximum number of items in a batch. It is Vault's default limit for any JSON array.
@@ -23,6 +27,8 @@ pub(super) struct Request {
     pub(super) parameters: Parameters,
     batch: Option<Vec<Parameters>>,
     pub(super) warnings: Vec<String>,
+    /// A warning that depends on the key, which is found after the request is read.
+    pub(super) key_warning: OnceLock<&'static str>,
 }
 
 /// The fields of a request or of one item. `null` counts as missing.
@@ -46,6 +52,7 @@ impl Request {
             parameters,
             batch: None,
             warnings: fields.warnings(known_fields),
+            key_warning: OnceLock::new(),
         };
         let item_fields = known_fields.iter().find_map(|field| match field.kind {
             Kind::Batch(item_fields) => Some(item_fields),

@@ -72,12 +72,14 @@ pub(super) fn respond(
     outcomes: &Outcomes,
     failure_format: &FailureFormat,
 ) -> Result<Response, VaultError> {
+    let mut warnings = request.warnings.clone();
+    warnings.extend(request.key_warning.get().map(|warning| (*warning).to_owned()));
     if let (false, [outcome]) = (request.is_batch(), outcomes.as_slice()) {
         let view = outcome
             .as_ref()
             .map_err(|message| invalid(message.as_str()))?
             .view();
-        return Ok(envelope::ok_with_warnings(&call.caller, &view, &request.warnings).into_response());
+        return Ok(envelope::ok_with_warnings(&call.caller, &view, &warnings).into_response());
     }
     let mut batch_results = Vec::with_capacity(outcomes.len());
     for (outcome, item) in outcomes.iter().zip(request.items()) {
@@ -87,7 +89,6 @@ pub(super) fn respond(
         view.reference = Some(item.text_or_empty("reference").unwrap_or_default());
         batch_results.push(view);
     }
-    let mut warnings = request.warnings.clone();
     let status = match outcomes.iter().filter(|outcome| outcome.is_err()).count() {
         0 => StatusCode::OK,
         _ if !failure_format.sets_status => StatusCode::OK,
