@@ -241,6 +241,9 @@ impl<'a> NamespaceCopy<'a> {
     fn conclude(&mut self, change: &Change<'a>, write_result: Written) -> Applied {
         let (object, mut notes) = (&change.object, change.notes.clone());
         let (status, reason) = match (write_result, &change.decision) {
+            (Written::Rejected(reason), Decision::Create) if self.is_optional_mount(object) => {
+                (Status::NotCopied, Some(reason))
+            }
             (Written::Rejected(reason), _) => (Status::Rejected, Some(reason)),
             (Written::Stored { fields, warnings }, decision) => {
                 // An unknown field that has a value is among the differences.
@@ -286,6 +289,15 @@ impl<'a> NamespaceCopy<'a> {
             status,
             detail: Vec::from_iter(reason.into_iter().chain(notes)).join("; "),
         }
+    }
+
+    /// Whether the run succeeds without this mount. Older nodes reject a transit mount.
+    fn is_optional_mount(&self, object: &Object) -> bool {
+        let Object::SecretMount(path) = object else {
+            return false;
+        };
+        let mount = self.source.secret_mounts.get(path);
+        mount.is_some_and(|mount| mount.is_transit()) && !self.run.options.requires_keys()
     }
 
     /// Records Conclave's current state of an object as the one that an import left.

@@ -52,6 +52,11 @@ pub(super) enum Choice {
 }
 
 impl Options<'_> {
+    /// Whether the operator has asked for transit keys, so that one which stays behind fails the run.
+    pub(super) fn requires_keys(&self) -> bool {
+        self.reads_raw_storage || !self.exportable_keys.is_empty()
+    }
+
     pub(super) fn may_make_exportable(&self, path: &str) -> bool {
         let mut globs = self.exportable_keys.iter();
         globs.any(|glob| matches_glob(glob.trim_matches('/'), path))

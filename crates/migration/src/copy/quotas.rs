@@ -57,11 +57,10 @@ impl NamespaceCopy<'_> {
     fn is_in_unsupported_mount(&self, path: &str) -> bool {
         let contains =
             |prefix: &str, (mount, _): (&String, &Mount)| path.starts_with(&format!("{prefix}{mount}/"));
-        let mut engines = self
-            .source
-            .secret_mounts
-            .iter()
-            .filter(|(_, mount)| !mount.is_supported_engine());
+        let mut engines = self.source.secret_mounts.iter().filter(|(path, mount)| {
+            let is_left_out = mount.is_transit() && !self.destination.secret_mounts.contains_key(*path);
+            is_left_out || !mount.is_supported_engine()
+        });
         let mut methods = self
             .source
             .auth_mounts

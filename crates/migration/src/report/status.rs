@@ -60,7 +60,7 @@ pub enum Status {
     Unreadable,
     /// The run stopped before it was complete.
     Unfinished,
-    /// Conclave has this feature, but an operator must set it up.
+    /// Conclave has this feature, but an operator must set it up or release it from the source.
     NotCopied,
 }
 

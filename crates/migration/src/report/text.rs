@@ -224,6 +224,12 @@ fn conclusion(report: &Report) -> String {
         1 => text += " 1 manual step remains.",
         steps => text += &format!(" {steps} manual steps remain."),
     }
+    let is_left_behind = |row: &ObjectRow| {
+        row.status == Status::NotCopied && matches!(row.kind, Kind::TransitKey | Kind::SecretsEngine)
+    };
+    if report.objects.iter().any(is_left_behind) {
+        text += " Transit keys remain that only the source has: keep it until they are copied.";
+    }
     text
 }
 
@@ -303,6 +309,14 @@ mod tests {
         ] {
             assert!(text.contains(line), "{text}");
         }
+    }
+
+    #[test]
+    fn the_last_line_names_keys_that_stay_behind() {
+        let mut report = Report::new(false);
+        report.record(Kind::TransitKey, "transit/keys/a", Status::NotCopied, "");
+        let text = report.render(ReportFormat::Table);
+        assert!(text.ends_with("keep it until they are copied."), "{text}");
     }
 
     #[test]

@@ -45,10 +45,28 @@ async fn keys_move_only_by_the_route_that_the_operator_chose() {
 
     let plan = import.report(&["--dry-run", "--make-exportable", "*"], 0).await;
     assert_eq!(plan.json["counts"]["transit_key"], json!({"created": 6}));
-    let report = import.report(&[], 4).await;
+    // Tokens that were sufficient for a source with transit mounts stay so.
+    for (capability, path) in [("read", "transit/keys/open"), ("deny", "transit/keys")] {
+        let rules = [
+            ("*", "read"),
+            ("*", "list"),
+            ("transit/*", "list"),
+            ("transit/*", capability),
+        ];
+        vault.write_policy("import", &rules).await;
+        let response = vault
+            .write("auth/token/create", json!({"policies": ["import"]}))
+            .await;
+        let token = response["auth"]["client_token"].as_str().expect("a token");
+        let plan = Import::new(&cluster, &vault.url, token)
+            .report(&["--dry-run"], 0)
+            .await;
+        assert_eq!(plan.status(path), "not_copied");
+    }
+    let report = import.report(&[], 0).await;
     assert_eq!(
         report.json["counts"]["transit_key"],
-        json!({"created": 1, "unreadable": 5})
+        json!({"created": 1, "not_copied": 5})
     );
     let advice = report.entry("objects", "transit/keys/rsa").to_string();
     assert!(advice.contains("--make-exportable transit/keys/rsa"), "{advice}");
@@ -92,6 +110,26 @@ async fn keys_move_only_by_the_route_that_the_operator_chose() {
     assert_eq!(
         import.report(&[], 0).await.status("transit/keys/closed"),
         "updated"
+    );
+    assert!(decrypts(conclave, "closed", &retired_ciphertext).await);
+
+    // A trim at the source does not take the last copy of a version.
+    for (action, body) in [
+        (
+            "config",
+            json!({"min_decryption_version": 2, "min_encryption_version": 2}),
+        ),
+        ("trim", json!({"min_available_version": 2})),
+        ("rotate", json!({})),
+    ] {
+        vault.write(&format!("transit/keys/closed/{action}"), body).await;
+    }
+    assert_eq!(
+        import
+            .report(&["--raw-storage"], 5)
+            .await
+            .status("transit/keys/closed"),
+        "conflict"
     );
     assert!(decrypts(conclave, "closed", &retired_ciphertext).await);
 }
@@ -162,6 +200,7 @@ async fn later_runs_add_versions_and_never_replace_another_key() {
         ("*", "read"),
         ("transit/keys/", "list"),
         ("transit/keys/new/config", "update"),
+        ("transit/encrypt/new", "update"),
         ("transit/backup/*", "deny"),
     ];
     vault.write_policy("import", &rules).await;

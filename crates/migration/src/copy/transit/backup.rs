@@ -99,7 +99,7 @@ impl KeyCopy<'_> {
         let source = self.mount.source;
         if route == BackupRoute::MakeExportable {
             // The settings cannot be undone, so they must not change for a token that cannot take the backup afterwards.
-            if !self.may_read_backup().await? {
+            if !self.source_allows("read", &self.route("backup")).await? {
                 return unreadable(format!("the source token may not read {}", self.route("backup")));
             }
             let config = format!("{}/config", self.route("keys"));
@@ -126,30 +126,6 @@ impl KeyCopy<'_> {
                 response.refusal()
             )),
         }
-    }
-
-    /// A token that may not ask for its own capabilities is assumed to have this one.
-    async fn may_read_backup(&self) -> Result<bool, ClientError> {
-        #[derive(Deserialize)]
-        struct Capabilities {
-            capabilities: Vec<String>,
-        }
-        let request = json!({"paths": [self.route("backup")]});
-        let response = match self
-            .mount
-            .source
-            .query::<Capabilities>("sys/capabilities-self", &request)
-            .await
-        {
-            Err(ClientError::Denied(_)) => None,
-            response => response?,
-        };
-        Ok(response.is_none_or(|response| {
-            response
-                .capabilities
-                .iter()
-                .any(|name| name == "read" || name == "root")
-        }))
     }
 
     async fn assemble_from_storage(&self) -> OrOutcome<Zeroizing<Vec<u8>>> {

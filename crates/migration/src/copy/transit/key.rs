@@ -11,7 +11,7 @@ use crate::{
 };
 use conclave_client::ClientError;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 const SUPPORTED_TYPES: [&str; 11] = [
     "aes128-gcm96",
@@ -71,6 +71,9 @@ pub(super) struct KeySettings {
 
 impl KeyCopy<'_> {
     pub(super) async fn run(&self) -> Result<Outcome, ClientError> {
+        let is_required = self.options.requires_keys() || self.imported_digest.is_some();
+        let unreadable =
+            |reason: String| Ok(Outcome::held(Status::Unreadable, reason).required_if(is_required));
         let source = match self.read(self.mount.source).await {
             Ok(Some(source)) => source,
             Ok(None) => {
@@ -79,13 +82,8 @@ impl KeyCopy<'_> {
                     "it was deleted during the import",
                 ));
             }
-            Err(ClientError::Denied(_)) => {
-                return Ok(Outcome::held(
-                    Status::Unreadable,
-                    "the source token may not read it",
-                ));
-            }
-            Err(ClientError::Invalid(reason)) => return Ok(Outcome::held(Status::Unreadable, reason)),
+            Err(ClientError::Denied(_)) => return unreadable("the source token may not read it".to_owned()),
+            Err(ClientError::Invalid(reason)) => return unreadable(reason),
             Err(error) => return Err(error),
         };
         if !SUPPORTED_TYPES.contains(&source.kind.as_str()) {
@@ -101,13 +99,37 @@ impl KeyCopy<'_> {
             None if self.imported_digest.is_some() && !self.overwrites() => {
                 Ok(Outcome::conflict("it was deleted in Conclave"))
             }
-            None => self.restore(&source, None).await,
+            None => Ok(self.restore(&source, None).await?.required_if(is_required)),
         }
     }
 
     /// The path `MOUNT/DIRECTORY/NAME`.
     pub(super) fn route(&self, directory: &str) -> String {
         format!("{}/{directory}/{}", self.mount.url_path, self.url_name)
+    }
+
+    /// Whether the source token has a capability. A token that may not ask is assumed to have it.
+    pub(super) async fn source_allows(&self, capability: &str, route: &str) -> Result<bool, ClientError> {
+        #[derive(Deserialize)]
+        struct Capabilities {
+            capabilities: Vec<String>,
+        }
+        let request = json!({"paths": [route]});
+        let response = match self
+            .mount
+            .source
+            .query::<Capabilities>("sys/capabilities-self", &request)
+            .await
+        {
+            Err(ClientError::Denied(_)) => None,
+            response => response?,
+        };
+        Ok(response.is_none_or(|response| {
+            response
+                .capabilities
+                .iter()
+                .any(|name| name == capability || name == "root")
+        }))
     }
 
     async fn read(&self, server: &Server) -> Result<Option<KeyDescription>, ClientError> {
@@ -141,6 +163,11 @@ impl KeyCopy<'_> {
                     "Conclave has a different key: {reason}"
                 )));
             }
+            Proof::NoCommonVersion => {
+                let reason =
+                    "it cannot be compared with Conclave's key, because the servers use no version in common";
+                return Ok(Outcome::conflict(reason));
+            }
             Proof::Unknown(reason) => {
                 let detail = format!("it cannot be compared with Conclave's key: {reason}");
                 return Ok(Outcome::held(Status::Unreadable, detail));
@@ -152,6 +179,18 @@ impl KeyCopy<'_> {
             return Ok(Outcome::conflict("its settings were changed in Conclave"));
         }
         if source.latest_version > destination.latest_version {
+            let [source_oldest, oldest] = [source, destination].map(|key| key.min_available_version.max(1));
+            if source_oldest != oldest && !self.overwrites() {
+                let effect = if source_oldest > oldest {
+                    "destroy"
+                } else {
+                    "bring back"
+                };
+                return Ok(Outcome::conflict(&format!(
+                    "copying its new versions would {effect} those below {}, which only one server has trimmed",
+                    source_oldest.max(oldest)
+                )));
+            }
             return self.restore(source, Some(destination)).await;
         }
         let mut notes = Vec::new();
@@ -197,6 +236,10 @@ impl KeyCopy<'_> {
             Ok(route) => route,
             Err(outcome) => return Ok(outcome),
         };
+        if let Some(route) = proof::denied_route(self, source).await? {
+            let detail = format!("the source token may not update {route}, which the check of a copy needs");
+            return Ok(Outcome::held(Status::Unreadable, detail));
+        }
         let status = if replaced_key.is_some() {
             Status::Updated
         } else {
@@ -248,6 +291,7 @@ impl KeyCopy<'_> {
         outcome.digest = Some(digest_of(&destination.settings));
         let (status, reason) = match proof::compare(self, source, &destination).await? {
             Proof::Different(reason) => (Status::Differs, reason),
+            Proof::NoCommonVersion => (Status::Differs, "the servers use no version in common".to_owned()),
             Proof::Unknown(reason) => (
                 Status::Unreadable,
                 format!("it is copied, but not verified: {reason}"),

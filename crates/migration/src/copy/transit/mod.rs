@@ -9,6 +9,7 @@
 //! Invariants:
 //! - A key in Conclave is replaced only by later versions of the same key, or if the operator said so.
 //! - The source changes only for the keys that `--make-exportable` names.
+//! - Like a password, a key that the source does not reveal fails no run, until an option asks for keys or Conclave has a copy.
 //! - No key is pruned, because Conclave may have its last copy.
 
 mod backup;
@@ -61,6 +62,14 @@ impl Outcome {
         }
     }
 
+    /// What the source does not reveal is only reported, unless it is required.
+    fn required_if(mut self, is_required: bool) -> Self {
+        if self.status == Status::Unreadable && self.digest.is_none() && !is_required {
+            self.status = Status::NotCopied;
+        }
+        self
+    }
+
     fn conflict(reason: &str) -> Self {
         Self::held(
             Status::Conflict,
@@ -93,11 +102,18 @@ impl NamespaceCopy<'_> {
             };
             let label = full_path(&self.source.path, &format!("{path}/config/keys"));
             if let Some(outcome) = self.copy_key_config(&mount, &label).await? {
+                let outcome = outcome.required_if(self.requires_mount(&path));
                 self.finish_transit(Kind::Config, label, outcome);
             }
             self.copy_keys(&mount, &path).await?;
         }
         self.ledger.save().await
+    }
+
+    /// Whether a part of this mount that the token may not read fails the run.
+    fn requires_mount(&self, path: &str) -> bool {
+        let prefix = format!("#{}/", full_path(&self.source.path, &format!("{path}/keys")));
+        self.run.options.requires_keys() || self.ledger.below(&prefix).next().is_some()
     }
 
     async fn storage_id(&self, path: &str) -> Result<Option<String>, ClientError> {
@@ -161,6 +177,7 @@ impl NamespaceCopy<'_> {
             .await?
         else {
             let outcome = Outcome::held(Status::Unreadable, "the source token may not list these");
+            let outcome = outcome.required_if(self.requires_mount(path));
             self.finish_transit(Kind::TransitKey, directory, outcome);
             return Ok(());
         };

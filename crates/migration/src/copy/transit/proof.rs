@@ -14,6 +14,8 @@ const NEWEST_VERSIONS: usize = 8;
 pub(super) enum Proof {
     Same,
     Different(String),
+    /// One server has retired every version that the other has.
+    NoCommonVersion,
     Unknown(String),
 }
 
@@ -35,9 +37,7 @@ pub(super) async fn compare(
     };
     let oldest = oldest.max(maker.settings.min_encryption_version).max(1);
     if oldest > newest {
-        return Ok(Proof::Different(
-            "the servers can use no version in common".to_owned(),
-        ));
+        return Ok(Proof::NoCommonVersion);
     }
     let mut versions: Vec<u32> = (oldest..=newest).rev().take(NEWEST_VERSIONS).collect();
     versions.push(oldest);
@@ -65,11 +65,7 @@ async fn compare_version(
     [maker, checker]: [&Server; 2],
     version: u32,
 ) -> Result<Proof, ClientError> {
-    let (make, field, check) = match source.kind.as_str() {
-        "hmac" => ("hmac", "hmac", "verify"),
-        "aes128-gcm96" | "aes256-gcm96" | "chacha20-poly1305" => ("encrypt", "ciphertext", "decrypt"),
-        _ => ("sign", "signature", "verify"),
-    };
+    let (make, field, check) = operations(source);
     let mut request = if source.derived {
         json!({"context": MESSAGE})
     } else {
@@ -108,6 +104,26 @@ async fn compare_version(
             "version {version} does not {check} the other server's {field}"
         )),
     })
+}
+
+/// The route that the source token lacks to check a new copy. A public key is compared without one.
+pub(super) async fn denied_route(
+    key: &KeyCopy<'_>,
+    source: &KeyDescription,
+) -> Result<Option<String>, ClientError> {
+    let route = key.route(operations(source).0);
+    let can_check =
+        public_key(source, source.latest_version).is_some() || key.source_allows("update", &route).await?;
+    Ok((!can_check).then_some(route))
+}
+
+/// The operation that makes a proof, the field that has it, and the operation that checks it.
+fn operations(key: &KeyDescription) -> (&'static str, &'static str, &'static str) {
+    match key.kind.as_str() {
+        "hmac" => ("hmac", "hmac", "verify"),
+        "aes128-gcm96" | "aes256-gcm96" | "chacha20-poly1305" => ("encrypt", "ciphertext", "decrypt"),
+        _ => ("sign", "signature", "verify"),
+    }
 }
 
 fn public_key(key: &KeyDescription, version: u32) -> Option<&str> {
