@@ -96,6 +96,23 @@ test("a key in a namespace is created, retired after a warning, trimmed, deleted
   await expect(dialog(page)).toContainText("already exists");
 });
 
+test("keys from other clients offer only the changes that work", async ({ page, cluster }) => {
+  await cluster.vault("sys/mounts/foreign", { type: "transit" });
+  await cluster.vault("foreign/keys/old", { type: "ecdsa-p256" });
+  const { data } = await cluster.vault("foreign/keys/old/rotate", {});
+  await cluster.vault("foreign/keys/old/config", { min_decryption_version: 2 });
+  await cluster.vault("foreign/keys/public/import", { type: "ecdsa-p256", public_key: data.keys[2].public_key });
+  await logIn(page, cluster, "root", "/transit/key?mount=foreign/&name=old");
+  await button(page, "Trim retired versions").click();
+  await button(page, "Continue").click();
+  await typeAndConfirm(page, "foreign/old", "Destroy");
+  await expect(rows(page, "Versions")).toHaveText([/v2/]);
+
+  await visit(page, "/transit/key?mount=foreign/&name=public");
+  await expect(page.locator(".key-facts")).toContainText("By importing a version");
+  await expect(button(page, "Rotate")).toHaveCount(0);
+});
+
 test("a key is tried on Unicode text, and the plaintext is masked and then forgotten", async ({ page, cluster }) => {
   await cluster.vault("sys/mounts/trial", { type: "transit" });
   await cluster.vault("trial/keys/data", { derived: true });

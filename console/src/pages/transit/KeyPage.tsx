@@ -153,7 +153,7 @@ function Actions({ mount, name, openKey: key, onDelete }: ActionsProps) {
           Settings
         </Button>
       )}
-      {key?.allowed.has("rotate") && (
+      {key?.allowed.has("rotate") && key.description?.imported_key_allow_rotation !== false && (
         <Button variant="primary" icon={RefreshCw} onClick={() => rotateKey(key)}>
           Rotate
         </Button>
@@ -180,12 +180,13 @@ const KeyBadges = ({ description }: { description: KeyDescription }) => (
 function Facts({ openKey: key, description }: { openKey: OpenKey; description: KeyDescription }) {
   const { auto_rotate_period: periodS, min_decryption_version: decryptsFrom, derived } = description;
   const exportRule = description.allow_plaintext_backup ? "Allowed, also as a backup" : "Allowed";
+  const rotation = description.imported_key_allow_rotation === false ? "By importing a version" : "On request";
   return (
     <Card footer={<Cli command={keyCommand("show", key)} />}>
       <div class="columns key-facts">
         <Properties
           items={[
-            ["Rotation", periodS ? `Every ${formatDuration(periodS * 1000, 4)}` : "On request"],
+            ["Rotation", periodS ? `Every ${formatDuration(periodS * 1000, 4)}` : rotation],
             ["Decrypts and verifies", `From version ${decryptsFrom}`],
             ["Encrypts and signs", `From version ${Math.max(decryptsFrom, description.min_encryption_version)}`],
             ["Derivation", description.convergent_encryption ? "Convergent" : derived ? "For each context" : "None"],

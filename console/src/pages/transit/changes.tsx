@@ -71,10 +71,13 @@ export async function rotateKey(key: OpenKey): Promise<void> {
   });
 }
 
+async function readCurrent(key: KeyRef): Promise<KeyDescription> {
+  return (await vault<{ data: KeyDescription }>(encodePath(keyRoute(key)), { namespace: key.mount.namespace })).data;
+}
+
 export async function retireBelow(key: OpenKey, version: number): Promise<void> {
   // A trim needs both minimums. The one for encryption is never lowered, although the page may be out of date.
-  const { namespace } = key.mount;
-  const { data: current } = await vault<{ data: KeyDescription }>(encodePath(keyRoute(key)), { namespace });
+  const current = await readCurrent(key);
   if (current.min_decryption_version >= version) {
     key.reload();
     throw new Error("these versions were retired since you opened the page");
@@ -105,7 +108,22 @@ export async function reinstateFrom(key: OpenKey, version: number): Promise<void
   if (isReinstated) toast(`Reinstated the versions from ${version} on.`);
 }
 
+/** Other clients retire versions with the minimum for decryption alone, but a trim needs both. False if cancelled. */
+async function prepareTrim(key: OpenKey, version: number): Promise<boolean> {
+  const current = key.allowed.has("config") && (await readCurrent(key));
+  if (!current || current.min_encryption_version >= version) return true;
+  const minimum = current.min_decryption_version;
+  return confirm({
+    title: `Set the minimum encryption version of ${keyPath(key)} to ${minimum}?`,
+    message: "A trim needs that setting. Retired versions already do not encrypt or sign.",
+    confirmLabel: "Continue",
+    cli: keyCommand("configure", key, "--min-encryption-version", minimum),
+    action: () => applyChange(key, "config", { min_encryption_version: minimum }, []),
+  });
+}
+
 export async function trimBelow(key: OpenKey, version: number): Promise<void> {
+  if (!(await prepareTrim(key, version))) return;
   const body = { min_available_version: version };
   const warnings = await previewChange(key, "trim", body);
   const text =

@@ -42,6 +42,8 @@ export interface KeyDescription {
   exportable: boolean;
   allow_plaintext_backup: boolean;
   imported_key: boolean;
+  /** Only for an imported key. */
+  imported_key_allow_rotation?: boolean;
   log_every_use?: boolean;
   supports_encryption: boolean;
   supports_signing: boolean;
