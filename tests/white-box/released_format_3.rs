@@ -110,7 +110,7 @@ async fn an_engine_with_keys_is_mounted_only_after_every_node_is_upgraded() {
     cluster.restart(0).await;
     let root = Vault::with_token(&cluster, read("root-token").trim()).at(0);
     let mount = async || root.post("sys/mounts/transit", json!({"type": "transit"})).await;
-    let rejection = mount().await.expect(503).text();
+    let rejection = mount().await.expect(400).text();
     assert!(
         rejection.contains("once every node runs this version"),
         "{rejection}"

@@ -25,6 +25,9 @@ use conclave_vault::{
 use serde_json::{Map, Value, json};
 use std::sync::{Arc, Mutex, PoisonError};
 
+const NEEDS_UPGRADE: &str =
+    "this type can be mounted once every node runs this version; `conclave status` names the others";
+
 /// The mount table that a route operates on.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum MountTable {
@@ -160,9 +163,9 @@ impl MountTable {
         let mount = request.build_mount(call.address.backends, self == Self::Auth)?;
         if let Engine::Registered(engine_type) = mount.engine {
             let operations = &call.app.operations;
-            operations
-                .wait_briefly_for_version(engine_type.min_rules_version, call.deadline())
-                .await?;
+            let wait = operations.wait_briefly_for_version(engine_type.min_rules_version, call.deadline());
+            // An older node returns 400 too. Clients would retry a 503 until they time out, and then show no reason.
+            wait.await.map_err(|_| invalid(NEEDS_UPGRADE))?;
         }
         let (path, mounts) = (self.path(raw_path), &call.app.mounts);
         let (namespace, deadline) = (&call.address.namespace, call.deadline());
