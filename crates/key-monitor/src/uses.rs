@@ -2,7 +2,7 @@
 
 use conclave_audit::{AuditEntry, CommitmentCache, PlainRecord, redact_tokens};
 use conclave_cluster::{
-    model::{Action, AuditKey, NameKey, OutcomeKind, SecretId, Version},
+    model::{Action, AuditKey, AuditRecord, NameKey, OutcomeKind, SecretId, Version},
     state::{AuditFilter, StateView},
 };
 use conclave_proto::identity::AuditIdentity;
@@ -39,6 +39,8 @@ const PAGE_ENTRIES: usize = 4096;
 const CALLER_CHARS_MAX: usize = 200;
 /// A whole accessor would let a reader who may use accessors look the token up, or revoke it.
 const ACCESSOR_CHARS: usize = 8;
+/// How the principal starts of the token that stands in for an administrator's certificate during one CLI command.
+const TEMPORARY_TOKEN: &str = "token:temporary-root/";
 
 /// The first position of the audit entries of a Raft entry.
 pub(crate) fn start_of(index: u64) -> AuditKey {
@@ -82,8 +84,7 @@ pub(crate) fn read_page(
     }
     let entries = AuditEntry::open_all(view, keyring, &CommitmentCache::default(), &audit_page.records)?;
     for (entry, (_, record)) in entries.iter().zip(&audit_page.records) {
-        // A count has no secret if the key was destroyed before it was logged.
-        let Some(id) = record.secret.zip(record.version) else {
+        let Some(id) = secret_of(view, record)?.zip(record.version) else {
             continue;
         };
         match KeyUse::of(entry) {
@@ -92,6 +93,19 @@ pub(crate) fn read_page(
         }
     }
     Ok(page)
+}
+
+/// The secret of an entry's key, unless that is destroyed. A count that was logged after its key was deleted has only the name
+/// key, which no other secret ever has.
+fn secret_of(view: &StateView, record: &AuditRecord) -> io::Result<Option<SecretId>> {
+    let (None, Some(name_key)) = (record.secret, &record.place) else {
+        return Ok(record.secret);
+    };
+    let Some(secrets) = view.name_key_secrets(name_key)? else {
+        return Ok(None);
+    };
+    let deleted_secret = secrets.tombstones.iter().find_map(|tombstone| tombstone.secret);
+    Ok(secrets.secret.or(deleted_secret))
 }
 
 impl KeyUse {
@@ -112,7 +126,14 @@ impl KeyUse {
 /// The user, role, device or key behind a credential, or otherwise its principal.
 fn caller_name(details: &PlainRecord) -> String {
     let principal = details.principal.as_str();
-    let label = details.identity.as_deref().and_then(AuditIdentity::label);
+    let identity = details.identity.as_deref();
+    // Otherwise an administrator's commands would each be a caller, and displace the applications.
+    let administrator = || {
+        let creator = identity?.created_by.as_deref();
+        let creator = creator.filter(|_| principal.starts_with(TEMPORARY_TOKEN))?;
+        creator.label().or_else(|| creator.principal.clone())
+    };
+    let label = identity.and_then(AuditIdentity::label).or_else(administrator);
     let name = label.unwrap_or_else(|| {
         let accessor = AuditIdentity::accessor_of(principal).unwrap_or_default();
         let hidden_part = accessor.get(ACCESSOR_CHARS..).unwrap_or_default();

@@ -159,6 +159,40 @@ async fn reading_all_keys_does_not_reveal_their_callers() {
 }
 
 #[tokio::test]
+async fn a_recovered_key_has_the_counts_that_were_logged_after_its_deletion() {
+    let (cluster, root) = start(&[("orders", json!({}))]).await;
+    call(&root, "keys/orders/config", json!({"deletion_allowed": true})).await;
+    for _ in 0..3 {
+        call(&root, "encrypt/orders", json!({"plaintext": "aGk="})).await;
+    }
+    root.delete("transit/keys/orders").await.expect(200);
+    eventually("the count is logged", TIMEOUT, async || {
+        let entries = cluster.succeed(&["audit", "list", "--action", "use"]);
+        entries
+            .contains("counts earlier calls")
+            .then_some(())
+            .ok_or(entries)
+    })
+    .await;
+    call(&root, "deleted-keys/orders/recover", json!({})).await;
+    let usage = read(&root, "keys/orders/usage").await;
+    assert_eq!(usage["versions"][0]["encryptions"], 3, "{usage}");
+}
+
+#[tokio::test]
+async fn the_commands_of_an_administrator_are_one_caller() {
+    let (cluster, root) = start(&[("orders", json!({}))]).await;
+    let file = cluster.node(0).config.display().to_string();
+    for _ in 0..2 {
+        cluster.succeed(&["transit", "encrypt", "orders", "--file", &file]);
+    }
+    let usage = read(&root, "keys/orders/usage").await;
+    let callers = usage["versions"][0]["callers"].as_array().expect("a list");
+    assert_eq!(callers.len(), 1, "{usage}");
+    assert!(!text(&callers[0]["caller"]).starts_with("token:"), "{usage}");
+}
+
+#[tokio::test]
 async fn retiring_a_version_warns_and_names_callers_only_to_readers_of_the_usage() {
     let settings = json!({"exportable": true, "allow_plaintext_backup": true});
     let (_cluster, root) = start(&[("orders", settings)]).await;
