@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 const POLICY: &str = r#"
 path "transit/keys/+" { capabilities = ["update"] }
-path "transit/encrypt/*" { capabilities = ["update"] }
+path "transit/keys/+/rotate" { capabilities = ["update"] }
+path "transit/encrypt/*" { capabilities = ["create", "update"] }
 path "transit/sign/orders/sha2-256" { capabilities = ["update"] }
 path "transit/export/+/legacy" { capabilities = ["read"] }
 "#;
@@ -38,11 +39,11 @@ async fn reports_tell_the_use_of_a_key_from_its_export() {
         .await;
     let ada = root.with(text(&login.expect(200).json()["auth"]["client_token"]));
     call(&ada, "keys/orders", json!({})).await;
-    for key in ["orders", "legacy"] {
+    for key in ["orders", "legacy", "upserted"] {
         call(&ada, &format!("encrypt/{key}"), json!({"plaintext": "aGk="})).await;
     }
     read(&ada, "export/encryption-key/legacy").await;
-    call(&root, "keys/legacy/rotate", json!({})).await;
+    call(&ada, "keys/legacy/rotate", json!({})).await;
 
     let access = |key: &str| -> Vec<Value> {
         let rows = rows(&cluster, &format!("report access {key} --mount transit")).into_iter();
@@ -50,12 +51,18 @@ async fn reports_tell_the_use_of_a_key_from_its_export() {
         rows.map(|row| json!([row["permissions"], row["condition"]]))
             .collect()
     };
-    let encrypt = json!([[], "operations: encrypt"]);
+    let (encrypt, rotate) = (json!([[], "operations: encrypt"]), json!([["write"], ""]));
     assert_eq!(
         access("orders"),
-        [encrypt.clone(), json!([[], "operations: sign"])]
+        [encrypt.clone(), json!([[], "operations: sign"]), rotate.clone()]
     );
-    assert_eq!(access("legacy"), [encrypt, json!([["read"], ""])]);
+    assert_eq!(access("legacy"), [encrypt, json!([["read"], ""]), rotate]);
+    let holders = rows(&cluster, "report access orders --mount transit");
+    let administrator = holders.iter().find(|row| row["rule"] == "administrator");
+    assert_eq!(
+        administrator.expect("a row")["condition"],
+        "operations: all; after creating a Vault root token"
+    );
 
     let consumers = rows(&cluster, "report consumers legacy --mount transit");
     let consumers: Vec<&str> = consumers.iter().map(|row| text(&row["consumer"])).collect();
@@ -71,13 +78,17 @@ async fn reports_tell_the_use_of_a_key_from_its_export() {
         ))
     };
     let exposure: Vec<String> = exposure.iter().filter_map(summarize).collect();
+    // The report tells a generated version from an imported one by its audit detail, so this has each way to generate one.
     assert_eq!(
         exposure,
         [
             "get legacy true",
+            "put legacy false",
             "put orders false",
+            "put upserted false",
             "use legacy false",
-            "use orders false"
+            "use orders false",
+            "use upserted false"
         ]
     );
 

@@ -49,7 +49,7 @@ export function toHolders(rows: readonly AccessRow[], shortName: (who: string) =
 /** Whether the holder has a permission. It is uncertain if Conclave does not decide it. */
 export function permissionOf(rows: readonly AccessRow[], permission: string) {
   const granting = rows.filter(({ permissions }) => permissions.includes(permission));
-  // The report names no uses for an administrator. Anyone who may export a key may be able to use a copy.
+  // Anyone who may export a key may be able to use a copy.
   if (permission === "use" && granting.length === 0 && rows.some(({ permissions }) => permissions.includes("read"))) {
     return { isAllowed: true, isUncertain: true };
   }

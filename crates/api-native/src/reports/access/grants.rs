@@ -88,7 +88,15 @@ pub(super) fn visit_holders(
             indirect.retain(is_missing);
             let condition = "through the native API, or after creating a Vault root token";
             accesses.extend(with_condition(indirect, condition));
-            let keys = every_permission(targets.iter().filter(|target| is_key(target)), "administrator");
+            let key_targets = targets.iter().filter(|target| is_key(target));
+            let uses = key_targets.clone().map(|target| AllowedAccess {
+                path: target.path.clone(),
+                permission: SecretPermission::Read,
+                key_use: Some("all"),
+                rule: "administrator".to_owned(),
+                conditions: Vec::new(),
+            });
+            let keys = Vec::from_iter(uses.chain(every_permission(key_targets, "administrator")));
             accesses.extend(with_condition(keys, "after creating a Vault root token"));
         }
         visit(access_rows(
