@@ -11,19 +11,39 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 const NAMED_VERSIONS_MAX: usize = 10;
 /// How long after a restore its lost period is shown.
 const LOSS_SHOWN_MS: u64 = 30 * 24 * 60 * 60 * 1000;
+/// The state machine version from which a cluster can have keys.
+const KEYS_VERSION: u32 = 14;
 
-/// Asks the unsealed node that has applied the most. `None` if there is none, or it is too old or does not respond.
+/// Asks the unsealed node that has applied the most. The status is empty if there is none, or if it cannot have keys yet.
 pub(crate) async fn fetch(
     client: &Client,
     responses: &[Result<Status, ClientError>],
-) -> Option<EngineKeyStatus> {
+) -> Result<EngineKeyStatus, ClientError> {
     let statuses = responses.iter().enumerate();
     let statuses = statuses.filter_map(|(position, response)| Some((position, response.as_ref().ok()?)));
-    let (position, _) = statuses
-        .filter(|(_, status)| !status.sealed)
-        .max_by_key(|(_, status)| status.applied_index)?;
+    let newest = statuses
+        .filter(|(_, status)| !status.sealed && status.rules_version >= KEYS_VERSION)
+        .max_by_key(|(_, status)| status.applied_index);
+    let Some((position, _)) = newest else {
+        return Ok(EngineKeyStatus::default());
+    };
     let node = client.at(position).with_timeout(client.timeout().min(TIMEOUT));
-    node.engine_key_status().await.ok()
+    node.engine_key_status().await
+}
+
+/// The lines of `status`. A failure has one too, because no line means that there is nothing to do.
+pub(crate) fn warnings(response: &Result<EngineKeyStatus, ClientError>) -> Vec<String> {
+    match response {
+        Ok(status) => {
+            let warnings = backup_warning(status).into_iter().chain(nonce_warning(status));
+            warnings.chain(loss_warnings(status)).collect()
+        }
+        Err(error) => vec![failure_warning(error)],
+    }
+}
+
+pub(crate) fn failure_warning(error: &ClientError) -> String {
+    format!("the state of transit keys is unknown: {error}")
 }
 
 /// Names the key versions that no backup has.
@@ -111,5 +131,12 @@ mod tests {
             "{warning}"
         );
         assert_eq!((backup_warning(&status), loss_warnings(&status).len()), (None, 0));
+    }
+
+    #[test]
+    fn a_failure_does_not_look_like_a_cluster_without_keys() {
+        assert!(warnings(&Ok(EngineKeyStatus::default())).is_empty());
+        let lines = warnings(&Err(ClientError::Other("timed out".to_owned())));
+        assert!(lines[0].contains("is unknown"), "{lines:?}");
     }
 }

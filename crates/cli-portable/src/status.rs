@@ -40,7 +40,7 @@ impl Status {
             .collect();
         let standbys = fetch_standbys(&client, &responses).await;
         let backups = BackupStatuses::fetch(&client, &responses).await;
-        let keys = engine_keys::fetch(&client, &responses).await.unwrap_or_default();
+        let keys = engine_keys::fetch(&client, &responses).await;
         let find_standby = |response: &Result<NodeStatus, ClientError>| {
             let id = response.as_ref().ok()?.node_id?;
             standbys.get(id)
@@ -58,8 +58,11 @@ impl Status {
                     if let Some(backups) = backups.of_node(position) {
                         line["backups"] = json!(backups);
                     }
-                    if response.is_ok() && (keys.keys > 0 || !keys.lost_periods.is_empty()) {
-                        line["engine_keys"] = json!(keys);
+                    match &keys {
+                        _ if response.is_err() => {}
+                        Ok(keys) if keys.keys == 0 && keys.lost_periods.is_empty() => {}
+                        Ok(keys) => line["engine_keys"] = json!(keys),
+                        Err(error) => line["engine_keys"] = json!({"error": error.to_string()}),
                     }
                     format.print(&line, String::new)?;
                 }
@@ -91,15 +94,7 @@ impl Status {
                 for (address, failure) in failures.chain(backups.other_histories(&addresses)) {
                     super::output::write_line(&format!("{address}: {failure}"))?;
                 }
-                let key_warnings = [
-                    engine_keys::backup_warning(&keys),
-                    engine_keys::nonce_warning(&keys),
-                ];
-                for warning in key_warnings
-                    .into_iter()
-                    .flatten()
-                    .chain(engine_keys::loss_warnings(&keys))
-                {
+                for warning in engine_keys::warnings(&keys) {
                     super::output::write_line(&warning)?;
                 }
                 if let Some(note) = differing_grants(&addresses, &responses) {

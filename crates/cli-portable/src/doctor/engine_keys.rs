@@ -5,7 +5,7 @@ use super::{
     facts::ClusterFacts,
     report::{Check, Finding, Report, count},
 };
-use crate::engine_keys::{backup_warning, loss_warnings, nonce_warning};
+use crate::engine_keys::{backup_warning, failure_warning, loss_warnings, nonce_warning};
 use conclave_proto::engine_keys::EngineKeyStatus;
 use futures::future::join_all;
 
@@ -17,10 +17,9 @@ pub(super) async fn check(facts: &ClusterFacts, report: &mut Report) {
     }
     let mut errors = responses.iter().filter_map(|response| response.as_ref().err());
     if let Some(error) = errors.find(|error| !error.needs_newer_node()) {
-        let message = format!("the state of transit keys is unknown: {error}");
         report.add(Finding::warn(
             Check::Keys,
-            message,
+            failure_warning(error),
             "It needs an unsealed node with a quorum.",
         ));
     }
