@@ -88,7 +88,8 @@ export function Versions({ openKey: key }: { openKey: OpenKey }) {
   const columns: (Column<KeyVersion> | false)[] = [
     {
       header: "Version",
-      width: "150px",
+      // After a restore, numbers have ten digits.
+      width: (versions[0]?.version ?? 0) > 9_999 ? "200px" : "150px",
       cell: ({ version }) => <VersionName version={version} description={description} />,
     },
     { header: "Created", width: "120px", from: usage.data && 900, cell: ({ createdMs }) => <Time ms={createdMs} /> },
