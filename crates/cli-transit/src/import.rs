@@ -82,7 +82,9 @@ impl Import {
             let body = match &material {
                 Material::Public(pem) => body.with("public_key", pem.as_str()),
                 Material::Secret(bytes) => {
-                    let request = VaultRequest::read(&key.mount_route("wrapping_key"));
+                    // A mount's first read generates the key.
+                    let request =
+                        VaultRequest::read(&key.mount_route("wrapping_key")).may_generate_rsa_key(true);
                     let wrapping_key = field(&key.session.send(request).await?, "public_key")?;
                     let unusable =
                         || CliError::Other("the mount's wrapping key is not an RSA public key".to_owned());

@@ -148,6 +148,7 @@ impl Create {
                     .require(&format!("Create the key {key}? {consequence}"))?;
             }
             let request = VaultRequest::write(&key.route("keys"), &body);
+            let request = request.may_generate_rsa_key(self.kind.starts_with("rsa-"));
             let response = key.session.send_quietly(request).await?;
             for warning in response.warnings() {
                 if warning.contains("already existed") {
@@ -196,6 +197,8 @@ impl Rotate {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
         let rotate = async |key: &Key<'_>| {
             let request = VaultRequest::write(&key.action_route("rotate"), &Body::default());
+            // The token need not be able to read the key's type.
+            let request = request.may_generate_rsa_key(true);
             let description: Value = key.session.send(request).await?.data()?;
             format.print(&description, || {
                 format!("The key {key} now has version {}.", description["latest_version"])

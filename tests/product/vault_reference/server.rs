@@ -88,7 +88,8 @@ impl RealServer {
 
 /// A request with a token to either server. A `null` body is not sent.
 pub(crate) async fn send_as(request: RequestBuilder, token: &str, body: &Value) -> TestResponse {
-    let request = request.header("X-Vault-Token", token);
+    // The request may generate a 4096-bit RSA key.
+    let request = request.header("X-Vault-Token", token).timeout(TIMEOUT * 3);
     send(match body {
         Value::Null => request,
         body => request.body(body.to_string()),

@@ -25,6 +25,7 @@ use conclave_types::plaintext;
 use futures::FutureExt;
 use reqwest::Method;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::time::Duration;
 use temporary_token::TemporaryToken;
 
 // No doc comment: clap would make it the description of a command.
@@ -225,7 +226,10 @@ impl VaultSession {
         body: Bytes,
         repetition: Repetition,
     ) -> Result<KeyedAnswer, CliError> {
-        let (client, path) = (self.keyed_client(None).await?, format!("/conclave/v1/{route}"));
+        let (client, path) = (
+            self.keyed_client(None, Duration::ZERO).await?,
+            format!("/conclave/v1/{route}"),
+        );
         let response = client.send_request(method, &path, body, repetition).await?;
         match response.status.is_success() {
             true => Ok(response),
@@ -235,7 +239,9 @@ impl VaultSession {
 
     async fn exchange(&self, request: &VaultRequest) -> Result<VaultResponse, CliError> {
         let target = request.target()?;
-        let mut client = self.keyed_client(request.child_namespace.as_deref()).await?;
+        let mut client = self
+            .keyed_client(request.child_namespace.as_deref(), request.extra_time)
+            .await?;
         if let Some(ttl) = request.wrap_ttl {
             let wrapping_client = client.presenting("x-vault-wrap-ttl", &ttl.as_secs().to_string());
             client = wrapping_client.expect("a number is a valid header value");
@@ -252,11 +258,16 @@ impl VaultSession {
     }
 
     /// A client with the token, for the selected namespace or one below it.
-    async fn keyed_client(&self, child_namespace: Option<&str>) -> Result<KeyedClient, CliError> {
+    async fn keyed_client(
+        &self,
+        child_namespace: Option<&str>,
+        extra_time: Duration,
+    ) -> Result<KeyedClient, CliError> {
         let client = match &self.temporary_token {
-            Some(token) => KeyedClient::of_cluster(&token.client(&self.client, &self.source).await?),
-            None => KeyedClient::of_cluster(&self.client),
+            Some(token) => token.client(&self.client, &self.source).await?,
+            None => self.client.clone(),
         };
+        let client = KeyedClient::of_cluster(&client.with_timeout(client.timeout() + extra_time));
         let namespace: Vec<&str> = self.namespace().into_iter().chain(child_namespace).collect();
         let namespace = namespace.join("/");
         if namespace.is_empty() {

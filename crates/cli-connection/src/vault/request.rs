@@ -16,6 +16,9 @@ const ENCODE_SET: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b'_')
     .remove(b'.');
 
+/// A busy node can need a minute for a 4096-bit RSA key, and discards its work if the client disconnects.
+const KEY_GENERATION_TIME: Duration = Duration::from_secs(3 * 60);
+
 /// A request to a path below `/v1/`. Reads and lists are sent again if their response is lost. Others are not, unless they
 /// are marked [`idempotent`](Self::idempotent).
 pub struct VaultRequest {
@@ -26,6 +29,8 @@ pub struct VaultRequest {
     query: Zeroizing<String>,
     pub(super) body: Bytes,
     pub(super) repetition: Repetition,
+    /// Added to the command's timeout.
+    pub(super) extra_time: Duration,
     pub(super) wrap_ttl: Option<Duration>,
     pub(super) child_namespace: Option<String>,
 }
@@ -71,6 +76,7 @@ impl VaultRequest {
             query: Zeroizing::default(),
             body,
             repetition: Repetition::Harmful,
+            extra_time: Duration::ZERO,
             wrap_ttl: None,
             child_namespace: None,
         }
@@ -79,6 +85,14 @@ impl VaultRequest {
     /// Marks a request whose second execution would have the same response and no further effect.
     pub fn idempotent(mut self) -> Self {
         self.repetition = Repetition::Harmless;
+        self
+    }
+
+    /// Extends the timeout, if the node may have to generate an RSA key for this request.
+    pub fn may_generate_rsa_key(mut self, is_possible: bool) -> Self {
+        if is_possible {
+            self.extra_time = KEY_GENERATION_TIME;
+        }
         self
     }
 
@@ -135,6 +149,17 @@ fn is_relative(segment: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_rotation_gets_time_for_an_rsa_key_but_no_second_attempt() {
+        let rotation = || VaultRequest::write("transit/keys/a/rotate", &());
+        assert!(rotation().may_generate_rsa_key(false).extra_time.is_zero());
+        let request = rotation().may_generate_rsa_key(true);
+        assert_eq!(
+            (request.extra_time, request.repetition),
+            (KEY_GENERATION_TIME, Repetition::Harmful)
+        );
+    }
 
     #[test]
     fn a_path_reaches_only_the_route_that_it_names() {

@@ -3,7 +3,7 @@
 use super::{PLAINTEXT, assert_decrypts, audit_details, encrypt, numbers};
 use crate::transit::{assert_rejected, call, read, start, text};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use conclave_testkit::{TestCluster, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, setec::send, vault::Vault};
 use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
 use serde_json::{Value, json};
 
@@ -152,7 +152,9 @@ async fn a_wrapped_key_is_imported() {
         "wrapping_key",
     )
     .await;
-    let wrapping_key = read(&root, "wrapping_key").await;
+    // The first read generates a 4096-bit RSA key, which can take a busy host longer than the client's timeout.
+    let first_read = root.request("GET", "transit/wrapping_key").timeout(TIMEOUT * 3);
+    let wrapping_key = send(first_read).await.expect(200).json()["data"].take();
     assert_eq!(read(&root, "wrapping_key").await, wrapping_key);
     write(
         &root,
