@@ -224,6 +224,36 @@ async fn later_runs_add_versions_and_never_replace_another_key() {
     assert_eq!(conclave.status("transit/keys/gone").await, 200);
 }
 
+#[tokio::test]
+async fn a_resumed_run_makes_no_key_exportable_in_conclave() {
+    let cluster = TestCluster::builder().nodes(1).start().await;
+    let Some(server) = VaultServer::start(&cluster).await else {
+        return;
+    };
+    let (vault, conclave) = (&server.root, &Api::of_cluster(&cluster));
+    let import = Import::new(&cluster, &vault.url, &vault.token);
+    vault
+        .write("sys/mounts/transit", json!({"type": "transit"}))
+        .await;
+    // An interrupted run leaves these settings at the source.
+    let settings = json!({"exportable": true, "allow_plaintext_backup": true});
+    vault.write("transit/keys/orders", settings).await;
+    let run = async |status: &str, is_exportable: bool| {
+        let report = import.report(&["--make-exportable", "*"], 0).await;
+        assert_eq!(report.status("transit/keys/orders"), status);
+        let key = conclave.read("transit/keys/orders").await;
+        assert_eq!(key["exportable"], is_exportable);
+        assert_eq!(key["allow_plaintext_backup"], false);
+    };
+    run("created", false).await;
+
+    conclave
+        .write("transit/keys/orders/config", json!({"exportable": true}))
+        .await;
+    vault.write("transit/keys/orders/rotate", json!({})).await;
+    run("updated", true).await;
+}
+
 /// A key that is not derived ignores the context.
 async fn encrypt(server: &Api, name: &str) -> Value {
     let request = json!({"plaintext": MESSAGE, "context": MESSAGE});

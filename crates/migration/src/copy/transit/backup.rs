@@ -87,7 +87,7 @@ impl KeyCopy<'_> {
     ) -> OrOutcome<Zeroizing<String>> {
         let json = match route {
             BackupRoute::RawStorage => self.assemble_from_storage().await?,
-            BackupRoute::Backup | BackupRoute::MakeExportable => self.read_backup(route).await?,
+            BackupRoute::Backup | BackupRoute::MakeExportable => self.read_backup().await?,
         };
         Ok(json.and_then(|json| {
             let backup = with_export_settings(&json, exportable, allow_plaintext_backup);
@@ -95,28 +95,23 @@ impl KeyCopy<'_> {
         }))
     }
 
-    async fn read_backup(&self, route: BackupRoute) -> OrOutcome<Zeroizing<Vec<u8>>> {
-        let source = self.mount.source;
-        if route == BackupRoute::MakeExportable {
-            // The settings cannot be undone, so they must not change for a token that cannot take the backup afterwards.
-            if !self.source_allows("read", &self.route("backup")).await? {
-                return unreadable(format!("the source token may not read {}", self.route("backup")));
-            }
-            let config = format!("{}/config", self.route("keys"));
-            match source
-                .write(
-                    &config,
-                    &json!({"exportable": true, "allow_plaintext_backup": true}),
-                )
-                .await
-            {
-                Err(ClientError::Denied(_)) => {
-                    return unreadable(format!("the source token may not update {config}"));
-                }
-                response => drop(response?),
-            }
+    /// Changes the source's key so that it allows a backup.
+    pub(super) async fn make_exportable(&self) -> OrOutcome<()> {
+        // The settings cannot be undone, so they must not change for a token that cannot take the backup afterwards.
+        if !self.source_allows("read", &self.route("backup")).await? {
+            return unreadable(format!("the source token may not read {}", self.route("backup")));
         }
-        let response = source.get(&self.route("backup")).await?;
+        let config = format!("{}/config", self.route("keys"));
+        let settings = json!({"exportable": true, "allow_plaintext_backup": true});
+        match self.mount.source.write(&config, &settings).await {
+            Ok(_) => Ok(Ok(())),
+            Err(ClientError::Denied(_)) => unreadable(format!("the source token may not update {config}")),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn read_backup(&self) -> OrOutcome<Zeroizing<Vec<u8>>> {
+        let response = self.mount.source.get(&self.route("backup")).await?;
         let backup = text_field(&response, "backup").and_then(|text| STANDARD.decode(text.as_bytes()).ok());
         match backup {
             Some(json) => Ok(Ok(json.into())),

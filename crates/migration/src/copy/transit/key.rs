@@ -2,6 +2,7 @@
 
 use super::{
     MountPair, Outcome,
+    backup::BackupRoute,
     proof::{self, Proof},
 };
 use crate::{
@@ -69,6 +70,15 @@ pub(super) struct KeySettings {
     auto_rotate_period: u64,
 }
 
+/// What Conclave has under the name of a key that is restored.
+#[derive(Clone, Copy)]
+enum Replaced<'a> {
+    Nothing,
+    /// Earlier versions of the same key.
+    SameKey(&'a KeyDescription),
+    OtherKey(&'a KeyDescription),
+}
+
 impl KeyCopy<'_> {
     pub(super) async fn run(&self) -> Result<Outcome, ClientError> {
         let is_required = self.options.requires_keys() || self.imported_digest.is_some();
@@ -99,7 +109,10 @@ impl KeyCopy<'_> {
             None if self.imported_digest.is_some() && !self.overwrites() => {
                 Ok(Outcome::conflict("it was deleted in Conclave"))
             }
-            None => Ok(self.restore(&source, None).await?.required_if(is_required)),
+            None => Ok(self
+                .restore(&source, Replaced::Nothing)
+                .await?
+                .required_if(is_required)),
         }
     }
 
@@ -157,7 +170,7 @@ impl KeyCopy<'_> {
         };
         match proof {
             Proof::Same => {}
-            _ if self.overwrites() => return self.restore(source, Some(destination)).await,
+            _ if self.overwrites() => return self.restore(source, Replaced::OtherKey(destination)).await,
             Proof::Different(reason) => {
                 return Ok(Outcome::conflict(&format!(
                     "Conclave has a different key: {reason}"
@@ -191,7 +204,7 @@ impl KeyCopy<'_> {
                     source_oldest.max(oldest)
                 )));
             }
-            return self.restore(source, Some(destination)).await;
+            return self.restore(source, Replaced::SameKey(destination)).await;
         }
         let mut notes = Vec::new();
         if destination.latest_version > source.latest_version {
@@ -221,12 +234,8 @@ impl KeyCopy<'_> {
         Ok(matching(Status::Updated, source, notes))
     }
 
-    /// Writes all of the source's versions and settings in one step, in place of `replaced_key`.
-    async fn restore(
-        &self,
-        source: &KeyDescription,
-        replaced_key: Option<&KeyDescription>,
-    ) -> Result<Outcome, ClientError> {
+    /// Writes all of the source's versions and settings in one step.
+    async fn restore(&self, source: &KeyDescription, replaced: Replaced<'_>) -> Result<Outcome, ClientError> {
         #[derive(Serialize)]
         struct Request<'b> {
             backup: &'b str,
@@ -240,29 +249,36 @@ impl KeyCopy<'_> {
             let detail = format!("the source token may not update {route}, which the check of a copy needs");
             return Ok(Outcome::held(Status::Unreadable, detail));
         }
-        let status = if replaced_key.is_some() {
+        let is_replacement = !matches!(replaced, Replaced::Nothing);
+        let status = if is_replacement {
             Status::Updated
         } else {
             Status::Created
         };
         let mut notes = Vec::from_iter(route.note(self.options.is_dry_run).map(str::to_owned));
+        let (exportable, allow_plaintext_backup) =
+            export_settings(source, replaced, self.options.may_make_exportable(&self.label));
+        if source.exportable && !exportable {
+            notes.push("it is exportable only at the source".to_owned());
+        }
         if self.options.is_dry_run {
             return Ok(matching(status, source, notes));
         }
-        // A key that was made exportable only for the move stays confined in Conclave.
-        let model = replaced_key.unwrap_or(source);
-        let exportable = source.exportable && model.exportable;
-        let allow_plaintext_backup = source.allow_plaintext_backup && model.allow_plaintext_backup;
+        if route == BackupRoute::MakeExportable
+            && let Err(outcome) = self.make_exportable().await?
+        {
+            return Ok(outcome);
+        }
         let backup = match self
             .fetch_backup(route, exportable, allow_plaintext_backup)
             .await?
         {
             Ok(backup) => backup,
-            Err(outcome) => return Ok(outcome),
+            Err(outcome) => return Ok(outcome.with_notes(notes)),
         };
         let request = Request {
             backup: &backup,
-            force: replaced_key.is_some(),
+            force: is_replacement,
         };
         match self
             .mount
@@ -270,10 +286,12 @@ impl KeyCopy<'_> {
             .write(&self.route("restore"), &request)
             .await
         {
-            Err(ClientError::Invalid(reason)) => return Ok(Outcome::held(Status::Rejected, reason)),
+            Err(ClientError::Invalid(reason)) => {
+                return Ok(Outcome::held(Status::Rejected, reason).with_notes(notes));
+            }
             response => drop(response?),
         }
-        if replaced_key.is_some() {
+        if is_replacement {
             notes.push("the key that it replaces can be recovered for seven days".to_owned());
         }
         self.verify(status, source, notes).await
@@ -316,6 +334,24 @@ impl KeyCopy<'_> {
     }
 }
 
+/// The `exportable` and `allow_plaintext_backup` of a restored key. Neither can be unset later.
+fn export_settings(
+    source: &KeyDescription,
+    replaced: Replaced<'_>,
+    may_make_exportable: bool,
+) -> (bool, bool) {
+    match replaced {
+        Replaced::SameKey(key) => (key.exportable, key.allow_plaintext_backup),
+        // The source may have them only from an earlier run that was interrupted.
+        _ if may_make_exportable => (false, false),
+        Replaced::Nothing => (source.exportable, source.allow_plaintext_backup),
+        Replaced::OtherKey(key) => (
+            source.exportable && key.exportable,
+            source.allow_plaintext_backup && key.allow_plaintext_backup,
+        ),
+    }
+}
+
 /// The outcome for a key that now has the source's settings.
 fn matching(status: Status, source: &KeyDescription, mut notes: Vec<String>) -> Outcome {
     if source.settings.auto_rotate_period > 0 {
@@ -325,5 +361,45 @@ fn matching(status: Status, source: &KeyDescription, mut notes: Vec<String>) -> 
         status,
         detail: notes.join("; "),
         digest: Some(digest_of(&source.settings)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_move_makes_no_key_exportable_in_conclave() {
+        let closed = KeyDescription::default();
+        let open = KeyDescription {
+            exportable: true,
+            allow_plaintext_backup: true,
+            ..KeyDescription::default()
+        };
+        for (source, replaced, may_make_exportable, is_set) in [
+            (&open, Replaced::Nothing, false, true),
+            (&open, Replaced::Nothing, true, false),
+            (&open, Replaced::SameKey(&closed), false, false),
+            (&closed, Replaced::SameKey(&open), true, true),
+            (&closed, Replaced::OtherKey(&open), false, false),
+            (&open, Replaced::OtherKey(&closed), false, false),
+            (&open, Replaced::OtherKey(&open), true, false),
+        ] {
+            assert_eq!(
+                export_settings(source, replaced, may_make_exportable),
+                (is_set, is_set)
+            );
+        }
+    }
+
+    #[test]
+    fn a_failure_reports_the_change_to_the_source() {
+        let notes = Vec::from_iter(BackupRoute::MakeExportable.note(false).map(str::to_owned));
+        assert_eq!(
+            Outcome::held(Status::Rejected, "too large")
+                .with_notes(notes)
+                .detail,
+            "too large; it is now exportable at the source, permanently"
+        );
     }
 }

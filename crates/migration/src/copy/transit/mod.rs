@@ -62,6 +62,12 @@ impl Outcome {
         }
     }
 
+    fn with_notes(mut self, mut notes: Vec<String>) -> Self {
+        notes.insert(0, self.detail);
+        self.detail = notes.join("; ");
+        self
+    }
+
     /// What the source does not reveal is only reported, unless it is required.
     fn required_if(mut self, is_required: bool) -> Self {
         if self.status == Status::Unreadable && self.digest.is_none() && !is_required {
