@@ -225,10 +225,14 @@ fn conclusion(report: &Report) -> String {
         steps => text += &format!(" {steps} manual steps remain."),
     }
     let is_left_behind = |row: &ObjectRow| {
-        row.status == Status::NotCopied && matches!(row.kind, Kind::TransitKey | Kind::SecretsEngine)
+        matches!(
+            (row.kind, row.status),
+            (Kind::TransitKey, Status::NotCopied | Status::Unsupported)
+                | (Kind::SecretsEngine, Status::NotCopied)
+        )
     };
     if report.objects.iter().any(is_left_behind) {
-        text += " Transit keys remain that only the source has: keep it until they are copied.";
+        text += " Transit keys remain that only the source has: keep it until they are copied or replaced.";
     }
     text
 }
@@ -313,10 +317,12 @@ mod tests {
 
     #[test]
     fn the_last_line_names_keys_that_stay_behind() {
-        let mut report = Report::new(false);
-        report.record(Kind::TransitKey, "transit/keys/a", Status::NotCopied, "");
-        let text = report.render(ReportFormat::Table);
-        assert!(text.ends_with("keep it until they are copied."), "{text}");
+        for status in [Status::NotCopied, Status::Unsupported] {
+            let mut report = Report::new(false);
+            report.record(Kind::TransitKey, "transit/keys/a", status, "");
+            let text = report.render(ReportFormat::Table);
+            assert!(text.ends_with("until they are copied or replaced."), "{text}");
+        }
     }
 
     #[test]
