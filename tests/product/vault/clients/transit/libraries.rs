@@ -53,11 +53,20 @@ async fn spring_vault_manages_keys_and_uses_batches() {
         ("transit/export/encryption-key/tenants", "read"),
     ])
     .await;
+    let jdk_command = |lab: &Lab, program: &str, arguments: &str| {
+        let mut command = lab.command(Path::new(program), arguments);
+        command.env("PATH", env::var_os("PATH").unwrap_or_default());
+        command.arg("-classpath").arg(libraries.join("*"));
+        command.arg(interop("vault-spring/Transit.java"));
+        command
+    };
+    succeed(&mut jdk_command(
+        &lab,
+        "javac",
+        "-Xlint:all -Werror -proc:none -d classes",
+    ));
     let run = |lab: &Lab, phase: &str| {
-        let mut java = lab.command(Path::new("java"), "");
-        java.env("PATH", env::var_os("PATH").unwrap_or_default())
-            .env("CLASSPATH", libraries.join("*"));
-        succeed(java.arg(interop("vault-spring/Transit.java")).arg(phase));
+        succeed(jdk_command(lab, "java", "").arg(phase));
     };
     run(&lab, "before");
     lab.fail_over().await;
