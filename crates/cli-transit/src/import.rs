@@ -5,7 +5,6 @@
 
 use crate::{
     data::{encode, field, input_error, read_bytes},
-    keys::KEY_TYPES,
     settings::Exposure,
     target::{Body, Key, KeyArgs},
 };
@@ -13,7 +12,7 @@ use aes_kw::{IV_LEN, KekAes256};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::{ArgGroup, Args, builder::PossibleValuesParser};
 use conclave_cli_admin::text::read_text;
-use conclave_cli_connection::vault::VaultRequest;
+use conclave_cli_connection::vault::{TRANSIT_KEY_TYPES, VaultRequest};
 use conclave_cli_io::{CliError, input::Confirmation, output::Format};
 use conclave_files::pem;
 use conclave_types::random::random_bytes;
@@ -32,7 +31,8 @@ use zeroize::Zeroizing;
 #[command(group = ArgGroup::new("destination").required(true))]
 pub(crate) struct Import {
     /// Create a key of this type
-    #[arg(long = "type", value_name = "TYPE", group = "destination", value_parser = PossibleValuesParser::new(KEY_TYPES))]
+    #[arg(long = "type", value_name = "TYPE", group = "destination")]
+    #[arg(value_parser = PossibleValuesParser::new(TRANSIT_KEY_TYPES))]
     kind: Option<String>,
     /// Add a version to a key that was imported earlier
     #[arg(long, group = "destination")]

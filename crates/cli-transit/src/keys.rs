@@ -7,26 +7,11 @@ use crate::{
 };
 use clap::{Args, builder::PossibleValuesParser};
 use conclave_cli_admin::text::{details, duration, in_namespace};
-use conclave_cli_connection::vault::{Lookup, VaultRequest, VaultSession};
+use conclave_cli_connection::vault::{Lookup, TRANSIT_KEY_TYPES, VaultRequest, VaultSession};
 use conclave_cli_io::{CliError, input::Confirmation, output::Format};
 use conclave_types::time::format_time_ms;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-
-/// The key types, with the default first.
-pub(crate) const KEY_TYPES: [&str; 11] = [
-    "aes256-gcm96",
-    "aes128-gcm96",
-    "chacha20-poly1305",
-    "ed25519",
-    "ecdsa-p256",
-    "ecdsa-p384",
-    "ecdsa-p521",
-    "rsa-2048",
-    "rsa-3072",
-    "rsa-4096",
-    "hmac",
-];
 
 /// Create a transit mount
 ///
@@ -47,7 +32,8 @@ pub(crate) struct Enable {
 #[derive(Args, Debug)]
 pub(crate) struct Create {
     /// The key's type
-    #[arg(long = "type", value_name = "TYPE", default_value = KEY_TYPES[0], value_parser = PossibleValuesParser::new(KEY_TYPES))]
+    #[arg(long = "type", value_name = "TYPE", default_value = TRANSIT_KEY_TYPES[0])]
+    #[arg(value_parser = PossibleValuesParser::new(TRANSIT_KEY_TYPES))]
     kind: String,
     /// The size of an hmac key in bytes, from 32 to 512. Default: 32
     #[arg(long, value_name = "BYTES")]

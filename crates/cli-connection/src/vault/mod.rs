@@ -28,6 +28,21 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::time::Duration;
 use temporary_token::TemporaryToken;
 
+/// The types of transit keys, with the default first.
+pub const TRANSIT_KEY_TYPES: [&str; 11] = [
+    "aes256-gcm96",
+    "aes128-gcm96",
+    "chacha20-poly1305",
+    "ed25519",
+    "ecdsa-p256",
+    "ecdsa-p384",
+    "ecdsa-p521",
+    "rsa-2048",
+    "rsa-3072",
+    "rsa-4096",
+    "hmac",
+];
+
 // No doc comment: clap would make it the description of a command.
 #[derive(Args, Debug, Clone)]
 pub struct NamespaceArgs {

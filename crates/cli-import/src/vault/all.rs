@@ -3,6 +3,7 @@
 use super::{super::source_key, Vault, undelete::UndeleteJournal};
 use crate::{CliError, output::Format, progress::Progress};
 use clap::{Args, ValueEnum};
+use conclave_cli_connection::vault::TRANSIT_KEY_TYPES;
 use conclave_client::{ClientError, KeyedClient};
 use conclave_files::text;
 use conclave_migration::{
@@ -94,6 +95,7 @@ impl Vault {
             prunes: self.whole.prune,
             destroys_versions: self.whole.destroy_versions,
             choices: Choices::new(&self.whole.overwrite, &self.whole.keep),
+            key_types: &TRANSIT_KEY_TYPES,
             reads_raw_storage: self.whole.raw_storage,
             exportable_keys: self.whole.make_exportable.clone(),
             credentials: self.whole.read_credentials()?,

@@ -18,6 +18,8 @@ pub struct Options<'a> {
     /// Whether pruning also destroys the versions that were destroyed at the source.
     pub destroys_versions: bool,
     pub choices: Choices,
+    /// The types of transit keys that Conclave has.
+    pub key_types: &'a [&'a str],
     /// Whether transit keys may be read from the source's storage.
     pub reads_raw_storage: bool,
     /// The patterns of the transit keys that may be made exportable at the source.

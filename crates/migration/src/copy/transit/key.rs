@@ -14,19 +14,6 @@ use conclave_client::ClientError;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-const SUPPORTED_TYPES: [&str; 11] = [
-    "aes128-gcm96",
-    "aes256-gcm96",
-    "chacha20-poly1305",
-    "ecdsa-p256",
-    "ecdsa-p384",
-    "ecdsa-p521",
-    "ed25519",
-    "hmac",
-    "rsa-2048",
-    "rsa-3072",
-    "rsa-4096",
-];
 const ROTATION_NOTE: &str = "both servers rotate it automatically, and their new versions will differ, so complete \
                              the move before that is due";
 
@@ -96,7 +83,7 @@ impl KeyCopy<'_> {
             Err(ClientError::Invalid(reason)) => return unreadable(reason),
             Err(error) => return Err(error),
         };
-        if !SUPPORTED_TYPES.contains(&source.kind.as_str()) {
+        if !self.options.key_types.contains(&source.kind.as_str()) {
             let detail = format!("Conclave does not have keys of type {}", source.kind);
             return Ok(Outcome::held(Status::Unsupported, detail));
         }
