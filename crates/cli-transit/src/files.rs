@@ -11,12 +11,17 @@ use crate::{
 };
 use clap::Args;
 use conclave_age_file::{AgeFileError, DataKey, EncryptedFile, WrappedKey, copy};
-use conclave_cli_admin::text::file_name;
+use conclave_cli_admin::text::{file_name, is_standard_input};
 use conclave_cli_io::{CliError, output::Format};
 use conclave_client::ClientError;
 use serde_json::json;
 use std::{
-    fs,
+    fs::{self, File},
+    io::{self, Read},
+    os::{
+        fd::{AsFd, BorrowedFd},
+        unix::fs::MetadataExt,
+    },
     path::{Path, PathBuf},
 };
 
@@ -74,7 +79,7 @@ struct Files {
 impl EncryptFile {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
         let (files, data_key) = (&self.files, DataKey::generate());
-        let mut input = open(&files.input)?;
+        let mut input = files.open_input()?;
         let wrap_key = async |key: &Key<'_>| wrap(key, &files.derivation, &data_key).await;
         let wrapped_key = self.key.run(format, wrap_key).await?;
         let mut output = OutputFile::begin(&files.output)?;
@@ -88,7 +93,7 @@ impl DecryptFile {
     pub(crate) async fn run(&self, format: Format) -> Result<(), CliError> {
         let files = &self.files;
         let failure = |error| file_error(&files.input, error);
-        let file = EncryptedFile::open(open(&files.input)?).map_err(failure)?;
+        let file = EncryptedFile::open(files.open_input()?).map_err(failure)?;
         let wrapped_key = file.wrapped_key().clone();
         let unwrap_key =
             async |key: &Key<'_>| unwrap(key, &files.derivation, &wrapped_key, &files.input).await;
@@ -101,6 +106,17 @@ impl DecryptFile {
 }
 
 impl Files {
+    /// Output that is appended to the input would be read again, until the disk is full.
+    fn open_input(&self) -> Result<Box<dyn Read>, CliError> {
+        if is_also_standard_output(&self.input).unwrap_or(false) {
+            return Err(input_error(
+                &self.input,
+                &"it is also standard output; write to another file",
+            ));
+        }
+        open(&self.input)
+    }
+
     /// Completes the output. Like other filters, the command prints no text if it succeeds.
     fn finish(
         &self,
@@ -203,6 +219,19 @@ fn key_path(key: &Key<'_>) -> String {
         Some(namespace) => format!("{namespace}/{}", key.route("keys")),
         None => key.route("keys"),
     }
+}
+
+/// Whether this input is the regular file to which standard output is redirected.
+fn is_also_standard_output(input: &Path) -> io::Result<bool> {
+    fn metadata_of(descriptor: BorrowedFd<'_>) -> io::Result<fs::Metadata> {
+        File::from(descriptor.try_clone_to_owned()?).metadata()
+    }
+    let output = metadata_of(io::stdout().as_fd())?;
+    let input = match is_standard_input(input) {
+        true => metadata_of(io::stdin().as_fd())?,
+        false => fs::metadata(input)?,
+    };
+    Ok(input.is_file() && (input.dev(), input.ino()) == (output.dev(), output.ino()))
 }
 
 fn file_error(input: &Path, error: AgeFileError) -> CliError {

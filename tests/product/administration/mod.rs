@@ -15,7 +15,7 @@ use conclave_testkit::{Identity, TestCluster};
 use serde_json::Value;
 use std::{
     io::Write,
-    process::{Output, Stdio},
+    process::{Command, Output, Stdio},
 };
 
 /// The CLI with one credential.
@@ -50,8 +50,8 @@ impl<'a> Cli<'a> {
         self.with_token(self.succeed(&format!("token create --policy {name}")).trim())
     }
 
-    /// Runs the CLI with space-separated arguments, in the cluster's directory.
-    fn run(&self, arguments: &str, input: impl AsRef<[u8]>) -> Output {
+    /// The CLI with space-separated arguments, in the cluster's directory.
+    fn command(&self, arguments: &str) -> Command {
         let mut command = self.cluster.command_as(self.certificate.as_ref());
         command.env(
             "CONCLAVE_CONTEXTS_FILE",
@@ -61,6 +61,11 @@ impl<'a> Cli<'a> {
         command
             .args(arguments.split(' '))
             .current_dir(self.cluster.path());
+        command
+    }
+
+    fn run(&self, arguments: &str, input: impl AsRef<[u8]>) -> Output {
+        let mut command = self.command(arguments);
         let command = command
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

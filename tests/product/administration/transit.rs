@@ -8,9 +8,10 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::{
     fs,
-    io::Write,
+    io::{self, Write},
     os::unix::fs::{MetadataExt, PermissionsExt},
     process::Stdio,
+    thread,
 };
 
 /// Starts a node with the key `transit/orders`.
@@ -208,6 +209,62 @@ async fn an_interrupted_decryption_leaves_no_plaintext() {
     kill_process(Pid::from_child(&child), Signal::TERM).expect("it runs");
     assert!(!child.wait().expect("it exits").success());
     assert!(!exists("out.unfinished") && !exists("out"));
+}
+
+#[tokio::test]
+async fn files_are_streamed_in_bounded_memory() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    let spawn = |action: &str, input: Stdio| {
+        let mut command = admin.command(&format!("transit {action} orders - -"));
+        command.stdin(input).stdout(Stdio::piped());
+        command.spawn().expect("it starts")
+    };
+    let mut encryption = spawn("encrypt-file", Stdio::piped());
+    let mut decryption = spawn("decrypt-file", encryption.stdout.take().expect("a pipe").into());
+    let mut input = encryption.stdin.take().expect("a pipe");
+    let mut output = decryption.stdout.take().expect("a pipe");
+    let reader = thread::spawn(move || io::copy(&mut output, &mut io::sink()).expect("it writes"));
+
+    // The first part is more than the pipes hold, so both commands are streaming after it.
+    let mebibyte = content(1 << 20);
+    let [early_kib, late_kib] = [8, 248].map(|count| {
+        for _ in 0..count {
+            input.write_all(&mebibyte).expect("it reads");
+        }
+        peak_memory_kib(encryption.id()) + peak_memory_kib(decryption.id())
+    });
+    drop(input);
+    assert!(encryption.wait().expect("it exits").success());
+    assert!(decryption.wait().expect("it exits").success());
+    assert_eq!(reader.join().expect("the reader ends"), 256 << 20);
+    assert!(
+        late_kib < early_kib + 64 * 1024,
+        "from {early_kib} to {late_kib} KiB"
+    );
+}
+
+fn peak_memory_kib(process_id: u32) -> u64 {
+    let status = fs::read_to_string(format!("/proc/{process_id}/status")).expect("it runs");
+    let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"));
+    let peak = peak.expect("it runs").trim().trim_end_matches(" kB");
+    peak.parse().expect("a number")
+}
+
+#[tokio::test]
+async fn a_file_is_not_appended_to_itself() {
+    let cluster = start().await;
+    let admin = Cli::administrator(&cluster);
+    admin.save("file", "text");
+    let path = cluster.path().join("file");
+    for arguments in ["encrypt-file orders file -", "encrypt-file orders - -"] {
+        let mut command = admin.command(&format!("transit {arguments}"));
+        command.stdin(fs::File::open(&path).expect("the file"));
+        command.stdout(fs::File::options().append(true).open(&path).expect("the file"));
+        let output = command.output().expect("it runs");
+        assert_eq!(output.status.code(), Some(5), "{output:?}");
+        assert_eq!(fs::read_to_string(&path).expect("the file"), "text");
+    }
 }
 
 #[tokio::test]
