@@ -3,7 +3,7 @@
 use crate::settings::KeySettings;
 use conclave_api::AppState;
 use conclave_cluster::model::Version;
-use conclave_key_algorithms::KeyType;
+use conclave_key_algorithms::{ExportType, KeyType};
 use conclave_service::{
     keys::{Key, KeyRecord},
     operations::OperationError,
@@ -156,6 +156,16 @@ pub(crate) fn name_in_path(path: &str) -> Option<&str> {
         _ => None,
     };
     name.filter(|name| is_valid_name(name))
+}
+
+/// Whether a path within a mount returns the key itself. Plaintexts, signatures and public keys do not reveal it.
+pub(crate) fn is_revealed_at(path: &str) -> bool {
+    let mut segments = path.split('/');
+    match (segments.next(), segments.next()) {
+        (Some("backup" | "byok-export"), _) => true,
+        (Some("export"), Some(part)) => ExportType::parse(part).is_ok_and(ExportType::is_secret),
+        _ => false,
+    }
 }
 
 fn parse_name(name: &str) -> Option<SecretName> {

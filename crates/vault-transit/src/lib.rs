@@ -46,8 +46,7 @@ static TYPE: EngineType = EngineType {
 /// The `transit` secrets engine.
 pub static BACKEND: Backend = Backend {
     secret_name: key::name_in_path,
-    // Plaintexts and signatures are not the key, and an export is audited when it happens.
-    has_secret_value: |_| false,
+    can_reveal_secret: key::is_revealed_at,
     key_requests: monitoring::key_requests,
     vault_path: management::vault_path,
     jobs: &[management::ROTATION_JOB],

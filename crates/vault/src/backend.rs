@@ -28,6 +28,8 @@ pub struct Backend {
     pub secret_name: fn(&str) -> Option<&str>,
     /// Whether a response for such a path contains the secret's value.
     pub has_secret_value: fn(&Object) -> bool,
+    /// Whether such a path can return the secret's value. If not, `has_secret_value` is ignored.
+    pub can_reveal_secret: fn(&str) -> bool,
     /// Whether `a/` and `a` name different things. If not, reading or deleting `a/` also needs permission for `a`.
     pub trailing_slash_is_significant: bool,
     /// The field of a response's `data` that becomes `wrapped_accessor` when the response is wrapped.
@@ -96,6 +98,7 @@ impl Backend {
             routes,
             secret_name: |_| None,
             has_secret_value: |response| response.object_in("data").is_some(),
+            can_reveal_secret: |_| true,
             trailing_slash_is_significant: false,
             accessor_field: None,
             vault_path: |_| None,

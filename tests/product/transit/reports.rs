@@ -1,7 +1,7 @@
 //! Keys in the reports and in offboarding.
 
 use super::{call, read, start, text};
-use conclave_testkit::{TIMEOUT, TestCluster, eventually, programs::json_lines};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, programs::json_lines, setec::send};
 use serde_json::{Value, json};
 
 const POLICY: &str = r#"
@@ -109,4 +109,28 @@ async fn reports_tell_the_use_of_a_key_from_its_export() {
         text(&checklist[0]["reason"]).contains("trim this version"),
         "{checklist:?}"
     );
+}
+
+#[tokio::test]
+async fn unwrapping_an_export_exposes_the_key() {
+    let settings = json!({"type": "ecdsa-p256", "exportable": true, "allow_plaintext_backup": true});
+    let keys = ["copied", "exported", "public"].map(|name| (name, settings.clone()));
+    let (cluster, root) = start(&keys).await;
+    let (recipient, accessor) = root.create_token(json!({"policies": ["default"]})).await;
+    for path in [
+        "backup/copied",
+        "export/signing-key/exported",
+        "export/public-key/public",
+        "keys/public",
+    ] {
+        let request = root.request("GET", &format!("transit/{path}"));
+        let response = send(request.header("X-Vault-Wrap-TTL", "10m")).await;
+        let body = json!({"token": response.expect(200).json()["wrap_info"]["token"]});
+        recipient.post("sys/wrapping/unwrap", body).await.expect(200);
+    }
+    let exposure = rows(&cluster, &format!("report exposure {accessor}"));
+    let reads = exposure.iter().filter(|row| row["kind"] == "read");
+    let unwrapped = reads.filter(|row| row["reason"] == "version-not-recorded" && row["must_rotate"] == true);
+    let names: Vec<&str> = unwrapped.filter_map(key_name).collect();
+    assert_eq!(names, ["copied", "exported"], "{exposure:?}");
 }

@@ -78,8 +78,9 @@ impl WrappedResponse {
 }
 
 fn secret_in(address: &MountAddress, response: &Object) -> Option<FullName> {
-    let backend = address.backend;
-    let name = (backend.secret_name)(address.rest()).filter(|_| (backend.has_secret_value)(response))?;
+    let (backend, path) = (address.backend, address.rest());
+    let has_value = || (backend.can_reveal_secret)(path) && (backend.has_secret_value)(response);
+    let name = (backend.secret_name)(path).filter(|_| has_value())?;
     Some(address.store().secret(SecretName::new(name).ok()?))
 }
 
