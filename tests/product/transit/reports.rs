@@ -3,6 +3,9 @@
 use super::{call, read, start, text};
 use conclave_testkit::{TIMEOUT, TestCluster, eventually, programs::json_lines, setec::send};
 use serde_json::{Value, json};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 const POLICY: &str = r#"
 path "transit/keys/+" { capabilities = ["update"] }
@@ -23,6 +26,12 @@ fn rows(cluster: &TestCluster, command: &str) -> Vec<Value> {
 /// The key's name in a row's `transit/NAME/ID`.
 fn key_name(row: &Value) -> Option<&str> {
     row["path"].as_str()?.strip_prefix("transit/")?.split('/').next()
+}
+
+/// Whether a row of the `stale` report has a use on a day (UTC) that has ended.
+fn was_used_before_today(row: &Value) -> bool {
+    let day_ms = row["last_used_day_ms"].as_u64();
+    day_ms.is_some_and(|day_ms| UNIX_EPOCH + Duration::from_millis(day_ms) + DAY <= SystemTime::now())
 }
 
 #[tokio::test]
@@ -93,7 +102,9 @@ async fn reports_tell_the_use_of_a_key_from_its_export() {
     );
 
     eventually("the key without a use is stale", TIMEOUT, async || {
-        let stale = rows(&cluster, "report stale --mount transit --older-than 1s");
+        let mut stale = rows(&cluster, "report stale --mount transit --older-than 1s");
+        // A use counts until the end of its day, which can come during the test.
+        stale.retain(|row| !was_used_before_today(row));
         let names: Vec<&str> = stale.iter().filter_map(key_name).collect();
         (names == ["idle"]).then_some(()).ok_or(format!("{stale:?}"))
     })
