@@ -18,8 +18,11 @@ pub(crate) struct KeySettings {
     pub(crate) deletion_allowed: bool,
     /// Whether every call gets an audit entry of its own.
     pub(crate) log_every_use: bool,
-    /// Whether the key came from `import`.
+    /// Whether the key came from `import`, and no version was generated since.
     pub(crate) imported: bool,
+    /// The latest version when a rotation cleared `imported`; 0 if none did.
+    #[serde(default)]
+    pub(crate) last_imported_version: u32,
     /// Whether an imported key may be rotated.
     pub(crate) allow_rotation: bool,
     /// 0: the key is not rotated automatically.
@@ -91,6 +94,7 @@ impl KeySettings {
             deletion_allowed: false,
             log_every_use: false,
             imported: false,
+            last_imported_version: 0,
             allow_rotation: false,
             auto_rotate_period_s: 0,
             min_decryption_version: 1,

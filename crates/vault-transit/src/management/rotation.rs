@@ -74,7 +74,7 @@ async fn try_rotate(
             "the key was replaced during its rotation; try again".to_owned(),
         ));
     }
-    change_key(call, &key, &version_addition("key rotated", new_version)).await
+    change_key(call, &key, &rotation_of(&key, "key rotated", new_version)).await
 }
 
 async fn rotatable_key(call: &Call, name: &FullName) -> Result<TransitKey, VaultError> {
@@ -88,6 +88,20 @@ async fn rotatable_key(call: &Call, name: &FullName) -> Result<TransitKey, Vault
         )));
     }
     Ok(key)
+}
+
+/// The change that adds a generated version. As in Vault, the key then no longer counts as imported.
+fn rotation_of<'a>(key: &TransitKey, description: &'a str, new_version: &'a NewKeyVersion) -> KeyChange<'a> {
+    let mut change = version_addition(description, new_version);
+    if key.settings.imported {
+        let settings = KeySettings {
+            imported: false,
+            last_imported_version: key.latest().get(),
+            ..KeySettings::clone(&key.settings)
+        };
+        change.settings = Some(settings.to_value());
+    }
+    change
 }
 
 pub(super) fn version_addition<'a>(description: &'a str, new_version: &'a NewKeyVersion) -> KeyChange<'a> {
@@ -127,7 +141,7 @@ async fn rotate_if_due(run: &MountRun, name: &FullName) -> Result<(), VaultError
         )));
     }
     let new_version = generate_version(key.settings.spec).await?;
-    let change = version_addition("key rotated automatically", &new_version);
+    let change = rotation_of(&key, "key rotated automatically", &new_version);
     run.app
         .operations
         .change_key(&run.caller, &key.stored, &change, run.app.deadline())

@@ -61,6 +61,7 @@ impl UsageReport {
         for (key_version, usage) in key_versions.iter().zip(key_usage.versions) {
             let (stored_ms, restore_info) = (key_version.stored_ms, key.settings.restore_info);
             let is_imported = key.settings.imported
+                || usage.version.get() <= key.settings.last_imported_version
                 || restore_info.is_some_and(|transfer| usage.version.get() <= transfer.version);
             let gaps = [
                 is_imported.then_some(Gap::Imported(stored_ms)),

@@ -202,8 +202,13 @@ async fn a_wrapped_key_is_imported() {
         "imported key",
     )
     .await;
-    write(&root, "keys/b/import_version", new_version).await;
+    write(&root, "keys/b/import_version", new_version.clone()).await;
     let key = call(&root, "keys/b/rotate", json!({})).await;
+    assert_eq!(key["imported_key"], false);
+    assert_rejected(&root, "keys/b/import_version", new_version, "imported key").await;
+    let usage = read(&root, "keys/b/usage").await;
+    let states = [0, 1].map(|position| text(&usage["versions"][position]["state"]));
+    assert_eq!(states, ["unused", "unknown"], "{usage}");
     assert_eq!(numbers(&key), ["1", "2", "3"]);
     assert_eq!(
         json!([key["auto_rotate_period"], key["log_every_use"]]),
