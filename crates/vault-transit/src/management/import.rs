@@ -32,7 +32,9 @@ use conclave_vault::{
     routes::RouteSpec,
 };
 use serde_json::json;
+use std::sync::Arc;
 use tokio::sync::Mutex;
+use tracing::Instrument;
 
 /// No path can name a key with a slash, so only an import uses this one.
 const WRAPPING_KEY_NAME: &str = "import/wrapping-key";
@@ -113,18 +115,14 @@ pub(super) fn routes() -> Vec<(&'static str, RouteSpec)> {
 
 /// Held while a node generates a mount's wrapping key, so that concurrent requests do not each spend seconds on one.
 #[derive(Default)]
-struct WrappingKeyLock(Mutex<()>);
+struct WrappingKeyLock(Arc<Mutex<()>>);
 
 async fn read_wrapping_key(call: Call) -> Result<ApiResponse, VaultError> {
+    let call = Arc::new(call);
     let name = wrapping_key_name(&call);
     let mut key = TransitKey::read(&call, &name).await?;
     if key.is_none() {
-        let lock = call.mount_state::<WrappingKeyLock>();
-        let _guard = lock.0.lock().await;
-        if TransitKey::find_local(&call.app, &name).await?.is_none() {
-            let settings = KeySettings::new(KeySpec::of(KeyType::Rsa4096));
-            creation::generate(&call, &name, &settings, "key created to wrap imports").await?;
-        }
+        create_wrapping_key(call.clone()).await?;
         key = TransitKey::find_local(&call.app, &name).await?;
     }
     let key = key.ok_or(OperationError::Changing)?;
@@ -135,6 +133,25 @@ async fn read_wrapping_key(call: Call) -> Result<ApiResponse, VaultError> {
         &call.caller,
         &json!({ "public_key": public_key.to_pem() }),
     ))
+}
+
+/// Creates the wrapping key unless it exists. That continues if the client disconnects, because otherwise a client whose
+/// attempts are shorter than the generation would never get the key.
+async fn create_wrapping_key(call: Arc<Call>) -> Result<(), VaultError> {
+    let lock = call.mount_state::<WrappingKeyLock>().0.clone();
+    // The request waits for the lock, so a mount has at most one task.
+    let guard = lock.lock_owned().await;
+    let task = async move {
+        let _guard = guard;
+        let name = wrapping_key_name(&call);
+        if TransitKey::find_local(&call.app, &name).await?.is_none() {
+            let settings = KeySettings::new(KeySpec::of(KeyType::Rsa4096));
+            creation::generate(&call, &name, &settings, "key created to wrap imports").await?;
+        }
+        Ok::<(), VaultError>(())
+    };
+    let join_result = tokio::spawn(task.in_current_span()).await;
+    join_result.map_err(|_| VaultError::Unfinished("creating the wrapping key was interrupted".to_owned()))?
 }
 
 fn wrapping_key_name(call: &Call) -> FullName {

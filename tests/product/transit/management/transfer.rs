@@ -3,9 +3,10 @@
 use super::{PLAINTEXT, assert_decrypts, audit_details, encrypt, numbers};
 use crate::transit::{assert_rejected, call, read, start, text};
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use conclave_testkit::{TIMEOUT, TestCluster, setec::send, vault::Vault};
+use conclave_testkit::{TIMEOUT, TestCluster, eventually, vault::Vault};
 use rcgen::{CertificateParams, CertificateSigningRequestParams, Issuer, KeyPair};
 use serde_json::{Value, json};
+use std::time::Duration;
 
 async fn write(root: &Vault, path: &str, body: Value) {
     root.post(&format!("transit/{path}"), body).await.expect(204);
@@ -140,7 +141,7 @@ async fn a_backup_that_is_too_large_to_restore_names_the_limit() {
 #[tokio::test]
 async fn a_wrapped_key_is_imported() {
     let signer = json!({"type": "ecdsa-p256", "exportable": true});
-    let (_cluster, root) = start(&[
+    let (cluster, root) = start(&[
         ("a", json!({"exportable": true, "derived": true})),
         ("signer", signer),
     ])
@@ -152,9 +153,19 @@ async fn a_wrapped_key_is_imported() {
         "wrapping_key",
     )
     .await;
-    // The first read generates a 4096-bit RSA key, which can take a busy host longer than the client's timeout.
-    let first_read = root.request("GET", "transit/wrapping_key").timeout(TIMEOUT * 3);
-    let wrapping_key = send(first_read).await.expect(200).json()["data"].take();
+    // A busy host can need minutes for a 4096-bit RSA key.
+    eventually(
+        "short attempts create the wrapping key",
+        TIMEOUT * 3,
+        async || {
+            let request = root.request("GET", "transit/wrapping_key");
+            let attempt = request.timeout(Duration::from_millis(250)).send().await;
+            let is_created = !audit_details(&cluster, "import", "put", "done").await.is_empty();
+            is_created.then_some(()).ok_or(format!("{attempt:?}"))
+        },
+    )
+    .await;
+    let wrapping_key = read(&root, "wrapping_key").await;
     assert_eq!(read(&root, "wrapping_key").await, wrapping_key);
     write(
         &root,
