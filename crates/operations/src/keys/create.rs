@@ -126,6 +126,9 @@ impl NewKey<'_> {
             new_version.check_size()?;
             record.push_version(*version)?;
         }
+        if let Some(replaced_key) = self.replaces {
+            record.inherit_numbering(&replaced_key.record);
+        }
         Ok(record)
     }
 }

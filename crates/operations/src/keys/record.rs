@@ -154,6 +154,13 @@ impl KeyRecord {
         version.ok_or(OperationError::NumbersExhausted)
     }
 
+    /// A copy of a key lacks the same versions after a restore of the cluster, so its next number must jump too.
+    pub(super) fn inherit_numbering(&mut self, replaced: &Self) {
+        if self.ranges == replaced.ranges {
+            self.restored_us = replaced.restored_us;
+        }
+    }
+
     /// Adds a version above the latest.
     pub(super) fn push_version(&mut self, version: Version) -> Result<(), OperationError> {
         match self.ranges.last_mut() {
@@ -267,6 +274,17 @@ mod tests {
         record.restored_us = RESTORED_US;
         assert_eq!(record.next_version(RESTORED_US).unwrap(), version(3));
         assert!(record_with([u32::MAX]).next_version(0).is_err());
+    }
+
+    #[test]
+    fn a_copy_of_a_key_jumps_like_its_original() {
+        const RESTORED_US: u64 = 1_800_000_000_000_000;
+        for (latest, next) in [(2, 1_800_000_001), (3, 4)] {
+            let mut record = record_with(1..=latest);
+            record.restored_us = RESTORED_US;
+            record.inherit_numbering(&record_with([1, 2]));
+            assert_eq!(record.next_version(RESTORED_US).unwrap(), version(next));
+        }
     }
 
     #[test]

@@ -28,6 +28,11 @@ pub(super) fn assess(
         .flatten()
         .is_some_and(|record| record.has_value());
     let (status, explanation) = match secret.filter(|_| exists) {
+        None if secret.is_none() => (
+            ValueStatus::Destroyed,
+            "a copy of this key still decrypts what it encrypted; if the key was restored, or a private key was added to \
+             it, it continues under a new ID: rotate that key",
+        ),
         None => (
             ValueStatus::Destroyed,
             "a copy of this key still decrypts what it encrypted",
