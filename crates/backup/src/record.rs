@@ -59,6 +59,8 @@ pub(crate) struct RecordStore {
 }
 
 const VERIFIED_MAX: usize = 1024;
+/// How many of those can be extra backups. An older one is usually deleted, and otherwise counts as unverified.
+const EXTRA_MAX: usize = 64;
 
 impl BackupRecord {
     /// Adds a verified backup. It can be repeated.
@@ -74,9 +76,14 @@ impl BackupRecord {
         if let Err(position) = self.verified.binary_search(&backup.entry) {
             self.verified.insert(position, backup.entry);
         }
+        self.extra.extend(is_extra.then_some(backup.entry));
+        if self.extra.len() > EXTRA_MAX
+            && let Some(oldest_extra) = self.extra.pop_first()
+        {
+            self.verified.retain(|entry| *entry != oldest_extra);
+        }
         self.verified
             .drain(..self.verified.len().saturating_sub(VERIFIED_MAX));
-        self.extra.extend(is_extra.then_some(backup.entry));
         let oldest = self.verified[0];
         self.extra.retain(|entry| *entry >= oldest);
     }
@@ -182,6 +189,18 @@ mod tests {
             record.add(&backup(entry), is_extra);
             assert_eq!(record.last_scheduled_ms(&backup(entry)), scheduled_ms);
         }
+    }
+
+    #[test]
+    fn extra_backups_do_not_fill_the_list() {
+        let mut record = BackupRecord::default();
+        record.add(&backup(2), false);
+        for entry in 3..=2_000 {
+            record.add(&backup(entry), true);
+        }
+        assert_eq!(record.verified.len(), 1 + EXTRA_MAX);
+        assert!(record.is_verified(2) && !record.is_verified(1));
+        assert!(record.is_extra(1_999) && record.is_verified(2_000));
     }
 
     #[test]
