@@ -13,11 +13,16 @@ use conclave_proto::doctor::NodeChecklist;
 use conclave_seal::{KeyFiles, Sealer};
 use conclave_server::{ApiCaFiles, Slots};
 use conclave_service::{
-    devices::Devices, leases::Leases, mounts::Mounts, operations::Operations, operator::Operator,
+    devices::Devices,
+    leases::Leases,
+    mounts::{Engine, LocatedMount, Mounts, Namespace},
+    operations::{OperationError, Operations},
+    operator::Operator,
     stream::Streams,
 };
 use conclave_types::grants::ConfiguredGrants;
 use std::{
+    iter,
     sync::{Arc, PoisonError, RwLock},
     time::Duration,
 };
@@ -121,6 +126,22 @@ impl AppState {
         let render = move || app.exposition.render(&app.cluster, &app.sealer, &app.streams);
         // Rendering queries the databases and the file system, which blocks.
         spawn_blocking(in_current_span(render)).await.ok()
+    }
+
+    /// The mounts in all namespaces whose type `is_match` selects, from this node's applied state.
+    pub async fn mounts_of_type(
+        &self,
+        is_match: impl Fn(Engine) -> bool,
+    ) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
+        let root = Namespace::root();
+        let descendants = self.mounts.namespaces(&root, self.deadline()).await?;
+        let mut located_mounts = Vec::new();
+        for namespace in iter::once(root).chain(descendants) {
+            let mut all_mounts = self.mounts.all(&namespace, self.deadline()).await?;
+            all_mounts.retain(|located_mount| is_match(located_mount.mount.engine));
+            located_mounts.append(&mut all_mounts);
+        }
+        Ok(located_mounts)
     }
 
     /// The deadline for an operation that starts now. Call it after reading the body, so that a slow upload

@@ -4,7 +4,7 @@
 //! is counted once, whichever nodes run the job and wherever they are interrupted.
 
 use crate::{
-    LOG_TARGET, VersionUsage, key_mounts, lost_periods,
+    LOG_TARGET, VersionUsage, lost_periods,
     progress::Progress,
     read_state,
     uses::{UsePage, VersionId, first_entry_ms, read_page},
@@ -63,7 +63,7 @@ async fn follow(app: &Arc<AppState>, delay: Duration) -> Result<(), OperationErr
         return Ok(());
     }
     let (progress, revision) = Progress::load(app)?;
-    if revision.is_none() && key_mounts(app).await?.is_empty() {
+    if revision.is_none() && app.mounts_of_type(|engine| engine.has_keys()).await?.is_empty() {
         return Ok(());
     }
     let mut from = progress.next;

@@ -38,11 +38,8 @@ pub use version_usage::{CallerUse, VersionUsage};
 use conclave_api::AppState;
 use conclave_cluster::state::StateView;
 use conclave_seal::Keyring;
-use conclave_service::{
-    mounts::{LocatedMount, Namespace},
-    operations::OperationError,
-};
-use std::{io, iter, sync::Arc};
+use conclave_service::operations::OperationError;
+use std::{io, sync::Arc};
 use tokio::task::spawn_blocking;
 
 const LOG_TARGET: &str = "conclave::key_monitor";
@@ -51,19 +48,6 @@ const LOG_TARGET: &str = "conclave::key_monitor";
 pub const ENCRYPTIONS_LIMIT: u64 = 1 << 32;
 /// The number from which a version must be rotated. The alert has the same share.
 pub const ENCRYPTIONS_WARNING: u64 = ENCRYPTIONS_LIMIT / 4;
-
-/// The mounts with keys in all namespaces, from this node's applied state.
-async fn key_mounts(app: &AppState) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    let root = Namespace::root();
-    let descendants = app.mounts.namespaces(&root, app.deadline()).await?;
-    let mut key_mounts = Vec::new();
-    for namespace in iter::once(root).chain(descendants) {
-        let mut located_mounts = app.mounts.all(&namespace, app.deadline()).await?;
-        located_mounts.retain(|located_mount| located_mount.mount.engine.has_keys());
-        key_mounts.append(&mut located_mounts);
-    }
-    Ok(key_mounts)
-}
 
 /// Runs `read` on a blocking thread, with this node's applied state and a keyring that decrypts all of it.
 async fn read_state<T: Send + 'static>(

@@ -4,7 +4,7 @@
 //! reports nothing, and no crash or election can lose the need for a backup.
 
 use crate::{
-    ENCRYPTIONS_WARNING, LOG_TARGET, VersionUsage, key_mounts, lost_periods, metric_definitions as metrics,
+    ENCRYPTIONS_WARNING, LOG_TARGET, VersionUsage, lost_periods, metric_definitions as metrics,
     progress::Progress, read_state,
 };
 use conclave_api::AppState;
@@ -95,7 +95,7 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
 }
 
 async fn scan(app: &Arc<AppState>) -> Result<Findings, OperationError> {
-    let located_mounts = key_mounts(app).await?;
+    let located_mounts = app.mounts_of_type(|engine| engine.has_keys()).await?;
     let findings = read_state(app, move |app, view, keyring| {
         let entry = |located_mount: &Arc<LocatedMount>| {
             let store = keyring.store_name_key(&located_mount.store());

@@ -9,12 +9,11 @@ use conclave_api::AppState;
 use conclave_jobs::{JobRunner, JobSchedule, Task, record_success};
 use conclave_seal::SealStatus;
 use conclave_service::{
-    mounts::{Engine, LocatedMount, MountUnchanged, Namespace},
+    mounts::{Engine, LocatedMount, MountUnchanged},
     operations::{Caller, OperationError},
 };
-use conclave_types::grants::Grants;
 use futures::{FutureExt, Stream, future::BoxFuture, stream};
-use std::{iter, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 const LOG_TARGET: &str = "conclave::api::vault::mount_jobs";
@@ -63,22 +62,6 @@ pub fn tasks(app: &Arc<AppState>, backends: Backends) -> Vec<Task> {
     tasks
 }
 
-/// The mounts of one type in all namespaces, from this node's applied state.
-pub async fn mounts_of_type(
-    app: &AppState,
-    engine: Engine,
-) -> Result<Vec<Arc<LocatedMount>>, OperationError> {
-    let root = Namespace::root();
-    let descendants = app.mounts.namespaces(&root, app.deadline()).await?;
-    let mut located_mounts = Vec::new();
-    for namespace in iter::once(root).chain(descendants) {
-        let mut all_mounts = app.mounts.all(&namespace, app.deadline()).await?;
-        all_mounts.retain(|located_mount| located_mount.mount.engine == engine);
-        located_mounts.append(&mut all_mounts);
-    }
-    Ok(located_mounts)
-}
-
 #[derive(Clone)]
 struct MountJobRunner {
     app: Arc<AppState>,
@@ -105,7 +88,7 @@ impl MountJobRunner {
 
     async fn visit_all(&self, delay: Duration) -> Result<(), VaultError> {
         let mut result = Ok(());
-        for located_mount in mounts_of_type(&self.app, self.engine).await? {
+        for located_mount in self.app.mounts_of_type(|engine| engine == self.engine).await? {
             // One mount's failure must not block the others.
             let mount_result = self.visit(&located_mount, delay).await;
             result = result.and(mount_result);
@@ -124,10 +107,7 @@ impl MountJobRunner {
         let Some(address) = address.filter(|address| address.mounted.mount.engine == self.engine) else {
             return Ok(());
         };
-        let node = Caller {
-            grants: Arc::new(Grants::all()),
-            ..Caller::node_itself(&app.cluster_name, &app.node_name)
-        };
+        let node = app.operations.job_caller();
         let run = MountRun {
             app: app.clone(),
             caller: MountUnchanged::require(&app.mounts, target.clone(), target.preconditions.clone(), node),

@@ -338,11 +338,6 @@ impl Engine {
         matches!(self, Self::Registered(engine_type) if engine_type.has_keys)
     }
 
-    /// Whether its store holds secrets or keys, so that audit searches and reports cover it.
-    pub fn is_reportable(self) -> bool {
-        self.is_readable() || self.has_keys()
-    }
-
     /// Its name in Vault's API.
     pub fn name(self) -> &'static str {
         match self {
