@@ -26,10 +26,10 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 const INTERVAL: Duration = Duration::from_secs(2);
-/// The minimum pause between two scans, as a multiple of the time that the last one took.
+/// The minimum pause between two scans, as a multiple of the time that a scan takes.
 const PAUSE_FACTOR: u32 = 50;
-/// The pause if that would be longer, so that one stall does not delay backups for long.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+/// The pause if that would be longer, so that slow scans do not delay backups for long.
+const PAUSE_MAX: Duration = Duration::from_secs(15);
 const PAGE_KEYS: usize = 1024;
 const LISTED_VERSIONS_MAX: usize = 100;
 
@@ -40,6 +40,18 @@ struct Findings {
     /// When the newest version of any key was stored.
     newest_ms: Option<u64>,
     encryptions_max: u64,
+}
+
+impl Findings {
+    /// Notes a version that still encrypts. Returns whether it is near its nonce limit.
+    fn add_busy_version(&mut self, version: KeyVersionStatus) -> bool {
+        self.encryptions_max = self.encryptions_max.max(version.encryptions);
+        let is_near_limit = version.encryptions >= ENCRYPTIONS_WARNING;
+        if is_near_limit {
+            self.status.near_nonce_limit.push(version);
+        }
+        is_near_limit
+    }
 }
 
 /// Scans one state. Every method blocks.
@@ -62,6 +74,7 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
     async move {
         // What the last scan depended on.
         let (mut scanned_inputs, mut pause) = (None, INTERVAL);
+        let mut scan_times = [Duration::ZERO; 2];
         loop {
             sleep(std::mem::replace(&mut pause, INTERVAL)).await;
             metrics::set_open_windows(app.operations.open_key_windows());
@@ -81,7 +94,8 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
                     metrics::set_status(&findings.status, findings.encryptions_max);
                     record_success();
                     scanned_inputs = inputs;
-                    pause = (start_time.elapsed() * PAUSE_FACTOR).clamp(INTERVAL, PAUSE_MAX);
+                    scan_times = [scan_times[1], start_time.elapsed()];
+                    pause = pause_after(scan_times);
                 }
                 Err(error) => {
                     metrics::withdraw_status();
@@ -92,6 +106,11 @@ pub fn status_task(app: Arc<AppState>) -> TaskFuture {
         }
     }
     .boxed()
+}
+
+/// The pause after the last two scans. The shorter one decides, because the other may have stalled.
+fn pause_after([previous, last]: [Duration; 2]) -> Duration {
+    (previous.min(last) * PAUSE_FACTOR).clamp(INTERVAL, PAUSE_MAX)
 }
 
 async fn scan(app: &Arc<AppState>) -> Result<Findings, OperationError> {
@@ -181,12 +200,10 @@ impl Scanner<'_> {
         for busy in Progress::load(self.app)?.0.busiest {
             if busy.still_encrypts(self.view)?
                 && let Some(description) = self.describe(busy.secret, busy.version, busy.encryptions)?
+                && !findings.add_busy_version(description)
             {
-                findings.encryptions_max = findings.encryptions_max.max(busy.encryptions);
-                if busy.encryptions < ENCRYPTIONS_WARNING {
-                    break;
-                }
-                findings.status.near_nonce_limit.push(description);
+                // The remaining versions have encrypted less.
+                break;
             }
         }
         Ok(())
@@ -220,5 +237,39 @@ impl Scanner<'_> {
             created_ms: version_record.made_ms,
             encryptions,
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_stalled_scan_does_not_lengthen_the_pause() {
+        let pause = |times_ms: [u64; 2]| pause_after(times_ms.map(Duration::from_millis));
+        assert_eq!([pause([1, 1_000]), pause([1_000, 1])], [INTERVAL; 2]);
+        assert_eq!(pause([100, 200]), Duration::from_secs(5));
+        assert_eq!(pause([1_000, 1_000]), PAUSE_MAX);
+    }
+
+    #[test]
+    fn versions_are_near_their_nonce_limit_from_the_warning_on() {
+        let version = |encryptions: u64| KeyVersionStatus {
+            encryptions,
+            ..KeyVersionStatus::default()
+        };
+        let counts = [
+            ENCRYPTIONS_WARNING + 1,
+            ENCRYPTIONS_WARNING,
+            ENCRYPTIONS_WARNING - 1,
+        ];
+        let mut findings = Findings::default();
+        let are_near_limit = counts.map(|count| findings.add_busy_version(version(count)));
+        assert_eq!(are_near_limit, [true, true, false]);
+        assert_eq!(
+            findings.status.near_nonce_limit,
+            [version(counts[0]), version(counts[1])]
+        );
+        assert_eq!(findings.encryptions_max, counts[0]);
     }
 }
