@@ -6,10 +6,10 @@
 //!
 //! `revocations` checks the tokens of these calls.
 
-use super::{Check, Finding};
+use super::{Check, Finding, Verdict};
 use crate::history::{Call, NodeResponse, Operation, Outcome, TransitCall};
 use conclave_proto::messages::AuditEntry;
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// The version that [`TransitCall::Retire`] retires.
 const RETIRED_VERSION: u32 = 1;
@@ -73,12 +73,61 @@ pub(crate) fn check(history: &[Operation], audit: &[AuditEntry]) -> Check {
             ));
         }
     }
+    let (checked_retirements, checked_revocations) = checked_changes(history);
     let figures = vec![
         ("uses", uses.into()),
         ("windows", windows.first_entries.len().into()),
         ("retirements", retirements.len().into()),
+        ("checked_retirements", checked_retirements.into()),
+        ("checked_revocations", checked_revocations.into()),
     ];
-    Check::of("key-uses", findings, figures)
+    let mut check = Check::of("key-uses", findings, figures);
+    let has_calls = history
+        .iter()
+        .any(|operation| matches!(operation.call, Call::Transit(_)));
+    if check.verdict == Verdict::Valid && has_calls && uses == 0 {
+        check.verdict = Verdict::Unknown;
+        check.findings.push(Finding {
+            secret: None,
+            operations: Vec::new(),
+            text: "no use of a key succeeded".to_owned(),
+        });
+    }
+    check
+}
+
+/// Counts the retirements and the revocations after whose acknowledgement a node responded to a call that they forbid.
+fn checked_changes(history: &[Operation]) -> (usize, usize) {
+    let (mut retired_ns, mut revoked_ns) = (HashMap::new(), HashMap::new());
+    let (mut keys, mut tokens) = (HashSet::new(), HashSet::new());
+    // The history is in order of invocation, so a change precedes the calls that it forbids.
+    for operation in history {
+        let (Some(response), Some(completed_ns)) = (operation.response(), operation.completed_ns) else {
+            continue;
+        };
+        let is_earlier =
+            |time_ns: Option<&u64>| time_ns.is_some_and(|time_ns| *time_ns < operation.invoked_ns);
+        match operation.call {
+            Call::Transit(TransitCall::Retire { key }) if *response == NodeResponse::Done => {
+                retired_ns.insert(key, completed_ns);
+            }
+            Call::RevokeToken { token } if *response == NodeResponse::Done => {
+                revoked_ns.insert(token, completed_ns);
+            }
+            Call::Transit(TransitCall::Decrypt { key, version, .. })
+                if version == RETIRED_VERSION && is_earlier(retired_ns.get(&key)) =>
+            {
+                keys.insert(key);
+            }
+            _ => {}
+        }
+        if let Some((_, token)) = operation.call.key_use()
+            && is_earlier(revoked_ns.get(&token))
+        {
+            tokens.insert(token);
+        }
+    }
+    (keys.len(), tokens.len())
 }
 
 /// Returns the retirements that may have happened, by key. A client retires each key once.
@@ -241,6 +290,31 @@ mod tests {
         for change in changes {
             assert_eq!(findings(change), 2);
         }
+    }
+
+    #[test]
+    fn calls_without_a_successful_use_are_inconclusive() {
+        let verdict = |history: &[Operation]| check(history, &[]).verdict;
+        assert_eq!(verdict(&[]), Verdict::Valid);
+        assert_eq!(
+            verdict(&[decryption(0, 1, 0, NodeResponse::Denied)]),
+            Verdict::Unknown
+        );
+        assert_eq!(verdict(&[decryption(0, 1, 0, value(1, 8))]), Verdict::Invalid);
+    }
+
+    #[test]
+    fn a_change_is_checked_only_by_a_call_after_its_acknowledgement() {
+        let counts = |change: Call, from_ms: u64, response: NodeResponse| {
+            let change = completed_operation(0, change, 20, 30, NodeResponse::Done);
+            checked_changes(&[change, decryption(1, 1, from_ms, response)])
+        };
+        assert_eq!(counts(RETIRE, 25, NodeResponse::Retired), (0, 0));
+        assert_eq!(counts(RETIRE, 31, NodeResponse::Retired), (1, 0));
+        assert_eq!(
+            counts(Call::RevokeToken { token: 1 }, 31, NodeResponse::Denied),
+            (0, 1)
+        );
     }
 
     #[test]
