@@ -7,7 +7,10 @@
 use conclave_audit_files::is_corrupt_file_error;
 use conclave_raft::node::{Evidence, RaftNode};
 use conclave_state_machine::state::REPAIR_REMEDY;
-use std::io;
+use std::{io, time::Duration};
+
+/// How long to wait for a halt that another task began. That task first asks the other voters, for up to 5 s.
+const HALT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Why a node halts.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -42,6 +45,8 @@ impl Fault {
         }
     }
 
+    /// Returns once the node has halted, also if another task found the fault first. A supervised task that ended earlier
+    /// would halt the node before its directory is marked.
     pub(crate) async fn halt(self, raft: &RaftNode) {
         tracing::error!(reason = self.reason(), "this node is halting");
         match self {
@@ -51,8 +56,11 @@ impl Fault {
                 raft.halt_and_mark(format!("{reason}; {REPAIR_REMEDY}"), Evidence::OwnLook)
                     .await
             }
-            Self::Transient(reason) => raft.halt(reason),
+            Self::Transient(reason) => return raft.halt(reason),
         }
+        let mut status = raft.status();
+        let halted = status.wait_for(|status| status.halted.is_some());
+        drop(tokio::time::timeout(HALT_TIMEOUT, halted).await);
     }
 }
 
