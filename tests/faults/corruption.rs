@@ -5,6 +5,7 @@ use conclave_fault_layer::{copy_directory, files_below};
 use conclave_testkit::{BINARY, TIMEOUT, TestCluster, eventually, load::Load};
 use rocksdb::{DB, IteratorMode, Options};
 use std::{
+    collections::BTreeSet,
     fs::{self, OpenOptions},
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
@@ -370,8 +371,8 @@ fn verify(cluster: &TestCluster) -> Result<(), String> {
 /// The kind of stored value to corrupt.
 #[derive(Clone, Copy)]
 enum Value {
-    /// A large value that is never read. Its neighbours must not be read either, because small rows share a
-    /// block and its checksum with the large row after them.
+    /// A large value that is never read. A seek to a small row reads the next block of every table file, so this one
+    /// follows another large row of its file, with no small row between them.
     Cold,
     /// The small values: the keyring, and possibly the nodes' audit checkpoint signatures.
     Keyring,
@@ -398,24 +399,32 @@ fn corrupt_values_in_table_files(data_dir: &Path, value: Value) -> Vec<PathBuf> 
         .collect();
     let is_large = |row: &[u8]| row.len() > 60 << 10;
     let target_rows: Vec<_> = match value {
-        Value::Cold => rows
-            .windows(3)
-            .filter(|rows| rows.iter().all(|row| is_large(row)))
-            .map(|rows| &rows[1])
-            .collect(),
+        Value::Cold => {
+            let table_of = |row: &[u8]| {
+                tables
+                    .iter()
+                    .position(|(table, _)| find_middle(table, row).is_some())
+            };
+            let cold_row = rows.split(|row| !is_large(row)).find_map(|large_rows| {
+                let mut earlier_tables = BTreeSet::new();
+                large_rows
+                    .iter()
+                    .find(|row| !earlier_tables.insert(table_of(row)))
+            });
+            cold_row.into_iter().collect()
+        }
         Value::Keyring => rows.iter().filter(|row| !is_large(row)).collect(),
     };
     let mut changed = Vec::new();
     for row in target_rows {
-        let middle = &row[row.len() / 2..][..64];
         for (table, file) in &tables {
-            let Some(at) = table.windows(middle.len()).position(|bytes| bytes == middle) else {
+            let Some(at) = find_middle(table, row) else {
                 continue;
             };
             let table = OpenOptions::new().write(true).open(file).expect("the table");
             let at = u64::try_from(at).expect("a file's length");
             table
-                .write_all_at(&[middle[0] ^ 0x10], at)
+                .write_all_at(&[row[row.len() / 2] ^ 0x10], at)
                 .expect("the byte is written");
             changed.push(file.clone());
             if matches!(value, Value::Cold) {
@@ -429,6 +438,12 @@ fn corrupt_values_in_table_files(data_dir: &Path, value: Value) -> Vec<PathBuf> 
         data_dir.display()
     );
     changed
+}
+
+/// The offset of a row's middle byte in a table file.
+fn find_middle(table: &[u8], row: &[u8]) -> Option<usize> {
+    let middle = &row[row.len() / 2..][..64];
+    table.windows(middle.len()).position(|bytes| bytes == middle)
 }
 
 /// Changes one byte of one stored value, leaving everything else as it is.
