@@ -1,0 +1,1 @@
+//! The commands and tasks that use these logins.

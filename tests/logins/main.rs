@@ -1,0 +1,10 @@
+//! Black-box tests of logins and identity tokens. They start OpenLDAP, moto and a mock of GitHub on loopback.
+
+mod aws;
+mod commands;
+mod github;
+mod identity_tokens;
+mod import;
+mod ldap;
+mod lockout;
+mod provider;
