@@ -31,7 +31,7 @@ impl Key {
 /// A running server with the IAM role `deploy`. Dropping it kills the process.
 pub(crate) struct Moto {
     pub address: SocketAddr,
-    administrator: Key,
+    pub administrator: Key,
     _process: Child,
 }
 
@@ -75,13 +75,11 @@ impl Moto {
         })
         .await;
         moto.administrator = moto.create_user("administrator", &policy(&["*"])).await;
-        let statement = json!({"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"});
-        let trust = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
-        moto.iam(
-            "CreateRole",
-            &[("RoleName", "deploy"), ("AssumeRolePolicyDocument", &trust)],
-        )
-        .await;
+        let parameters = [
+            ("RoleName", "deploy"),
+            ("AssumeRolePolicyDocument", &trust_policy()),
+        ];
+        moto.iam("CreateRole", &parameters).await;
         // The body is the number of further requests that need no authentication.
         let mut request = curl(&format!("http://{address}/moto-api/reset-auth"));
         request.args(["--header", "Content-Type: text/plain", "--data", "0"]);
@@ -127,7 +125,7 @@ impl Moto {
         parameters: &[(&str, &str)],
     ) -> Result<String, String> {
         let (service, version) = match action {
-            "GetCallerIdentity" => ("sts", "2011-06-15"),
+            "GetCallerIdentity" | "AssumeRole" => ("sts", "2011-06-15"),
             _ => ("iam", "2010-05-08"),
         };
         let mut request = curl(&format!("http://{}/", self.address));
@@ -184,6 +182,12 @@ fn curl(url: &str) -> Command {
 /// A policy that allows these actions.
 pub(crate) fn policy(actions: &[&str]) -> String {
     let statement = json!({"Effect": "Allow", "Action": actions, "Resource": "*"});
+    json!({"Version": "2012-10-17", "Statement": [statement]}).to_string()
+}
+
+/// A trust policy that lets anyone assume a role.
+pub(crate) fn trust_policy() -> String {
+    let statement = json!({"Effect": "Allow", "Principal": {"AWS": "*"}, "Action": "sts:AssumeRole"});
     json!({"Version": "2012-10-17", "Statement": [statement]}).to_string()
 }
 
