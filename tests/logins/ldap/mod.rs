@@ -1,1 +1,4 @@
 //! The LDAP auth method.
+
+#[allow(dead_code)]
+pub(crate) mod server;
