@@ -84,6 +84,11 @@ impl PublicKey {
         &self.bytes
     }
 
+    /// The big-endian modulus and exponent, as a JWK has them. `None` unless it is an RSA key.
+    pub fn rsa_integers(&self) -> Option<[&[u8]; 2]> {
+        rsa_keys::public_integers(&self.bytes).filter(|_| self.key_type.is_rsa())
+    }
+
     /// The SubjectPublicKeyInfo.
     pub fn to_der(&self) -> Vec<u8> {
         let encode = || -> Result<Vec<u8>> {

@@ -155,6 +155,12 @@ pub(crate) fn public_part(private_der: &[u8]) -> Result<Vec<u8>> {
         .to_der()?)
 }
 
+/// The big-endian modulus and exponent of a public key, without leading zeros.
+pub(crate) fn public_integers(der: &[u8]) -> Option<[&[u8]; 2]> {
+    let key = pkcs1::RsaPublicKey::from_der(der).ok()?;
+    Some([key.modulus.as_bytes(), key.public_exponent.as_bytes()])
+}
+
 /// Checks a public key and its size.
 pub(crate) fn check_public_key(der: &[u8], modulus_bytes: Option<usize>) -> Result<()> {
     let size = parse_public_key(der, INTEGER_LIMIT_BYTES)?.size();

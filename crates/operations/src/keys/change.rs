@@ -9,7 +9,7 @@ use crate::operations::{Caller, OperationError, Operations};
 use conclave_audit::Subject;
 use conclave_cluster::{
     apply::CHANGED_VERSIONS_MAX,
-    command::{Operation, SecretRef, VersionChange},
+    command::{Operation, Precondition, SecretRef, VersionChange},
     model::{Action, Version},
 };
 use futures::{FutureExt, future::BoxFuture};
@@ -30,6 +30,8 @@ pub struct KeyChange<'a> {
     pub trim_below: Option<Version>,
     /// A version to add as the latest.
     pub new_version: Option<&'a NewKeyVersion>,
+    /// A precondition on another record. If it fails, the result is `Changing`.
+    pub precondition: Option<Precondition>,
 }
 
 impl Operations {
@@ -107,6 +109,7 @@ impl Operations {
             for (action, operation) in operations {
                 steps.push(described_step(&call, action, change.description, operation));
             }
+            steps[0].preconditions.extend(change.precondition);
             steps.extend(record_steps(&call, &key.name, Some(&record))?);
             commit(&call, key.unchanged, steps).await?;
             Ok(Arc::new(record))

@@ -52,12 +52,24 @@ impl Operations {
         key: &'a Key,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<(), OperationError>> {
+        self.delete_key_if(caller, key, None, deadline)
+    }
+
+    /// Like [`Self::delete_key`], with a precondition on another record. If that fails, the result is `Changing` too.
+    pub fn delete_key_if<'a>(
+        &'a self,
+        caller: &'a Caller,
+        key: &'a Key,
+        precondition: Option<Precondition>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<(), OperationError>> {
         async move {
             let subject = Subject::Secret(&key.secret_name);
             let call = self
                 .begin_key_call(caller, Action::Delete, subject, deadline)
                 .await?;
             let mut steps = deletion_steps(&call, key)?;
+            steps[0].preconditions.extend(precondition);
             steps.extend(record_steps(&call, &key.name, None)?);
             commit(&call, key.unchanged, steps).await
         }

@@ -38,6 +38,19 @@ impl Operations {
         entries: Vec<DescribedUse>,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<KeyMaterial, OperationError>> {
+        self.use_version(caller, key, key.record.latest(), preconditions, entries, deadline)
+    }
+
+    /// Like [`Self::use_latest_version`], for any version.
+    pub fn use_version<'a>(
+        &'a self,
+        caller: &'a Caller,
+        key: &'a Key,
+        version: Version,
+        preconditions: &'a [Precondition],
+        entries: Vec<DescribedUse>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<KeyMaterial, OperationError>> {
         async move {
             let subject = Subject::Secret(&key.secret_name);
             let call = self
@@ -48,7 +61,7 @@ impl Operations {
                 details.key_use = Some(entry.key_use);
                 details.detail = Some(entry.detail.into());
                 details.certificate = entry.certificate;
-                let operation = disclosure(&call, key, key.record.latest());
+                let operation = disclosure(&call, key, version);
                 details.step_for(&self.cluster, &call.keyring, caller, Action::Use, operation)
             };
             let mut steps: Vec<Step> = entries.into_iter().map(step).collect();
