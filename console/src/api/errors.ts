@@ -42,6 +42,11 @@ export class ApiError extends Error {
     return this.status === 404;
   }
 
+  /** A server on which the request depends, such as a directory, is down or sent an invalid response. */
+  get isProviderFailure(): boolean {
+    return this.status === 424;
+  }
+
   get isUnavailable(): boolean {
     return this.status === 0 || this.status >= 502;
   }

@@ -71,6 +71,7 @@ async function renewToken(): Promise<void> {
   if (state.kind !== "active" || !storedSession.value?.ownsToken || !state.caller.token?.is_renewable) return;
   await callOnToken("renew-self").catch((error) => {
     // The next description of the session then schedules another attempt.
-    if (error instanceof ApiError && error.isUnavailable) [tokenExpiresMs, hasInputSinceRenewal] = [0, true];
+    const isTemporary = error instanceof ApiError && (error.isUnavailable || error.isProviderFailure);
+    if (isTemporary) [tokenExpiresMs, hasInputSinceRenewal] = [0, true];
   });
 }

@@ -9,7 +9,7 @@ import { href } from "../../lib/router";
 import { command, option } from "../../lib/shell";
 import { discardKeptWork, keptWork } from "../../lib/unsaved";
 import { trimSlashes } from "../../lib/vaultLinks";
-import { findOriginError, logInWithPassword, logInWithToken, loginHint, redirectError, startOidcLogin } from "./flows";
+import { findOriginError, logInWithGitHub, logInWithPassword, logInWithToken, loginHint, redirectError, startOidcLogin } from "./flows";
 import "./login.css";
 
 const CHOICE_KEY = "conclave.login";
@@ -21,6 +21,8 @@ const NAME_LENGTH_MAX = 32;
 const METHODS = [
   { value: "oidc", label: "SSO" },
   { value: "userpass", label: "Password" },
+  { value: "ldap", label: "LDAP" },
+  { value: "github", label: "GitHub" },
   { value: "token", label: "Token" },
 ] as const;
 
@@ -116,6 +118,7 @@ function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
   const originError = useResource(findOriginError, []).data;
   const hasKeptWork = useObservable(keptWork).size > 0;
   const { method, role } = choice;
+  const takesPassword = method === "userpass" || method === "ldap";
   // The redirect to the provider would lose the work. All tabs share the session.
   const needsNewTab = method === "oidc" && hasKeptWork;
   const defaultPath = listed.find(({ type }) => type === method)?.path ?? method;
@@ -128,13 +131,14 @@ function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
     redirectError.set(undefined);
     if (needsNewTab) window.open(href("/"), "_blank", "noopener");
     else if (method === "oidc") await startOidcLogin({ ...mount, path }, role.trim());
-    else if (method === "userpass") await logInWithPassword(mount, user.trim(), credential);
+    else if (takesPassword) await logInWithPassword(method, mount, user.trim(), credential);
+    else if (method === "github") await logInWithGitHub(mount, credential.trim());
     else await logInWithToken(credential.trim());
     remember();
   });
   const error = login.error ?? originError ?? earlierError;
   const cli = command("conclave", "login", ["--addresses", location.origin], option("--method", method), [
-    method === "userpass" && option("--username", user.trim()),
+    takesPassword && option("--username", user.trim()),
     method === "oidc" && option("--role", role.trim()),
     method !== "token" && [option("--namespace", mount.namespace), mount.path !== method && ["--path", mount.path]],
   ]);
@@ -181,7 +185,7 @@ function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
         {method === "oidc" && (
           <p class="muted">Your identity provider confirms who you are, and sends you back here.</p>
         )}
-        {method === "userpass" && (
+        {takesPassword && (
           <>
             <Field label="Username">
               <Input value={user} onValue={setUser} autocomplete="username" required />
@@ -196,6 +200,18 @@ function LoginForm({ listed, hasEnded, onNamespace }: LoginFormProps) {
               />
             </Field>
           </>
+        )}
+        {method === "github" && (
+          <Field
+            label="Personal access token"
+            hint={
+              <>
+                It needs only the scope <code>read:org</code>. The cluster keeps it, encrypted, to renew your login.
+              </>
+            }
+          >
+            <Input value={credential} onValue={setCredential} type="password" autocomplete="one-time-code" required />
+          </Field>
         )}
         {method === "token" && (
           <Field label="Token" hint="It is exchanged for a session, and not stored in this browser.">

@@ -3,6 +3,7 @@
 import { encodePath, vault } from "../../api/client";
 import { ApiError, hasStatus } from "../../api/errors";
 import { describeNode, refreshLogin, startSession } from "../../api/session";
+import { sentence } from "../../lib/format";
 import { toError } from "../../lib/hooks";
 import { Observable } from "../../lib/observable";
 import { BASE, navigate } from "../../lib/router";
@@ -13,6 +14,11 @@ const PENDING_KEY = "conclave.oidc";
 const TEST_KEY = "conclave.oidc-test";
 /** Vault's UI uses the same path, so a redirect URI that is registered for it works here too. */
 const CALLBACK_PATH = /^\/ui\/vault\/auth\/.+\/oidc\/callback$/;
+
+const METHOD_NAMES = { oidc: "SSO", userpass: "password", ldap: "LDAP", github: "GitHub" };
+const DISABLED_HINT = "Your account may be disabled in this cluster; ask an administrator";
+
+export type PasswordMethod = "userpass" | "ldap";
 
 /** An auth method. Its path has no `auth/` and no slashes around it. */
 export interface AuthMount {
@@ -30,6 +36,10 @@ interface PendingLogin {
 
 interface LoginResponse {
   auth: { client_token: string };
+}
+
+interface AuthUrlResponse {
+  data: { auth_url: string; state?: string };
 }
 
 /** Why the login that the URL asked for failed. */
@@ -57,9 +67,45 @@ export async function startLogin(): Promise<void> {
   await refreshLogin();
 }
 
-export async function logInWithPassword(mount: AuthMount, user: string, password: string): Promise<void> {
-  const { auth } = await callMount<LoginResponse>(mount, `login/${encodePath(user)}`, { password });
+export async function logInWithPassword(
+  method: PasswordMethod,
+  mount: AuthMount,
+  user: string,
+  password: string,
+): Promise<void> {
+  await startSession(await redeemPassword(method, mount, user, password), { ownsToken: true });
+}
+
+/** Exchanges a password for a token. */
+export async function redeemPassword(
+  method: PasswordMethod,
+  mount: AuthMount,
+  user: string,
+  password: string,
+): Promise<string> {
+  const request = callMount<LoginResponse>(method, mount, `login/${encodePath(user)}`, { password });
+  const { auth } = await request.catch((error) => {
+    // The node gives no reason for a 403, so that it does not reveal whether the user exists.
+    if (!(error instanceof ApiError && error.isDenied)) throw explainOutage(error, "the directory");
+    const cause = "the account may be locked after too many failed logins, or disabled";
+    throw new Error(`${error.message}: ${cause}. Try again later, or ask an administrator`);
+  });
+  return auth.client_token;
+}
+
+export async function logInWithGitHub(mount: AuthMount, token: string): Promise<void> {
+  const { auth } = await callMount<LoginResponse>("github", mount, "login", { token }).catch((error) => {
+    if (!(error instanceof ApiError && error.isDenied)) throw explainOutage(error, "GitHub");
+    throw new Error(`${error.message}. ${DISABLED_HINT}`);
+  });
   await startSession(auth.client_token, { ownsToken: true });
+}
+
+/** Keeps a user from retyping a credential that may be correct. */
+function explainOutage(error: unknown, provider: string): unknown {
+  if (!(error instanceof ApiError && error.isProviderFailure)) return error;
+  const summary = `the login could not be checked with ${provider}. Try again later, or use another method.`;
+  return new Error(`${summary}\n${sentence(error.message)}`);
 }
 
 export async function logInWithToken(token: string): Promise<void> {
@@ -72,7 +118,7 @@ export async function startOidcLogin(mount: AuthMount, role: string, { isTest = 
   const nonce = crypto.randomUUID();
   const redirectUri = `${location.origin}${BASE}/vault/auth/${encodePath(mount.path)}/oidc/callback`;
   const request = { role, redirect_uri: redirectUri, client_nonce: nonce };
-  const { data } = await callMount<{ data: { auth_url: string; state?: string } }>(mount, "oidc/auth_url", request);
+  const { data } = await callMount<AuthUrlResponse>("oidc", mount, "oidc/auth_url", request);
   if (!data.auth_url) throw new Error(`the role does not exist, or does not allow the redirect URI ${redirectUri}`);
   if (data.state) throw new Error("this role uses the device flow, which only the CLI supports");
   // The URL comes from the provider's metadata.
@@ -107,10 +153,10 @@ async function redeemCode(pending: PendingLogin, response: URLSearchParams): Pro
   const refusal = response.get("error_description") ?? response.get("error");
   if (refusal) throw new Error(`the identity provider refused the login: ${refusal}`);
   response.set("client_nonce", pending.nonce);
-  const { auth } = await callMount<LoginResponse>(pending.mount, `oidc/callback?${response}`).catch((error) => {
+  const { auth } = await callMount<LoginResponse>("oidc", pending.mount, `oidc/callback?${response}`).catch((error) => {
     // The node gives no reason for a 403.
     if (!(error instanceof ApiError && error.isDenied)) throw error;
-    throw new Error(`${error.message}. Your account may be disabled in this cluster; ask an administrator`);
+    throw new Error(`${error.message}. ${DISABLED_HINT}`);
   });
   return auth.client_token;
 }
@@ -127,13 +173,12 @@ async function redeemDevelopmentLink(code: string): Promise<void> {
   await startSession(data.token, { ownsToken: false });
 }
 
-function callMount<T>({ namespace, path }: AuthMount, route: string, body?: object): Promise<T> {
+function callMount<T>(method: keyof typeof METHOD_NAMES, { namespace, path }: AuthMount, route: string, body?: object): Promise<T> {
   return vault<T>(`auth/${encodePath(path)}/${route}`, { namespace, body, isAnonymous: true }).catch((error) => {
     // The node requires a credential on every path that is not a login route, whether or not it exists.
     if (!hasStatus(error, 401) && !hasStatus(error, 404)) throw error;
-    const method = route.startsWith("oidc/") ? "SSO" : "password";
     const place = `auth/${path}/${namespace && ` in the namespace ${namespace}`}`;
-    throw new Error(`no ${method} login is enabled at ${place}. Choose another method, or check More options`);
+    throw new Error(`no ${METHOD_NAMES[method]} login is enabled at ${place}. Choose another method, or check More options`);
   });
 }
 
