@@ -44,6 +44,8 @@ export interface Caller {
   is_administrator: boolean;
   can_list_people: boolean;
   can_list_applications: boolean;
+  /** Whether the user may use identity tokens or manage the OIDC provider. */
+  can_use_identity: boolean;
   /** The secrets engines that the user may mount at their usual paths. */
   mountable_engines: string[];
 }
@@ -118,7 +120,15 @@ async function describeCaller(): Promise<Caller> {
   const caller = await native<Caller>("whoami");
   const [people, applications] = ["identity/entity/id/", "auth/approle/role/"];
   const engines = ["transit", "pki", "ssh", "database", "aws"];
-  const paths = [people, applications, ...engines.map((kind) => `sys/mounts/${kind}`)];
+  const identityLists = ["role", "key", "client"].map((kind) => `identity/oidc/${kind}/`);
+  const identityTokens = "identity/oidc/token/*";
+  const paths = [
+    people,
+    applications,
+    ...identityLists,
+    identityTokens,
+    ...engines.map((kind) => `sys/mounts/${kind}`),
+  ];
   const options = { body: { paths }, namespace: caller.token?.namespace };
   const granted = await vault<{ data: Record<string, string[]> }>("sys/capabilities-self", options).catch(
     () => undefined,
@@ -129,6 +139,7 @@ async function describeCaller(): Promise<Caller> {
     ...caller,
     can_list_people: may("list", people),
     can_list_applications: may("list", applications),
+    can_use_identity: identityLists.some((path) => may("list", path)) || may("read", identityTokens),
     mountable_engines: engines.filter((kind) => may("update", `sys/mounts/${kind}`)),
   };
 }

@@ -8,6 +8,7 @@ import {
   Database,
   FileLock,
   House,
+  IdCard,
   KeyRound,
   ScrollText,
   Server,
@@ -92,6 +93,14 @@ export const SECTIONS: readonly Section[] = [
       subpages: () => [["Connect an application", "/applications/new"]],
     },
   ),
+  section("Identity", IdCard, "e", async () => (await import("../pages/identity/IdentityPage")).IdentityPage, {
+    isOffered: (caller) => caller.can_use_identity,
+    subpages: () => [
+      ["Identity token roles", "/identity/roles"],
+      ["Signing keys", "/identity/keys"],
+      ["OIDC clients", "/identity/clients"],
+    ],
+  }),
   section("Audit", ScrollText, "a", async () => (await import("../pages/audit/AuditPage")).AuditPage, {
     isOffered: (caller) => caller.can_audit,
   }),

@@ -15,6 +15,11 @@ const PLAIN_PAGES = new Map([
   ["access/identity/groups", "/access/groups"],
   ["access/leases", "/access/tokens"],
   ["access/namespaces", "/access/namespaces"],
+  ["access/oidc", "/identity/clients"],
+  ["access/oidc/assignments", "/identity/assignments"],
+  ["access/oidc/keys", "/identity/keys"],
+  ["access/oidc/providers", "/identity/providers"],
+  ["access/oidc/scopes", "/identity/scopes"],
   ["policies", "/access/policies"],
   ["settings/auth", "/access/auth"],
   ["settings/mount-secret-backend", "/access/mounts"],
@@ -53,7 +58,7 @@ export function translateVaultLink(url: URL): string | undefined {
   const startsWith = (start: string) => `${segments.join("/")}/`.startsWith(`${start}/`);
   const [start, path = "/"] = [...PLAIN_PAGES].findLast(([start]) => startsWith(start)) ?? [];
   const mount = start === "access" && first && `auth/${first}/`;
-  return href(path, { namespace: path.startsWith("/access") && namespace, mount });
+  return href(path, { namespace: /^\/(access|identity)/.test(path) && namespace, mount });
 }
 
 /** `route` is such as `show/a/b` for KV v1, and `kv/NAME/details` or `kv/list/a` for KV v2, whose NAME is one segment. */

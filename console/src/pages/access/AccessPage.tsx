@@ -12,7 +12,7 @@ import { Grants } from "./Grants";
 import { Groups } from "./Groups";
 import { Keys } from "./Keys";
 import { Mounts } from "./Mounts";
-import { ANY_METHOD, authMountsIn, rolesPath } from "./methods";
+import { ANY_METHOD, authMountsIn, offeredTabs, tabPaths } from "./methods";
 import { Namespaces } from "./Namespaces";
 import { Policies } from "./Policies";
 import { NEEDS_OPERATE } from "./permissions";
@@ -45,8 +45,8 @@ export function AccessPage() {
   const { segments } = useRoute();
   const scope = useScope();
   const mounts = useRefreshedMounts();
-  const roleLists = authMountsIn(mounts, scope.namespace).map((mount) => `${rolesPath(mount)}/`);
-  const can = useCapabilities([...Object.values(PATHS), ANY_METHOD, ...roleLists]);
+  const methods = authMountsIn(mounts, scope.namespace);
+  const can = useCapabilities([...Object.values(PATHS), ANY_METHOD, ...tabPaths(methods)]);
   const canList = (path: string) => !!can?.(path, "list");
   const canUpdate = (path: string) => !!can?.(path, "update");
   const clusterWide = { isOffered: caller.can_operate, isClusterWide: true };
@@ -57,7 +57,7 @@ export function AccessPage() {
       segment: "auth",
       label: "Auth methods",
       view: AuthMethods,
-      isOffered: roleLists.some(canList) || canUpdate(ANY_METHOD),
+      isOffered: methods.some((mount) => can && offeredTabs(mount, can).length > 0) || canUpdate(ANY_METHOD),
     },
     { segment: "groups", label: "Groups", view: Groups, isOffered: canList(PATHS.groups) },
     { segment: "tokens", label: "Tokens", view: Tokens, isOffered: canList(PATHS.tokens) || canUpdate(PATHS.newToken) },

@@ -3,18 +3,52 @@
 import { Plus, Settings2, SlidersHorizontal, Trash2 } from "lucide";
 import { loadMounts, type Mount, useMounts } from "../../api/mounts";
 import { useSession } from "../../api/session";
-import { Banner, Button, Card, confirm, Denied, Icon, Loading, Menu, SafeText, toast } from "../../components";
-import { useResource } from "../../lib/hooks";
+import {
+  Async,
+  Banner,
+  Button,
+  Card,
+  Cli,
+  confirm,
+  Denied,
+  EmptyState,
+  Icon,
+  Loading,
+  lazy,
+  Menu,
+  SafeText,
+  Tabs,
+  toast,
+} from "../../components";
+import { type Resource, useResource } from "../../lib/hooks";
 import { navigate, useRoute } from "../../lib/router";
 import { option } from "../../lib/shell";
 import { trimSlashes } from "../../lib/vaultLinks";
-import { ANY_METHOD, authMountsIn, isTokenMethod, METHODS, methodName, methodOf, rolesPath } from "./methods";
+import type { Frame } from "./Collection";
+import {
+  ANY_METHOD,
+  authMountsIn,
+  configPath,
+  isTokenMethod,
+  METHODS,
+  type MethodTab,
+  methodName,
+  methodOf,
+  offeredTabs,
+  tabPaths,
+  tabsOf,
+  tunePath,
+} from "./methods";
 import { SideLink } from "./parts";
 import { Roles } from "./Roles";
 import { creationRoute } from "./requests";
 import { formHref, openForm, readSettings, SettingsDialog, useOpenForm, writeSettings } from "./SettingsDialog";
+import { StoredSettings } from "./StoredSettings";
 import { operand, useCapabilities, useScope } from "./scope";
 import { type Settings, toOptions } from "./settings";
+
+const Lockout = lazy(async () => (await import("./Lockout")).Lockout);
+const DirectoryCheck = lazy(async () => (await import("./DirectoryCheck")).DirectoryCheck);
 
 const MARKER_HINT =
   "The setup task recognizes its auth method by this text. If you change it, the task no longer manages it.";
@@ -24,7 +58,7 @@ export function AuthMethods() {
   const { query } = useRoute();
   const form = useOpenForm();
   const all = authMountsIn(useMounts(), scope.namespace);
-  const can = useCapabilities([ANY_METHOD, ...all.map((mount) => `${rolesPath(mount)}/`)]);
+  const can = useCapabilities([ANY_METHOD, ...tabPaths(all)]);
   if (!can) {
     return (
       <Card flush>
@@ -34,7 +68,7 @@ export function AuthMethods() {
   }
   const canEnable = can(ANY_METHOD, "update") && can(ANY_METHOD, "sudo");
   const mounts = all
-    .filter((mount) => canEnable || can(`${rolesPath(mount)}/`, "list"))
+    .filter((mount) => canEnable || offeredTabs(mount, can).length > 0)
     .sort((a, b) => Number(isTokenMethod(a)) - Number(isTokenMethod(b)));
   const selected = mounts.find(({ path }) => path === query.get("mount")) ?? mounts[0];
   if (!selected) {
@@ -66,7 +100,7 @@ export function AuthMethods() {
           ))}
         </ul>
       </Card>
-      <AuthMethod key={selected.accessor} mount={selected} />
+      <AuthMethod key={selected.accessor} mount={selected} offered={offeredTabs(selected, can)} />
       {form === "enable" && <EnableDialog />}
     </div>
   );
@@ -75,23 +109,23 @@ export function AuthMethods() {
 function EnableDialog() {
   const scope = useScope();
   const pathOf = ({ path, type }: Settings) => trimSlashes(String(path || type));
+  const isListed = (type: unknown) => !!METHODS.get(String(type))?.suitsBrowsers;
   async function enable(values: Settings) {
     const [path, { type, description }] = [pathOf(values), values];
-    // People find these two on the login page.
-    const config = { listing_visibility: type === "oidc" || type === "userpass" ? "unauth" : "hidden" };
+    const config = { listing_visibility: isListed(type) ? "unauth" : "hidden" };
     await writeSettings(creationRoute("auth", path), {
       body: { type, description, config },
       namespace: scope.namespace,
     });
     await loadMounts();
     toast(`Enabled the auth method ${path}.`);
-    const form = METHODS.get(String(type))?.config?.isRequired && "config";
+    const form = METHODS.get(String(type))?.config?.required && "config";
     navigate(scope.href("/auth", { mount: `auth/${path}/`, form }), { replace: true });
   }
   return (
     <SettingsDialog
       title="Enable an auth method"
-      description="Password and OpenID Connect methods are offered on the login page."
+      description="Password, OpenID Connect, LDAP and GitHub methods are offered on the login page."
       submitLabel="Enable"
       path={ANY_METHOD}
       initial={{ type: "userpass" }}
@@ -110,7 +144,7 @@ function EnableDialog() {
         scope.command("auth enable", String(type), [
           option("--path", path as string),
           option("--description", description as string),
-          (type === "oidc" || type === "userpass") && ["--listed", "true"],
+          isListed(type) && ["--listed", "true"],
         ])
       }
       save={enable}
@@ -118,19 +152,24 @@ function EnableDialog() {
   );
 }
 
-function AuthMethod({ mount }: { mount: Mount }) {
-  const { namespace, command } = useScope();
+function AuthMethod({ mount, offered }: { mount: Mount; offered: MethodTab[] }) {
+  const { namespace, command, href } = useScope();
+  const { query } = useRoute();
   const { caller } = useSession();
   const form = useOpenForm();
   const [name, { config }] = [methodName(mount), methodOf(mount)];
-  const [configPath, mountPath] = [`${mount.path}config`, `sys/auth/${name}`];
-  const can = useCapabilities([configPath, mountPath, `${mountPath}/tune`]);
-  const checksConfig = !!config?.isRequired && !!can?.(configPath, "read");
-  const isUnconfigured = useResource(
-    async (signal) => checksConfig && !(await readSettings(configPath, namespace, signal)),
-    [checksConfig],
+  const [path, mountPath] = [configPath(mount), `sys/auth/${name}`];
+  const can = useCapabilities([path, mountPath, tunePath(mount)]);
+  // A tab that is not offered still has a URL, and the node decides.
+  const tab = tabsOf(mount).find(({ id }) => id === query.get("tab")) ?? offered[0];
+  const readsConfig = tab?.id === "config" || (!!config?.required && !!can?.(path, "read"));
+  const stored = useResource(
+    async (signal) => (readsConfig ? ((await readSettings(path, namespace, signal)) ?? null) : undefined),
+    [readsConfig],
   );
-  const canConfigure = !!config && !!can?.(configPath, "update");
+  const lacksRequiredField = typeof config?.required === "string" && !!stored.data && !stored.data[config.required];
+  const isUnconfigured = !!config?.required && (stored.data === null || lacksRequiredField);
+  const canConfigure = !!config && !!can?.(path, "update");
   async function remove() {
     const isOwn = caller.identity?.auth_accessor === mount.accessor;
     const isRemoved = await confirm({
@@ -152,7 +191,7 @@ function AuthMethod({ mount }: { mount: Mount }) {
       class="button secondary square"
       items={[
         canConfigure && { label: "Configure", icon: Settings2, onSelect: () => openForm("config") },
-        !!can?.(`${mountPath}/tune`, "update") && {
+        !!can?.(tunePath(mount), "update") && {
           label: "Tune",
           icon: SlidersHorizontal,
           onSelect: () => openForm("tune"),
@@ -173,40 +212,105 @@ function AuthMethod({ mount }: { mount: Mount }) {
       Configure
     </Button>
   );
-  return (
-    <Roles mount={mount} menu={menu}>
-      {isUnconfigured.data && (
+  const tabs = offered.map(({ id, label }) => ({
+    label,
+    href: href("/auth", { mount: mount.path, tab: id }),
+    isCurrent: id === tab?.id,
+  }));
+  const header = (
+    <>
+      {tabs.length > 1 && <Tabs label="Parts of the auth method" tabs={tabs} />}
+      {isUnconfigured && (
         <div class="method-notice">
           <Banner tone="warning" action={configure}>
             Nobody can log in with this method until it is configured.
           </Banner>
         </div>
       )}
+    </>
+  );
+  const frame = {
+    title: <SafeText text={mount.path} />,
+    description: <SafeText text={[mount.description, mount.accessor].filter(Boolean).join(" · ")} />,
+    menu,
+    header,
+    query: { mount: mount.path },
+  };
+  function view() {
+    if (tab?.id === "config") return <Configuration {...{ mount, frame, stored, canConfigure }} />;
+    if (tab?.id === "check") return <DirectoryCheck mount={mount} frame={frame} />;
+    if (tab?.id === "lockout") return <Lockout mount={mount} frame={frame} />;
+    return <Roles key={tab?.id} mount={mount} list={tab?.list ?? methodOf(mount).lists[0]} frame={frame} />;
+  }
+  return (
+    <div class="auth-method">
+      {view()}
       {form === "config" && config && (
         <SettingsDialog
           title={<SafeText text={`Configure ${name}`} />}
           description={methodOf(mount).label}
           submitLabel="Save"
-          path={configPath}
-          read={(signal) => readSettings(configPath, namespace, signal)}
+          path={path}
+          read={(signal) => readSettings(path, namespace, signal)}
           common={config.common}
           storedSecret={config.storedSecret}
-          cli={(body, operands) => command("api write", configPath, operands(body))}
+          cli={(body, operands) => command("api write", path, operands(body))}
           save={async (body) => {
-            await writeSettings(configPath, { body, namespace });
+            await writeSettings(path, { body, namespace });
             toast(`Saved the configuration of ${name}.`);
-            isUnconfigured.reload();
+            stored.reload();
           }}
         />
       )}
       {form === "tune" && <TuneDialog mount={mount} />}
-    </Roles>
+    </div>
+  );
+}
+
+interface ConfigurationProps {
+  mount: Mount;
+  frame: Frame;
+  /** `null` if nothing is stored. */
+  stored: Resource<Settings | null | undefined>;
+  canConfigure: boolean;
+}
+
+function Configuration({ mount, frame, stored, canConfigure }: ConfigurationProps) {
+  const { command } = useScope();
+  const common = methodOf(mount).config?.common ?? [];
+  const first = common.flatMap((field) => (typeof field === "object" ? field.name : field || []));
+  const edit = canConfigure && (
+    <Button variant="primary" icon={Settings2} href={formHref("config")}>
+      Edit
+    </Button>
+  );
+  return (
+    <Card
+      flush
+      title={frame.title}
+      description={frame.description}
+      actions={[edit, frame.menu]}
+      footer={<Cli command={command("api read", configPath(mount))} />}
+    >
+      {frame.header}
+      <Async resource={stored}>
+        {(settings) =>
+          settings ? (
+            <div class="card-body">
+              <StoredSettings settings={settings} first={first} />
+            </div>
+          ) : (
+            <EmptyState icon={Settings2} title="Nothing is configured" />
+          )
+        }
+      </Async>
+    </Card>
   );
 }
 
 function TuneDialog({ mount }: { mount: Mount }) {
   const { namespace, command } = useScope();
-  const path = `sys/auth/${methodName(mount)}/tune`;
+  const path = tunePath(mount);
   const visibilities = toOptions({ hidden: "Not offered", unauth: "Offered" });
   return (
     <SettingsDialog
@@ -219,7 +323,7 @@ function TuneDialog({ mount }: { mount: Mount }) {
         !isTokenMethod(mount) && {
           name: "listing_visibility",
           label: "On the login page",
-          description: "The console can log in with a password or with OpenID Connect.",
+          description: "The console can log in with a password, OpenID Connect, LDAP or GitHub.",
           options: visibilities,
         },
         { name: "default_lease_ttl", label: "Default token TTL", description: "For roles that set none." },

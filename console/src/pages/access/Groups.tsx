@@ -4,7 +4,6 @@ import { Link, Pencil, Plus, Trash2, Users } from "lucide";
 import { vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
 import { useMounts } from "../../api/mounts";
-import { loadItems } from "../../api/tasks";
 import {
   Async,
   Button,
@@ -35,9 +34,11 @@ import {
 } from "./SettingsDialog";
 import { operand, useCapabilities, useScope } from "./scope";
 import { type Option, type Settings, toOptions } from "./settings";
+import { entityOptions } from "./suggestions";
 
 const [GROUPS, ALIASES] = ["identity/group/id", "identity/group-alias"];
-const PEOPLE_MAX = 5000;
+/** The auth methods whose logins report groups. */
+const GROUP_SOURCES = ["oidc", "jwt", "ldap", "github"];
 const MEMBERS_SHOWN_MAX = 50;
 
 interface Alias {
@@ -70,17 +71,10 @@ async function listGroups(namespace: string, signal: AbortSignal): Promise<[id: 
   return Object.entries((await request.catch(ignoreStatus(404)))?.data.key_info ?? {});
 }
 
-/** The people who have an entity, by their readable names. Without them, members are shown and entered by ID. */
+/** Without the people's names, members are shown and entered by ID. */
 function useEntities(): Resource<Option[]> {
   const { namespace } = useScope();
-  return useResource(async (signal) => {
-    const listing = loadItems<{ id: string; name: string }>("people/list", namespace, {}, PEOPLE_MAX, signal);
-    const people = (await listing.catch(() => undefined))?.items.filter(({ id }) => !id.includes("/")) ?? [];
-    const counts = new Map<string, number>();
-    for (const { name } of people) counts.set(name, (counts.get(name) ?? 0) + 1);
-    // Names are not unique, and their owners may be able to choose them.
-    return people.map(({ id, name }) => ({ value: id, label: counts.get(name) === 1 ? name : `${name} (${id})` }));
-  }, []);
+  return useResource((signal) => entityOptions(namespace, signal), []);
 }
 
 export function Groups() {
@@ -227,13 +221,13 @@ function GroupDialog({ id, group, groups, entities, onChanged }: GroupProps & { 
 
 function AliasDialog({ id, group, onChanged }: GroupProps & { group: Group }) {
   const { namespace, command } = useScope();
-  const providers = authMountsIn(useMounts(), namespace).filter(({ kind }) => kind === "oidc" || kind === "jwt");
+  const providers = authMountsIn(useMounts(), namespace).filter(({ kind }) => GROUP_SOURCES.includes(kind));
   const { id: aliasId, name, mount_accessor = providers[0]?.accessor } = group.alias ?? {};
   const bodyOf = (values: Settings) => ({ ...values, canonical_id: id, ...(aliasId && { id: aliasId }) });
   if (!mount_accessor) {
     return (
       <Dialog title="Link a provider's group" onClose={closeForm}>
-        <p>First set up single sign-on, or enable an OpenID Connect or JWT auth method.</p>
+        <p>First set up single sign-on, or enable an OpenID Connect, JWT, LDAP or GitHub auth method.</p>
       </Dialog>
     );
   }
@@ -249,7 +243,7 @@ function AliasDialog({ id, group, onChanged }: GroupProps & { group: Group }) {
         {
           name: "mount_accessor",
           label: "Auth method",
-          description: "Its role needs a `groups_claim`.",
+          description: "An OpenID Connect or JWT role needs a `groups_claim`.",
           options: providers.map(({ accessor, path }) => ({ value: accessor, label: path })),
         },
       ]}

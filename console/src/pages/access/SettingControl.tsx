@@ -50,10 +50,10 @@ export function SettingControl({ field, entry, onEntry, error, autofocus }: Sett
     if (kind === "secret") {
       return <Input {...shared} type="password" autocomplete="one-time-code" placeholder={placeholder} />;
     }
-    if (["text", "integer", "duration"].includes(kind) && !text.includes("\n")) {
+    if (["text", "integer", "duration"].includes(kind) && !text.includes("\n") && !field.rows) {
       return <Input {...shared} placeholder={placeholder} />;
     }
-    const rows = Math.min(Math.max(text.split("\n").length, kind === "pem" ? 4 : 2), 10);
+    const rows = Math.min(Math.max(text.split("\n").length, field.rows ?? (kind === "pem" ? 4 : 2)), 10);
     return <TextArea {...shared} mono rows={rows} placeholder={placeholder} />;
   }
   return (

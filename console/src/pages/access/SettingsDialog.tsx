@@ -4,14 +4,14 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { encodePath, type RequestOptions, vault } from "../../api/client";
 import { ignoreStatus } from "../../api/errors";
-import { type Caller, useSession } from "../../api/session";
+import { useSession } from "../../api/session";
 import { Async, Button, confirmDiscard, Dialog, toast } from "../../components";
 import { sentence } from "../../lib/format";
 import { toError, useAction, useResource } from "../../lib/hooks";
 import { hrefWithQuery, setQuery, useRoute } from "../../lib/router";
 import { interruptedState, useUnsavedWork } from "../../lib/unsaved";
 import { SettingControl } from "./SettingControl";
-import { includesCapability, listKeys, ownCapabilities, useScope } from "./scope";
+import { useScope } from "./scope";
 import {
   type Entry,
   fromEntry,
@@ -19,12 +19,14 @@ import {
   isPolicyList,
   labelOf,
   loadFields,
+  type Option,
   type SettingField,
   type Settings,
   toEntry,
   toOperands,
   valuesToRepeat,
 } from "./settings";
+import { type Lookup, policyOptions } from "./suggestions";
 
 /** The URL names the open form, so that it opens again, with its edits, after the user had to log in again. */
 export const useOpenForm = (): string | null => useRoute().query.get("form");
@@ -40,12 +42,16 @@ export interface SettingsForm {
   path: string;
   /** The form describes all its fields itself. The table would need a capability on `path`, whose name is made up. */
   hasOwnFields?: boolean;
+  /** Replaces the route's table, if the form's fields are not the route's. */
+  ownTable?: SettingField[] | undefined;
   /** Reads what is stored, or `undefined` if nothing is. A form that creates something has none. */
   read?: (signal?: AbortSignal) => Promise<Settings | undefined>;
   /** The values to start from if nothing is stored. They are sent. */
   initial?: Settings;
   /** The fields that come first: names in the table, changes to its rows, or with a `kind` the form's own. */
   common: readonly (string | (Partial<SettingField> & { name: string }) | false)[];
+  /** Loads the options of fields, by their names. Policies are suggested without it. */
+  suggest?: ((lookup: Lookup) => Promise<Record<string, Option[] | undefined>>) | undefined;
   /** Which of the table's other fields are under "More settings". By default all that have an effect. */
   isOther?: (field: SettingField) => boolean;
   /** The field of a secret that is stored, and would be erased by a write without it. */
@@ -62,12 +68,15 @@ export function SettingsDialog(form: SettingsForm) {
   const loaded = useResource(
     async (signal) => {
       const [table, stored] = await Promise.all([
-        form.hasOwnFields ? [] : loadFields(form.path, namespace, signal),
+        form.hasOwnFields ? [] : (form.ownTable ?? loadFields(form.path, namespace, signal)),
         form.read?.(signal),
       ]);
-      const hasPolicies = table.some(({ name }) => isPolicyList(name));
-      const options = hasPolicies ? await policyOptions(caller, namespace, signal) : [];
-      return { stored, table: table.map((field) => (isPolicyList(field.name) ? { ...field, options } : field)) };
+      const lookup = { caller, namespace, signal };
+      const policies = table.some(({ name }) => isPolicyList(name)) ? await policyOptions(lookup) : [];
+      const suggestions = (await form.suggest?.(lookup)) ?? {};
+      const optionsOf = ({ name, options }: SettingField) =>
+        isPolicyList(name) ? policies : (suggestions[name] ?? options);
+      return { stored, table: table.map((field) => ({ ...field, options: optionsOf(field) })) };
     },
     [form.path],
   );
@@ -77,16 +86,6 @@ export function SettingsDialog(form: SettingsForm) {
       <Async resource={loaded}>{() => null}</Async>
     </Dialog>
   );
-}
-
-/** Asks first, so that a user who may not list policies leaves no denial in the audit log. */
-async function policyOptions(caller: Caller, namespace: string, signal: AbortSignal) {
-  const path = "sys/policies/acl/";
-  const capabilities = await ownCapabilities(caller, namespace, [path], signal).catch(ignoreStatus(403));
-  if (!includesCapability(capabilities?.get(path), "list")) return [];
-  const names = await listKeys("sys/policies/acl", namespace, signal);
-  const attachable = names.filter((name) => !["default", "response-wrapping", "root"].includes(name));
-  return attachable.map((name) => ({ value: name, label: name }));
 }
 
 type Edits = Record<string, Entry>;
@@ -133,12 +132,17 @@ function Editing({ table, stored, ...form }: SettingsForm & { table: SettingFiel
       setEdits(JSON.stringify(entry) === JSON.stringify(original) ? rest : { ...rest, [field.name]: entry });
     }
     const isStoredSecret = field.name === secret;
+    const isKeptSecret = field.kind === "secret" && !!stored?.[`${field.name}_set`];
     const description = "It is stored but cannot be read, and saving replaces the whole configuration.";
     return (
       <>
         <SettingControl
           key={field.name}
-          field={isStoredSecret ? { ...field, description, placeholder: "Enter it again" } : field}
+          field={{
+            ...field,
+            ...(isKeptSecret && { placeholder: "Unchanged" }),
+            ...(isStoredSecret && { description, placeholder: "Enter it again" }),
+          }}
           entry={edits[field.name] ?? original}
           onEntry={onEntry}
           error={showsErrors ? errors.get(field.name) : undefined}

@@ -20,6 +20,8 @@ export interface SettingField {
   label?: string;
   description?: string;
   placeholder?: string;
+  /** Gives a text several lines. */
+  rows?: number;
   isRequired?: boolean;
   /** It has no effect, so it is shown only if a form asks for it. */
   isInformational?: boolean;
@@ -58,7 +60,8 @@ interface RouteHelp {
   };
 }
 
-const ACRONYMS = /\b(ca|cas|cidr|cn|csr|dns|id|ip|json|jwks|jwt|oid|oidc|ou|pem|pss|san|ttl|uri|url)(s?)\b/g;
+const ACRONYMS =
+  /\b(arn|aws|ca|cas|cidr|cn|csr|dn|dns|iam|id|ip|json|jwks|jwt|oid|oidc|ou|pem|pss|san|sts|tls|ttl|uri|url)(s?)\b/g;
 const PEM_BLOCK = /[\s\S]*?-----END [^-]+-----\n?|[\s\S]+/g;
 
 export const toOptions = (labels: Record<string, string>): Option[] =>

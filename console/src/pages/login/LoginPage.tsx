@@ -1,3 +1,4 @@
+import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { vault } from "../../api/client";
 import type { NodeDescription } from "../../api/session";
@@ -9,7 +10,15 @@ import { href } from "../../lib/router";
 import { command, option } from "../../lib/shell";
 import { discardKeptWork, keptWork } from "../../lib/unsaved";
 import { trimSlashes } from "../../lib/vaultLinks";
-import { findOriginError, logInWithGitHub, logInWithPassword, logInWithToken, loginHint, redirectError, startOidcLogin } from "./flows";
+import {
+  findOriginError,
+  logInWithGitHub,
+  logInWithPassword,
+  logInWithToken,
+  loginHint,
+  redirectError,
+  startOidcLogin,
+} from "./flows";
 import "./login.css";
 
 const CHOICE_KEY = "conclave.login";
@@ -50,7 +59,14 @@ async function listMethods(namespace: string, signal: AbortSignal): Promise<List
   return Object.entries(methods).map(([path, method]) => ({ ...method, path: trimSlashes(path) }));
 }
 
-export function LoginPage({ node, hasEnded }: { node: NodeDescription; hasEnded: boolean }) {
+interface LoginPageProps {
+  node: NodeDescription;
+  hasEnded: boolean;
+  /** Says what the login is for. */
+  notice?: ComponentChildren;
+}
+
+export function LoginPage({ node, hasEnded, notice }: LoginPageProps) {
   const [namespace, setNamespace] = useState(() => loginHint.namespace ?? readChoice().namespace ?? "");
   const listedNamespace = useDebounced(trimSlashes(namespace), TYPING_DELAY_MS);
   const listed = useResource((signal) => listMethods(listedNamespace, signal), [listedNamespace], {
@@ -59,6 +75,7 @@ export function LoginPage({ node, hasEnded }: { node: NodeDescription; hasEnded:
   if (!listed.data) return <Gate isLoading />;
   return (
     <Gate title="Log in to Conclave" node={node}>
+      {notice}
       <LoginForm listed={listed.data} hasEnded={hasEnded} onNamespace={setNamespace} />
       {node.dev && (
         <p class="muted small login-note">

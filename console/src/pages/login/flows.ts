@@ -173,12 +173,19 @@ async function redeemDevelopmentLink(code: string): Promise<void> {
   await startSession(data.token, { ownsToken: false });
 }
 
-function callMount<T>(method: keyof typeof METHOD_NAMES, { namespace, path }: AuthMount, route: string, body?: object): Promise<T> {
+function callMount<T>(
+  method: keyof typeof METHOD_NAMES,
+  { namespace, path }: AuthMount,
+  route: string,
+  body?: object,
+): Promise<T> {
   return vault<T>(`auth/${encodePath(path)}/${route}`, { namespace, body, isAnonymous: true }).catch((error) => {
     // The node requires a credential on every path that is not a login route, whether or not it exists.
     if (!hasStatus(error, 401) && !hasStatus(error, 404)) throw error;
     const place = `auth/${path}/${namespace && ` in the namespace ${namespace}`}`;
-    throw new Error(`no ${METHOD_NAMES[method]} login is enabled at ${place}. Choose another method, or check More options`);
+    throw new Error(
+      `no ${METHOD_NAMES[method]} login is enabled at ${place}. Choose another method, or check More options`,
+    );
   });
 }
 
