@@ -16,6 +16,7 @@ import {
 } from "../components";
 import { useObservable } from "../lib/observable";
 import { href, navigate, type Route, useRoute } from "../lib/router";
+import { authorizeTargetOf } from "../pages/authorize/path";
 import { LoginPage } from "../pages/login/LoginPage";
 import { Gate } from "./Gate";
 import { Shell } from "./Shell";
@@ -23,6 +24,7 @@ import { gatePage, PUBLIC_PAGES, SECTIONS, START_PATH, UNLISTED_PAGES } from "./
 
 const UnsealScreen = gatePage("Unseal", async () => (await import("./Outage")).UnsealScreen);
 const NoQuorumScreen = gatePage("Cannot open the console", async () => (await import("./Outage")).NoQuorumScreen);
+const AuthorizePage = gatePage("Sign in", async () => (await import("../pages/authorize/AuthorizePage")).AuthorizePage);
 
 export function App() {
   const { kind } = useObservable(loginState);
@@ -56,6 +58,7 @@ function Screen() {
       </Gate>
     );
   }
+  if (authorizeTargetOf(new URL(location.href))) return <AuthorizePage />;
   if (state.kind === "anonymous") return <LoginPage node={state.node} hasEnded={state.hasEnded} />;
   return (
     <Shell>

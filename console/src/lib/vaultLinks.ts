@@ -1,5 +1,6 @@
 // Translates the URLs of Vault's UI, so that links in existing runbooks still work after a migration.
 
+import { authorizeTargetOf } from "../pages/authorize/path";
 import { BASE, decodePath, href } from "./router";
 
 /** What a link asks of the login form. */
@@ -34,6 +35,8 @@ const isVaultLink = (url: URL) => `${url.pathname}/`.startsWith(`${BASE}/vault/`
 
 /** Other pages use `namespace` as a filter, which says nothing about where the user logs in. */
 export function loginHintOf(url: URL): LoginHint {
+  const target = authorizeTargetOf(url);
+  if (target) return { namespace: target.namespace };
   if (!isVaultLink(url) && ![`${BASE}/`, `${BASE}/overview`].includes(url.pathname)) return {};
   const [namespace, method] = ["namespace", "with"].map((name) => trimSlashes(url.searchParams.get(name) ?? ""));
   return { namespace: namespace === "root" ? "" : namespace || undefined, method: method || undefined };
@@ -41,7 +44,7 @@ export function loginHintOf(url: URL): LoginHint {
 
 /** The console's URL for one of Vault's UI. A page without an equivalent leads to the start page. */
 export function translateVaultLink(url: URL): string | undefined {
-  if (!isVaultLink(url)) return undefined;
+  if (!isVaultLink(url) || authorizeTargetOf(url)) return undefined;
   const segments = url.pathname.split("/").slice(3).filter(Boolean).map(decodePath);
   const [page, first, second] = segments;
   const { namespace } = loginHintOf(url);
