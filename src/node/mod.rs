@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `config_source` | the configuration file and its overrides |
 //! | `sockets` | binds the listeners' addresses |
+//! | `api_address` | the address at which clients reach the node |
 //! | `assembly` | creates the components and connects them |
 //! | `tasks` | the list of long-lived tasks, with their failure policies |
 //! | `signals` | SIGHUP reloads; SIGTERM and SIGINT stop |
@@ -15,6 +16,7 @@
 //! | `metrics_listener` | serves Prometheus metrics over plain HTTP |
 //! | `stale_gauges` | counts unused and overdue secrets for the metrics |
 
+mod api_address;
 mod assembly;
 mod audit_events;
 #[cfg(test)]
@@ -180,6 +182,7 @@ impl Node {
         let supervisor = Supervisor::new();
         let exposition = MetricsRenderer::new(prometheus, tls.clone());
         let foundation = Foundation {
+            api_address: api_address::api_address(&config, runtime_file.api, &tls.current().names),
             source,
             config,
             backends,

@@ -81,6 +81,8 @@ pub struct AppState {
     pub guesses: FailedAuthLimiter,
     /// The CA certificates with which clients verify the nodes.
     pub api_authorities: ApiCaFiles,
+    /// `https://HOST:PORT`, at which clients probably reach this node. Other nodes have other addresses.
+    pub api_address: String,
     /// The origins from which browsers may send requests.
     pub allowed_origins: Vec<String>,
     /// Renders the Prometheus metrics.

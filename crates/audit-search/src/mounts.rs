@@ -132,7 +132,7 @@ impl MountDirectory {
                         .unwrap_or_default(),
                     accessor: located_mount.mount.accessor.clone(),
                     has_secrets: located_mount.mount.engine.is_readable(),
-                    has_keys: located_mount.mount.engine.has_keys(),
+                    has_keys: mounts.has_keys(&located_mount, deadline).await?,
                     is_deleted: false,
                     live: Some(located_mount),
                 });

@@ -19,7 +19,7 @@ mod secret_ids;
 
 use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
-use conclave_service::{leases::Lease, mounts::Engine, operations::OperationError};
+use conclave_service::{leases::Lease, mounts::Engine, operations::{Caller, OperationError}};
 use conclave_types::credential;
 use conclave_vault::{
     address::MountAddress,
@@ -29,14 +29,14 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::Fields,
-    logins::{
+    logins::{lockout::{LockoutSettings, LoginName},
         AuthResult, issue, login_field,
         login_preconditions::{self, PresentedLease},
         names, networks, reject_login,
     },
     routes::{Kind, RouteOptions, RouteSpec, field},
 };
-use futures::future::BoxFuture;
+use futures::{FutureExt, future::BoxFuture};
 use role::{Role, RoleIdIndex};
 use secret_id::SecretId;
 use std::net::IpAddr;
@@ -117,6 +117,9 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
             .leases
             .presented::<SecretId>(&storage_path, bearer.as_bytes(), from, deadline);
         secret_id_lease = lookup.await?;
+        if !count_attempt(&app, &caller, &address, &role_name, secret_id_lease.is_some()).await? {
+            return Err(reject_login(&app, &caller, &address, &role_name, OperationError::Denied.into()).await);
+        }
         if secret_id_lease.is_none() {
             return Err(reject_login(&app, &caller, &address, &role_name, unknown()).await);
         }
@@ -154,6 +157,26 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
         Err(VaultError::Operation(OperationError::Denied)) => Err(unknown()),
         response => response,
     }
+}
+
+/// Counts a secret ID's check if the mount has lockout settings. Returns whether the role is not locked. The count is under the
+/// role's name, because `sys/locked-users` shows it, and a role ID is a credential.
+async fn count_attempt(
+    app: &AppState,
+    caller: &Caller,
+    address: &MountAddress,
+    role_name: &str,
+    is_right: bool,
+) -> Result<bool, OperationError> {
+    if LockoutSettings::effective(&address.mounted.mount).is_disabled {
+        return Ok(true);
+    }
+    let login_name = LoginName::new(address, role_name);
+    let result = match is_right {
+        true => login_name.record_success(app, caller, app.deadline()).boxed().await?,
+        false => login_name.record_failure(app, caller, app.deadline()).boxed().await?,
+    };
+    Ok(result.is_ok())
 }
 
 /// Finds the role with this role ID, and its name.

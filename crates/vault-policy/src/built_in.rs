@@ -64,6 +64,11 @@ path "sys/tools/hash" {
 path "sys/tools/hash/*" {
   capabilities = ["update"]
 }
+
+# Signing in to the clients of an OIDC provider that its entity is assigned to.
+path "identity/oidc/provider/+/authorize" {
+  capabilities = ["read", "update"]
+}
 "#;
 
 /// `response-wrapping`, the only policy of a wrapping token. It cannot be changed or assigned.
@@ -111,6 +116,8 @@ mod tests {
             ("cubbyhole/a", &["create", "delete", "list", "read", "update"]),
             ("sys/renew", &["update"]),
             ("sys/tools/hash/sha2-512", &["update"]),
+            ("identity/oidc/provider/a/authorize", &["read", "update"]),
+            ("identity/oidc/provider/a", &["deny"]),
             ("sys/tools/random", &["deny"]),
             ("secret/data/a", &["deny"]),
         ] {

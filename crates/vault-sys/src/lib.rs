@@ -6,7 +6,7 @@
 //! | `status`, `node_state` | health, seal status and leader, served without a token |
 //! | `seal` | init, seal, unseal, rekey, root token generation and key rotation |
 //! | `ui` | the preflight requests of clients |
-//! | `mounts`, `mount_request`, `mount_config` | enables, tunes and disables mounts |
+//! | `mounts`, `mount_request`, `mount_config`, `lockout_config` | enables, tunes and disables mounts |
 //! | `remount` | moves a mount |
 //! | `plugins` | the reload of backends, which has nothing to do |
 //! | `namespaces` | creates, lists and deletes namespaces |
@@ -33,6 +33,7 @@ mod import;
 mod irrevocable_leases;
 mod lease_lookup;
 mod leases;
+mod lockout_config;
 mod mount_config;
 mod mount_request;
 mod mounts;

@@ -1,5 +1,6 @@
 //! The settings of a mount: the `config` object when it is enabled, and the body when it is tuned.
 
+use super::lockout_config;
 use conclave_service::mounts::{Mount, MountSettings};
 use conclave_vault::{
     errors::{VaultError, invalid},
@@ -8,7 +9,7 @@ use conclave_vault::{
         codec::{Codec, Flag},
         field, setting,
     },
-    logins::TokenParameters,
+    logins::{TokenParameters, lockout::LockoutSettings},
     times,
     tokens::{MAX_TTL, MountTtls},
 };
@@ -106,19 +107,21 @@ pub(super) const SETTINGS: Table<MountSettings> = Table::new(&[
         field(
             "identity_token_key",
             Kind::Text,
-            "Conclave signs no identity tokens.",
+            "Built-in engines get no identity tokens.",
         )
         .rejected_unless(&["default"]),
     ),
     Setting::unstored(field("plugin_version", Kind::Text, "Only built-in engines exist.").rejected()),
-    Setting::unstored(
+    Setting::<MountSettings>::new(
         field(
-            "user_lockout_config",
+            LockoutSettings::FIELD,
             Kind::Object,
-            "At every mount, five failures lock a user out for 15 minutes.",
-        )
-        .rejected(),
-    ),
+            "For userpass, LDAP and AppRole: `lockout_threshold`, `lockout_duration`, `lockout_counter_reset_duration` and `lockout_disable`.",
+        ),
+        lockout_config::store,
+        |config| LockoutSettings::read(config).map_or_else(|| json!({}), |settings| json!(settings)),
+    )
+    .omitted_if_empty(),
 ]);
 
 /// Stores the settings that a request has, and checks the result.
@@ -221,7 +224,7 @@ fn store_flag(config: &mut MountSettings, fields: &Fields, name: &'static str) -
 }
 
 /// A TTL in seconds. `system` is stored as 0, and an empty string changes nothing.
-struct LeaseTtl;
+pub(super) struct LeaseTtl;
 
 impl Codec for LeaseTtl {
     type Stored = u64;

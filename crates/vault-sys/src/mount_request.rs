@@ -1,5 +1,6 @@
 //! Parses a request that enables or tunes a mount, and builds the resulting mount.
 
+use super::lockout_config;
 use super::mount_config::{
     self, DEFAULT_LEASE_TTL, MAX_LEASE_TTL, REQUEST_HEADERS, RESPONSE_HEADERS, TOKEN_TYPE, TRIM_SLASHES,
     VISIBILITY,
@@ -143,12 +144,20 @@ impl MountRequest {
         if let Some(config) = &self.config {
             mount_config::update(&mut mount.config, config)?;
         }
+        lockout_config::reject_misplaced(&self.body, "in `config` when a mount is enabled")?;
         mount_config::reject_misplaced_ttls(
             &mount.config,
             &self.body,
             "in `config` when a mount is enabled",
         )?;
+        lockout_config::check_supported(&mount)?;
         Ok(mount)
+    }
+
+    /// Whether the request has lockout settings, which an older node would ignore.
+    pub(super) fn has_lockout_config(&self) -> bool {
+        let mut parts = self.config.iter().chain([&self.body]);
+        parts.any(lockout_config::is_in)
     }
 
     /// Returns the mount with the requested changes.
@@ -177,6 +186,7 @@ impl MountRequest {
         }
         mount_config::update(&mut mount.config, &self.body)?;
         if let Some(config) = &self.config {
+            lockout_config::reject_misplaced(config, "outside `config` when a mount is tuned")?;
             mount_config::reject_misplaced_ttls(
                 &mount.config,
                 config,
@@ -184,6 +194,7 @@ impl MountRequest {
             )?;
         }
         self.tune_options(&mut mount)?;
+        lockout_config::check_supported(&mount)?;
         Ok(mount)
     }
 

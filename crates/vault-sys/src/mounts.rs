@@ -6,7 +6,7 @@ use super::{
     mount_request::{self, MountRequest},
 };
 use conclave_api::ApiResponse;
-use conclave_cluster::model::Action;
+use conclave_cluster::{apply::KEY_USES, model::Action};
 use conclave_service::{
     mounts::{Engine, LocatedMount},
     operations::OperationError,
@@ -17,7 +17,7 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::Fields,
-    logins::into_operation_error,
+    logins::{into_operation_error, lockout::LockoutSettings},
     paths::PathParameter,
     routes::{RouteOptions, RouteSpec},
     tokens::MAX_TTL,
@@ -157,6 +157,9 @@ impl MountTable {
 
     async fn write(self, call: &Call, raw_path: &str, body: &Body) -> Result<ApiResponse, VaultError> {
         let request = MountRequest::parse(Fields::read(body)?)?;
+        if request.has_lockout_config() {
+            call.require_version(KEY_USES).await?;
+        }
         if let Some(tune_path) = raw_path.trim_end_matches('/').strip_suffix(TUNE) {
             return tune(call, &self.path(tune_path), &request).await;
         }
@@ -273,6 +276,12 @@ fn render_tuning(located_mount: &LocatedMount) -> Value {
     view[mount_config::DEFAULT_LEASE_TTL] = effective_ttl_s(mount.config.default_lease_ttl).min(max).into();
     view[mount_config::MAX_LEASE_TTL] = max.into();
     view["description"] = mount.description.as_str().into();
+    // Vault nests the lockout settings only in the mount table.
+    if let Some(view) = view.as_object_mut()
+        && let Some(Value::Object(lockout_settings)) = view.remove(LockoutSettings::FIELD)
+    {
+        view.extend(lockout_settings);
+    }
     if let Some(options) = mount.options.as_ref().filter(|options| !options.is_empty()) {
         view["options"] = json!(options);
     }

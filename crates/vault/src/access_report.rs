@@ -199,9 +199,12 @@ fn key_requests<'a>(
         backends.for_engine(located_mount.mount.engine),
         target.name.name.as_str(),
     );
-    let mut requests = (backend.key_requests)(name);
-    if let Some(stored_key_requests) = backend.stored_key_requests {
-        requests.extend(Handle::current().block_on(stored_key_requests(app, located_mount, name))?);
+    let mut requests = Vec::new();
+    for backend in backends.all_for_engine(backend.engine) {
+        requests.extend((backend.key_requests)(name));
+        if let Some(stored_key_requests) = backend.stored_key_requests {
+            requests.extend(Handle::current().block_on(stored_key_requests(app, located_mount, name))?);
+        }
     }
     if let Some(role) = name.strip_prefix("creds/").filter(|_| backend.effects.is_some()) {
         // The target is a role's credentials, which only the requests that issue them concern.
@@ -345,12 +348,11 @@ impl Evaluator<'_> {
                     ("role", None)
                 };
                 let accesses = self.allowed_for_role(&role, entity, policies)?;
-                let rows = access_rows(
-                    HolderKind::Role,
-                    &format!("{kind}:{}", role.name),
-                    &description,
-                    accesses,
-                );
+                let principal = match &role.mapping {
+                    Some(mapping) => mapping.principal.clone(),
+                    None => format!("{kind}:{}", role.name),
+                };
+                let rows = access_rows(HolderKind::Role, &principal, &description, accesses);
                 visit(self.with_owner(rows, self.people.owner_of_role(accessor, &role.name))?)?;
             }
             if !page.has_more {

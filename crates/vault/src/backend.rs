@@ -6,7 +6,7 @@ use crate::{
     address::MountAddress,
     engine_leases::RevokeLeased,
     fields::Fields,
-    logins::{Renewal, RenewalFuture, RoleListing, RolesFuture},
+    logins::{Recheck, RecheckFuture, Renewal, RenewalFuture, RoleListing, RolesFuture},
     mount_jobs::MountJob,
     routes::RouteSpec,
 };
@@ -89,6 +89,8 @@ pub enum KeyAccess {
 pub struct AuthMethod {
     /// Returns the current token parameters of the user or role that issued a token.
     pub renew: fn(Renewal<'_>) -> RenewalFuture<'_>,
+    /// Replaces `renew` if a renewal asks an external service.
+    pub recheck: Option<fn(Recheck<'_>) -> RecheckFuture<'_>>,
     /// Whether a renewal fails once the policies of the user or role have changed.
     pub renewal_requires_same_policies: bool,
     /// The common prefix of its login paths within a mount, for `sys/leases/revoke-prefix`.
@@ -139,10 +141,20 @@ impl AuthMethod {
     pub const fn new(renew: fn(Renewal<'_>) -> RenewalFuture<'_>) -> Self {
         Self {
             renew,
+            recheck: None,
             renewal_requires_same_policies: false,
             login_prefix: "login/",
             login_role: None,
             roles: None,
+        }
+    }
+
+    /// Like [`Self::new`], for a method whose renewals ask an external service, and fail once the user's policies have changed.
+    pub const fn with_recheck(recheck: fn(Recheck<'_>) -> RecheckFuture<'_>) -> Self {
+        Self {
+            recheck: Some(recheck),
+            renewal_requires_same_policies: true,
+            ..Self::new(|_| Box::pin(async { Ok(None) }))
         }
     }
 }
@@ -177,6 +189,14 @@ impl Backends {
     pub fn for_engine(self, engine: Engine) -> &'static Backend {
         let backend = self.0.iter().copied().find(|backend| backend.engine == engine);
         backend.unwrap_or(&UNSUPPORTED)
+    }
+
+    /// That backend, and those that [extend](crate::identity::extension) it.
+    pub(crate) fn all_for_engine(self, engine: Engine) -> impl Iterator<Item = &'static Backend> {
+        self.0
+            .iter()
+            .copied()
+            .filter(move |backend| backend.engine == engine)
     }
 
     /// The auth method (`is_login`) or secrets engine with this type name.

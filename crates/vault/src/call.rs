@@ -5,7 +5,7 @@ use super::{
     authenticate::AuthorizedCaller,
     authorize::Bearer,
     body,
-    errors::VaultError,
+    errors::{VaultError, invalid},
 };
 use axum::extract::FromRequestParts;
 use conclave_api::AppState;
@@ -101,6 +101,18 @@ impl<B> Call<B> {
     /// The deadline for an operation that starts now.
     pub fn deadline(&self) -> Instant {
         self.app.deadline()
+    }
+
+    /// Fails unless this state machine version is in effect. Call it before storing what an older node would ignore.
+    pub async fn require_version(&self, version: u32) -> Result<(), VaultError> {
+        let wait = self
+            .app
+            .operations
+            .wait_briefly_for_version(version, self.deadline());
+        // Clients would retry a 503 until they time out, and then show no reason.
+        wait.await.map_err(|_| {
+            invalid("this can be used once every node runs this version; `conclave status` names the others")
+        })
     }
 }
 

@@ -29,7 +29,7 @@ async fn mount_settings_are_stored_or_rejected() {
     for (name, value) in [
         ("identity_token_key", json!("mine")),
         ("plugin_version", json!("v9.9.9")),
-        ("user_lockout_config", json!({"lockout_threshold": "3"})),
+        ("user_lockout_config", json!({"lockout_threshold": "many"})),
         ("max_lease_ttl", json!("9999999h")),
     ] {
         let setting = json!({ name: value });

@@ -33,10 +33,12 @@ const CUBBYHOLE_ENTRY: &str = "cubbyhole entry";
 const EXTERNAL_EFFECT_KIND: u8 = 0;
 
 /// The `LeaseContent::KIND` of each lease that has one store per namespace. These strings are stored, so they never change.
-const KINDS: [(&str, LeaseKind); 16] = [
+const KINDS: [(&str, LeaseKind); 19] = [
     (Token::KIND, LeaseKind::VaultToken),
     ("wrapped answer", LeaseKind::WrappingToken),
     ("oidc login", LeaseKind::PendingLogin),
+    ("oidc authorization code", LeaseKind::PendingLogin),
+    ("oidc access token", LeaseKind::OauthToken),
     ("console session", LeaseKind::ConsoleSession),
     (ApiKey::KIND, LeaseKind::ApiKey),
     (AccessToken::KIND, LeaseKind::OauthToken),
@@ -48,6 +50,7 @@ const KINDS: [(&str, LeaseKind); 16] = [
     ("certificate of device", LeaseKind::Internal),
     ("engine lease", LeaseKind::Internal),
     ("dynamic credential", LeaseKind::DynamicCredential),
+    ("renewal secret", LeaseKind::Internal),
     ("failed login", LeaseKind::Internal),
     ("completed oidc login", LeaseKind::Internal),
 ];

@@ -20,7 +20,7 @@ impl IssuingRole {
         let is_method = |engine: Engine| self.method == engine.name();
         let mut identity = AuditIdentity::of_method(&self.method);
         identity.auth_accessor = Some(self.accessor.clone());
-        if is_method(Engine::Userpass) {
+        if is_method(Engine::Userpass) || matches!(self.method.as_str(), "ldap" | "github") {
             identity.user = Some(self.name.clone());
             return identity;
         }

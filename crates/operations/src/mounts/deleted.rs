@@ -2,10 +2,13 @@
 //! when the data is destroyed.
 
 use super::{
-    Engine, Mount, Mounts, Namespace,
+    Engine, LocatedMount, Mount, Mounts, Namespace,
     removed::{REMOVED_PREFIX, RemovalRecord, RemovedItem},
 };
-use crate::operations::{Caller, OperationError, sweep::COMMAND_TIMEOUT};
+use crate::{
+    keys::KeyRecord,
+    operations::{Caller, OperationError, sweep::COMMAND_TIMEOUT},
+};
 use conclave_catalog::registry::Record;
 use conclave_types::{
     name::{NamespacePath, StorePath},
@@ -90,6 +93,21 @@ impl DeletedMount {
 }
 
 impl Mounts {
+    /// Whether a mount counts as one with keys. Every namespace has an identity mount, which counts only while it has one.
+    pub async fn has_keys(
+        &self,
+        located_mount: &LocatedMount,
+        deadline: Instant,
+    ) -> Result<bool, OperationError> {
+        let (mount, home) = (&located_mount.mount, &located_mount.namespace.home);
+        if mount.engine != Engine::Identity {
+            return Ok(mount.engine.has_keys());
+        }
+        let registry = self.operations.registry();
+        let page = registry.page::<KeyRecord, _>(home, &mount.accessor, None, 1, |_, _| Some(()), deadline);
+        Ok(!page.await?.picked.is_empty())
+    }
+
     /// All deleted mounts, restorable or destroyed, from this node's applied state. A mount may be listed twice. This checks
     /// no permission.
     pub async fn deleted(&self, deadline: Instant) -> Result<Vec<DeletedMount>, OperationError> {

@@ -176,11 +176,12 @@ pub enum Engine {
 /// A mount type that [`Engine`] does not name.
 #[derive(Debug)]
 pub struct EngineType {
-    /// Its name in Vault's API, in stored mounts and in accessors: up to 32 lowercase letters, digits and hyphens.
+    /// Its name in stored mounts: up to 32 lowercase letters, digits and hyphens. It is also its name in Vault's API and in
+    /// accessors, except that an auth method drops the prefix `auth-` there. So `auth-aws` can exist next to the engine `aws`.
     pub name: &'static str,
     /// Whether it is an auth method.
     pub is_login: bool,
-    /// Whether its store holds [keys](crate::keys).
+    /// Whether its store holds [keys](crate::keys). An auth method with keys needs the prefix `auth-`.
     pub has_keys: bool,
     /// The state machine version that must be in effect before it can be mounted. Add a version together with the type:
     /// then every node knows the type by the time that it is first mounted.
@@ -369,7 +370,13 @@ impl Engine {
             Self::Kubernetes => "kubernetes",
             Self::Cert => "cert",
             Self::Unsupported => "unsupported",
-            Self::Registered(engine_type) => engine_type.name,
+            Self::Registered(engine_type) => {
+                let login_name = engine_type
+                    .name
+                    .strip_prefix("auth-")
+                    .filter(|_| engine_type.is_login);
+                login_name.unwrap_or(engine_type.name)
+            }
         }
     }
 
@@ -492,13 +499,19 @@ fn accessor(engine: Engine, uuid: &str) -> String {
     format!("{login}{}_{}", engine.name(), digits.collect::<String>())
 }
 
-/// Whether a store belongs to a mount with keys, even a disabled one. Its name is the accessor, which starts with the type.
+/// Whether a store belongs to a mount that can have keys, even a disabled one. Its name is the accessor, which starts with the
+/// type. The identity engine's keys sign identity tokens.
 pub fn is_key_store(store: &StoreName) -> bool {
-    store.as_str().split_once('_').is_some_and(|(type_name, digits)| {
-        digits.len() == ACCESSOR_DIGITS
-            && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
-            && EngineType::from_name(type_name).is_some_and(|engine_type| engine_type.has_keys)
-    })
+    let Some((prefix, digits)) = store.as_str().rsplit_once('_') else {
+        return false;
+    };
+    let has_keys = |name: &str| EngineType::from_name(name).is_some_and(|engine_type| engine_type.has_keys);
+    digits.len() == ACCESSOR_DIGITS
+        && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+        && match prefix.strip_prefix("auth_") {
+            Some(name) => has_keys(&format!("auth-{name}")),
+            None => prefix == Engine::Identity.name() || has_keys(prefix),
+        }
 }
 
 impl Record for Mount {
@@ -571,6 +584,32 @@ mod tests {
         LDAP.register();
         LDAP.register();
         assert!(Mount::read(&mount.write()) == Some(mount));
+    }
+
+    #[test]
+    fn an_auth_method_can_share_its_api_name_with_an_engine() {
+        const fn engine_type(name: &'static str, is_login: bool) -> EngineType {
+            EngineType {
+                name,
+                is_login,
+                has_keys: true,
+                min_rules_version: 0,
+                clean_up: None,
+            }
+        }
+        static TYPES: [EngineType; 2] = [engine_type("cloud", false), engine_type("auth-cloud", true)];
+        for (engine_type, accessor_prefix) in TYPES.iter().zip(["cloud_", "auth_cloud_"]) {
+            engine_type.register();
+            let mount = Mount::new(Engine::Registered(engine_type));
+            assert_eq!(mount.type_name(), "cloud");
+            assert!(mount.accessor.starts_with(accessor_prefix));
+            assert!(is_key_store(&mount.store_in(&NamespacePath::root()).store));
+            assert_eq!(
+                serde_json::from_slice::<Value>(&mount.write()).unwrap()["engine"],
+                engine_type.name
+            );
+            assert!(Mount::read(&mount.write()) == Some(mount));
+        }
     }
 
     #[test]

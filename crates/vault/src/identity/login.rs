@@ -39,7 +39,7 @@ pub(crate) async fn find_or_create_entity(
     login_alias: LoginAlias<'_>,
     deadline: Instant,
 ) -> Result<(String, String), OperationError> {
-    login_alias.check()?;
+    check_names(login_alias.name, login_alias.groups)?;
     let key = EntityKey::Alias {
         mount_accessor: login_alias.mount_accessor,
         name: login_alias.name,
@@ -86,22 +86,66 @@ pub(crate) async fn find_or_create_entity(
     crate::call::change_records(&app.operations, caller, &description, change, deadline).await
 }
 
-impl LoginAlias<'_> {
-    fn check(&self) -> Result<(), OperationError> {
-        let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
-        if self.name.is_empty() {
-            return invalid("missing name in alias");
+/// Stores the groups that a renewal reports for an alias. Returns whether the alias belongs to the entity with this ID.
+pub(crate) async fn refresh_groups(
+    app: &AppState,
+    caller: &Caller,
+    home: &NamespacePath,
+    entity_id: &str,
+    (mount_accessor, name): (&str, &str),
+    groups: &[String],
+) -> Result<bool, OperationError> {
+    check_names(name, groups)?;
+    let (key, groups) = (
+        EntityKey::Alias { mount_accessor, name },
+        BTreeSet::from_iter(groups.iter().cloned()),
+    );
+    let change = |draft: &mut conclave_catalog::registry::Draft<'_>| {
+        let before = find_in_draft(draft, home, key)?;
+        let Some(before) = before.filter(|entity| entity.has_id(entity_id)) else {
+            return Ok(false);
+        };
+        let mut entity = Entity::clone(&before);
+        for alias in entity
+            .aliases
+            .iter_mut()
+            .filter(|alias| alias.mount_accessor == mount_accessor)
+        {
+            (alias.groups, alias.changed_ms) = (groups.clone(), expiry_clock_ms(app));
         }
-        if self.groups.len() > GROUPS_MAX {
-            return invalid("the login reports more than 1024 groups");
-        }
-        let mut names = self.groups.iter().map(String::as_str).chain([self.name]);
-        if names.any(|name| name.len() > NAME_BYTES_MAX) {
-            return invalid("an alias or group name of the login has more than 1024 bytes");
-        }
-        Ok(())
+        replace(draft, home, Some(&before), Some(&entity))?;
+        Ok(true)
+    };
+    let entity = find(app, home, key, app.deadline()).await?;
+    let Some(entity) = entity.filter(|entity| entity.has_id(entity_id)) else {
+        return Ok(false);
+    };
+    if entity
+        .alias(mount_accessor)
+        .is_some_and(|alias| alias.groups == groups)
+    {
+        return Ok(true);
     }
+    let description = format!("the groups of {name} at {mount_accessor}");
+    crate::call::change_records(&app.operations, caller, &description, change, app.deadline()).await
+}
 
+fn check_names(alias: &str, groups: &[String]) -> Result<(), OperationError> {
+    let invalid = |reason: &str| Err(OperationError::Invalid(reason.to_owned()));
+    if alias.is_empty() {
+        return invalid("missing name in alias");
+    }
+    if groups.len() > GROUPS_MAX {
+        return invalid("the login reports more than 1024 groups");
+    }
+    let mut names = groups.iter().map(String::as_str).chain([alias]);
+    if names.any(|name| name.len() > NAME_BYTES_MAX) {
+        return invalid("an alias or group name of the login has more than 1024 bytes");
+    }
+    Ok(())
+}
+
+impl LoginAlias<'_> {
     /// Aliases are found without regard to case, as in Vault, but OIDC subjects are case-sensitive. The role of single sign-on
     /// has this key.
     fn is_other_subject(&self, alias: &Alias) -> bool {
@@ -151,6 +195,11 @@ impl Entity {
     pub(super) fn alias(&self, mount_accessor: &str) -> Option<&Alias> {
         let mut aliases = self.aliases.iter();
         aliases.find(|alias| alias.mount_accessor == mount_accessor)
+    }
+
+    /// Whether this is its ID, or that of an entity that was merged into it.
+    fn has_id(&self, id: &str) -> bool {
+        self.id == id || self.merged.iter().any(|merged_id| merged_id == id)
     }
 
     fn id_and_name_if_enabled(&self) -> Result<(String, String), OperationError> {

@@ -67,6 +67,11 @@ impl TokenEntity {
         &self.id
     }
 
+    /// The IDs of the entities that were merged into it.
+    pub(super) fn merged_ids(&self) -> &[String] {
+        self.entity.as_ref().map_or(&[], |entity| &entity.merged)
+    }
+
     /// Whether the entity exists and is enabled.
     pub(crate) fn is_enabled(&self) -> bool {
         self.entity.is_some()

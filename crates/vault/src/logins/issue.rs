@@ -1,6 +1,6 @@
 //! Issues the token for a successful login, and audits failed logins.
 
-use super::{AuthResult, TokenParameters};
+use super::{AuthResult, TokenParameters, renewal_secret};
 use crate::{
     address::MountAddress,
     envelope,
@@ -22,6 +22,7 @@ use futures::future::BoxFuture;
 use ipnet::IpNet;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
+use zeroize::Zeroizing;
 
 /// The maximum total size of a login's token and alias metadata.
 const METADATA_BYTES_MAX: usize = 16 * 1024;
@@ -34,6 +35,27 @@ pub fn issue<'a>(
     caller: &'a Caller,
     address: &'a MountAddress,
     auth_result: AuthResult,
+) -> BoxFuture<'a, Result<ApiResponse, VaultError>> {
+    issue_token(app, caller, address, auth_result, None)
+}
+
+/// Like [`issue`], and retains `secret` for the [rechecks](super::Recheck) of a renewable token.
+pub fn issue_with_secret<'a>(
+    app: &'a AppState,
+    caller: &'a Caller,
+    address: &'a MountAddress,
+    auth_result: AuthResult,
+    secret: Zeroizing<String>,
+) -> BoxFuture<'a, Result<ApiResponse, VaultError>> {
+    issue_token(app, caller, address, auth_result, Some(secret))
+}
+
+fn issue_token<'a>(
+    app: &'a AppState,
+    caller: &'a Caller,
+    address: &'a MountAddress,
+    auth_result: AuthResult,
+    secret: Option<Zeroizing<String>>,
 ) -> BoxFuture<'a, Result<ApiResponse, VaultError>> {
     Box::pin(async move {
         let mount = &address.mounted.mount;
@@ -65,6 +87,12 @@ pub fn issue<'a>(
             _ => alias,
         };
         let mut audit_identity = role.audit_identity(Some(&user), Some(&auth_result.metadata));
+        // A method whose alias does not name the user, such as AWS, has put the name into the caller's identity.
+        let named_user = caller
+            .identity
+            .as_ref()
+            .and_then(|identity| identity.user.as_deref());
+        audit_identity.user = named_user.map(sanitize_name).or(audit_identity.user);
         audit_identity.auth_mount = Some(address.mount_path().to_owned());
         audit_identity.auth_namespace = namespace_for_audit(&address.namespace);
         let secret_id_accessor = caller
@@ -108,7 +136,8 @@ pub fn issue<'a>(
         };
         // Only the login's entry names the secret ID, not those of the token.
         Arc::make_mut(caller.identity.get_or_insert_default()).secret_id_accessor = secret_id_accessor;
-        grant_token(app, &caller, address, new, &lifetime.warnings, deadline).await
+        let secret = secret.as_deref().filter(|_| !is_batch).map(String::as_str);
+        grant_token(app, &caller, address, new, secret, &lifetime.warnings, deadline).await
     })
 }
 
@@ -155,6 +184,7 @@ async fn grant_token(
     caller: &Caller,
     address: &MountAddress,
     new: NewLease<Token>,
+    secret: Option<&str>,
     warnings: &[String],
     deadline: Instant,
 ) -> Result<ApiResponse, VaultError> {
@@ -168,6 +198,10 @@ async fn grant_token(
         Err(OperationError::NotFound) => return Err(OperationError::JudgedAnew.into()),
         grant => grant?,
     };
+    if secret.is_some() {
+        // After a failure here no one has the token, so it only expires.
+        renewal_secret::set(app, caller, home, &grant.lease, secret).await?;
+    }
     let entity_policies = identity_policies(app, home, &grant.lease.content).await;
     let entity_policies = entity_policies.unwrap_or_default();
     let auth = Auth::new(&grant.lease, &grant.bearer, &entity_policies);
@@ -199,7 +233,7 @@ pub fn reject_login<'a>(
 }
 
 /// The caller without the login's preconditions, for commands that must apply even if those fail.
-fn without_preconditions(caller: &Caller) -> Caller {
+pub(super) fn without_preconditions(caller: &Caller) -> Caller {
     Caller {
         basis: AuthzPreconditions::default(),
         ..caller.clone()

@@ -9,6 +9,8 @@
 //! | `login_preconditions` | fails a login whose user or role changes before the token is issued |
 //! | `issue` | issues tokens and audits failed logins |
 //! | `renewal` | checks the user or role again when a token is renewed |
+//! | `recheck`, `renewal_secret` | ask an external service again when a token is renewed |
+//! | `provider` | bounds the calls to that service |
 //! | `role_listing` | lists users and roles with their policies |
 //! | `user_search` | lists the users who have no entity |
 //! | `lockout` | user lockout after failed logins |
@@ -21,15 +23,20 @@ pub mod method_roles;
 pub mod names;
 pub mod networks;
 mod parameters;
+pub mod provider;
+pub(crate) mod recheck;
 pub mod records;
 mod renewal;
+pub(crate) mod renewal_secret;
 mod role_listing;
 mod user_search;
 
-pub use issue::{issue, reject_login};
+pub use issue::{issue, issue_with_secret, reject_login};
 pub use parameters::{DeprecatedField, TokenParameters};
+pub use recheck::{Recheck, RecheckFuture, Rechecked};
+pub(crate) use renewal::limits_from;
 pub use renewal::{Renewal, RenewalFuture, renewal_limits};
-pub use role_listing::{RoleListing, RolePolicies, RolesFuture};
+pub use role_listing::{MappingKind, RoleListing, RolePolicies, RolesFuture};
 pub use user_search::list_users;
 
 use super::{errors::VaultError, fields::Fields};

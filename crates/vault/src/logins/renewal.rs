@@ -2,7 +2,10 @@
 //! login.
 
 use super::{TokenParameters, issue::policies, login_preconditions};
-use crate::{backend::Backends, tokens::TtlSettings};
+use crate::{
+    backend::{AuthMethod, Backends},
+    tokens::TtlSettings,
+};
 use conclave_api::AppState;
 use conclave_catalog::registry::Record;
 use conclave_identity::ConnectionIdentity;
@@ -67,6 +70,16 @@ pub async fn renewal_limits(
             ..TokenParameters::default()
         }),
     };
+    Ok(limits_from(method, token, role, parameters))
+}
+
+/// Like [`renewal_limits`], given the current parameters of the user or role.
+pub(crate) fn limits_from(
+    method: Option<AuthMethod>,
+    token: &Token,
+    role: &IssuingRole,
+    parameters: Option<TokenParameters>,
+) -> Option<TtlSettings> {
     // A user must not keep a removed policy by renewing.
     let gives_the_same = |parameters: &TokenParameters| {
         !method.is_some_and(|method| method.renewal_requires_same_policies)
@@ -74,7 +87,7 @@ pub async fn renewal_limits(
     };
     let parameters = parameters.filter(gives_the_same);
     let ms = Duration::from_millis;
-    Ok(parameters.map(|parameters| TtlSettings {
+    parameters.map(|parameters| TtlSettings {
         // A token role has no TTL of its own. For a login, 0 selects the mount's default.
         ttl: ms(match (role.method.as_str(), parameters.ttl_ms) {
             ("token", 0) => token.ttl_ms,
@@ -87,5 +100,5 @@ pub async fn renewal_limits(
         }),
         max: ms(parameters.max_ttl_ms),
         ..TtlSettings::default()
-    }))
+    })
 }

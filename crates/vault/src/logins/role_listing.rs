@@ -31,6 +31,16 @@ pub struct RolePolicies {
     pub(crate) can_select: Option<PolicySelector>,
     /// The limits of its logins and tokens, for the report's conditions.
     pub(crate) conditions: Vec<String>,
+    /// Set if it gives policies to the users of an external service.
+    pub(crate) mapping: Option<MappedHolder>,
+}
+
+/// Whom a mapping or a mount's configuration gives its policies.
+pub(crate) struct MappedHolder {
+    /// `user:alice`, `group:devs`, or `user:*` for everyone who can log in.
+    pub(crate) principal: String,
+    /// The path within the mount at which it is read.
+    pub(crate) path: String,
 }
 
 /// Tells whether a request can get a token with only the named policy.
@@ -54,6 +64,24 @@ impl RolePolicies {
             policies,
             can_select: None,
             conditions,
+            mapping: None,
+        }
+    }
+
+    /// The holder `kind:name`, which is read at `path` within the mount. Its tokens get the mount's policies and these.
+    fn mapped(
+        (kind, name): (&str, &str),
+        path: String,
+        mapped: &[String],
+        parameters: &TokenParameters,
+    ) -> Self {
+        let mut parameters = parameters.clone();
+        parameters.policies.extend_from_slice(mapped);
+        let principal = format!("{kind}:{name}");
+        Self {
+            name: principal.clone(),
+            mapping: Some(MappedHolder { principal, path }),
+            ..Self::new(policies(&parameters).unwrap_or_default(), &parameters)
         }
     }
 }
@@ -63,6 +91,9 @@ fn list_networks(networks: &[IpNet]) -> String {
     let networks: Vec<String> = networks.iter().map(ToString::to_string).collect();
     networks.join(", ")
 }
+
+/// The directory of a kind of mapping within its mount, and the policies that one gives.
+pub type MappingKind<R> = (&'static str, fn(&R) -> Vec<String>);
 
 /// Yields one page of users or roles.
 pub type RolesFuture<'a> = BoxFuture<'a, Result<Page<RolePolicies>, OperationError>>;
@@ -89,6 +120,62 @@ impl<'a> RoleListing<'a> {
             }
             role
         })
+    }
+
+    /// Lists a method that maps the users (`U`) and groups (`G`) of an external service to policies, in one page. Everyone who
+    /// logs in also gets the policies of the configuration (`C`), which is the record `config`. Each kind comes with its
+    /// directory within the mount, such as `users/`.
+    pub fn with_mappings<C: Record, U: Record, G: Record>(
+        self,
+        parameters: fn(&C) -> &TokenParameters,
+        users: MappingKind<U>,
+        groups: MappingKind<G>,
+    ) -> RolesFuture<'a> {
+        Box::pin(async move {
+            let (registry, name) = (
+                self.app.operations.registry(),
+                format!("{}/config", self.accessor),
+            );
+            let config = registry
+                .lookup::<C>(self.home, &name, self.app.deadline())
+                .await?
+                .record;
+            let default_parameters = TokenParameters::default();
+            let parameters = config.as_deref().map_or(&default_parameters, parameters);
+            let mut picked = vec![RolePolicies::mapped(
+                ("user", "*"),
+                "config".to_owned(),
+                &[],
+                parameters,
+            )];
+            picked.extend(self.mappings("user", users, parameters).await?);
+            picked.extend(self.mappings("group", groups, parameters).await?);
+            Ok(Page {
+                picked,
+                has_more: false,
+            })
+        })
+    }
+
+    async fn mappings<R: Record>(
+        self,
+        kind: &'static str,
+        (directory, mapped): MappingKind<R>,
+        parameters: &TokenParameters,
+    ) -> Result<Vec<RolePolicies>, OperationError> {
+        let parameters = parameters.clone();
+        let pick = move |name: &str, record: Arc<R>| {
+            let (_, name) = name.split_once('/')?;
+            Some(RolePolicies::mapped(
+                (kind, name),
+                format!("{directory}{name}"),
+                &mapped(&record),
+                &parameters,
+            ))
+        };
+        let (registry, deadline) = (self.app.operations.registry(), self.app.deadline());
+        let page = registry.page::<R, _>(self.home, self.accessor, None, usize::MAX, pick, deadline);
+        Ok(page.await?.picked)
     }
 
     pub(crate) fn with_policies<R: Record>(

@@ -101,7 +101,9 @@ impl HolderSearch<'_> {
             self.add_unknown(kind, Some(mount), "this node cannot list them");
             return Ok(());
         };
-        if !self.may(Operation::List, &directory) {
+        // Mappings have several directories, which are checked for each.
+        let has_mappings = matches!(engine.name(), "ldap" | "github");
+        if !has_mappings && !self.may(Operation::List, &directory) {
             self.add_unknown(kind, Some(mount), DENIED);
             return Ok(());
         }
@@ -117,7 +119,11 @@ impl HolderSearch<'_> {
             after = page.picked.last().map(|role| role.name.clone());
             for role in page.picked {
                 let can_select = role.can_select.as_ref();
-                if !self.may(Operation::Read, &format!("{directory}{}", role.name)) {
+                let is_readable = match &role.mapping {
+                    Some(mapping) => self.may_list_and_read(mount, &mapping.path),
+                    None => self.may(Operation::Read, &format!("{directory}{}", role.name)),
+                };
+                if !is_readable {
                     self.add_unknown(kind, Some(mount), DENIED);
                 } else if role.policies.contains(&self.policy)
                     || can_select.is_some_and(|can_select| can_select(&self.policy))
@@ -131,6 +137,11 @@ impl HolderSearch<'_> {
                 return Ok(());
             }
         }
+    }
+
+    fn may_list_and_read(&self, mount: &str, path: &str) -> bool {
+        let may_list = |(directory, _)| self.may(Operation::List, &format!("{mount}{directory}/"));
+        path.rsplit_once('/').is_none_or(may_list) && self.may(Operation::Read, &format!("{mount}{path}"))
     }
 
     async fn search_groups(&mut self) -> Result<(), OperationError> {

@@ -12,7 +12,7 @@ use crate::{
     envelope,
     errors::{VaultError, invalid},
     fields::Fields,
-    logins::{Renewal, renewal_limits},
+    logins::{Renewal, limits_from, recheck, renewal_limits},
 };
 use conclave_api::ApiResponse;
 use conclave_service::{
@@ -20,7 +20,6 @@ use conclave_service::{
     mounts::{Engine, Namespace},
     operations::OperationError,
 };
-use conclave_types::name::NamespacePath;
 use hyper::HeaderMap;
 use std::time::Duration;
 
@@ -74,7 +73,7 @@ async fn renew(
     let (mount, now_ms) = MountTtls::current(app, namespace, accessor).await?;
     let terms = TtlSettings {
         mount,
-        ..current_ttl_settings(call, home, &token).await?
+        ..current_ttl_settings(call, namespace, &token).await?
     };
     let age = Duration::from_millis(now_ms.max(token.seen_ms).saturating_sub(token.made_ms));
     let lifetime = terms.for_renewal(increment, age);
@@ -107,7 +106,7 @@ async fn renew(
 /// The limits that the token and its role set for a renewal. The role may have changed since the token was created.
 async fn current_ttl_settings(
     call: &Call,
-    home: &NamespacePath,
+    namespace: &Namespace,
     token: &Lease<Token>,
 ) -> Result<TtlSettings, VaultError> {
     let content = &*token.content;
@@ -121,21 +120,30 @@ async fn current_ttl_settings(
         Some(role) => {
             let renewal = Renewal {
                 app: &call.app,
-                home,
+                home: &namespace.home,
                 token: content,
                 role,
                 connection: &call.arrival.connection,
                 deadline: call.deadline(),
             };
-            renewal_limits(call.address.backends, renewal)
-                .await?
-                .ok_or_else(|| {
-                    invalid(format!(
-                        "the user or role {:?} that issued the token was deleted or its policies have \
+            let backends = call.address.backends;
+            let method = backends
+                .by_name(&role.method, true)
+                .and_then(|backend| backend.auth);
+            let limits = match method.and_then(|method| method.recheck) {
+                Some(hook) => {
+                    let parameters = Box::pin(recheck::run(hook, call, namespace, (token, role))).await?;
+                    limits_from(method, content, role, Some(parameters))
+                }
+                None => renewal_limits(backends, renewal).await?,
+            };
+            limits.ok_or_else(|| {
+                invalid(format!(
+                    "the user or role {:?} that issued the token was deleted or its policies have \
                      changed, not renewing; log in again",
-                        role.name
-                    ))
-                })?
+                    role.name
+                ))
+            })?
         }
     };
     // As in Vault, a renewal without an increment repeats the last one, except that a login's role has its own TTL.

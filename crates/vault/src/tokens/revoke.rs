@@ -12,6 +12,7 @@ use crate::{
     envelope,
     errors::{VaultError, invalid},
     fields::Fields,
+    logins::renewal_secret,
 };
 use conclave_api::{ApiResponse, AppState};
 use conclave_service::{
@@ -62,6 +63,8 @@ pub(crate) async fn revoke_orphan(call: Call, body: Body) -> Result<ApiResponse,
     }
     let lease = find(&call.app, &call.address, LeaseSelector::Bearer(token.as_bytes())).await?;
     let lease = lease.ok_or_else(|| invalid("token to revoke not found"))?;
+    // The token's children stay valid, and its password must not be among them.
+    renewal_secret::set(&call.app, &call.caller, call.namespace_path(), &lease, None).await?;
     revoke(&call.app, &call.caller, &lease, true).await
 }
 

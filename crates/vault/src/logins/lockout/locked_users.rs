@@ -1,6 +1,6 @@
 //! The `sys/locked-users` routes, which list and unlock locked-out users.
 
-use super::{Failures, handle};
+use super::{Failures, LockoutSettings, handle};
 use crate::{
     call::Call,
     envelope,
@@ -66,9 +66,21 @@ async fn show(call: Call) -> Result<ApiResponse, VaultError> {
         .leases
         .record_listing::<Failures>(&call.caller, deadline)
         .await?;
+    let located_mounts = call.app.mounts.all(&call.address.namespace, deadline).await?;
+    let settings_by_accessor: BTreeMap<&str, LockoutSettings> = located_mounts
+        .iter()
+        .map(|located_mount| {
+            (
+                &*located_mount.mount.accessor,
+                LockoutSettings::effective(&located_mount.mount),
+            )
+        })
+        .collect();
     let mut locked_out: Vec<Arc<str>> = Vec::new();
     let take = |failures: Lease<Failures>| {
-        if failures.content.is_locked_out() {
+        let accessor = failures.handle.split('/').next().unwrap_or_default();
+        let settings = settings_by_accessor.get(accessor);
+        if settings.is_some_and(|settings| failures.content.is_locked_out(*settings, failures.seen_ms)) {
             locked_out.push(failures.handle);
         }
         match locked_out.len() < LISTED_MAX {

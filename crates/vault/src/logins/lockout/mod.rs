@@ -1,4 +1,4 @@
-//! User lockout: after five failed logins, a user name is locked for 15 minutes.
+//! User lockout: after five failed logins, a user name is locked for 15 minutes, unless the mount is tuned otherwise.
 //!
 //! Failures are counted through the Raft log, so the limit holds across all nodes. The result of an attempt
 //! is returned only after it was counted, and per name in the order of arrival at a node. So concurrent
@@ -7,16 +7,22 @@
 //!
 //! | module | purpose |
 //! |---|---|
+//! | `settings` | a mount's `user_lockout_config` |
+//! | `attempt` | an attempt that an external service checks |
 //! | `queue` | orders the attempts for a name at this node |
 //! | `locked_users` | lists and unlocks locked-out users |
 
+mod attempt;
 mod locked_users;
 mod queue;
+mod settings;
 
+pub use attempt::Attempt;
 pub use locked_users::routes;
 pub use queue::Queue;
+pub use settings::LockoutSettings;
 
-use super::super::address::MountAddress;
+use crate::{address::MountAddress, tokens::current_mount};
 use conclave_api::AppState;
 use conclave_service::{
     leases::{LeaseContent, LeaseSelector, LeaseUpdate},
@@ -25,15 +31,13 @@ use conclave_service::{
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-/// The number of failures that locks a name.
-const FAILURES_MAX: u32 = 5;
-/// The duration of a lockout. The count also expires this long after the last failure.
-const LOCKOUT_MS: u64 = 15 * 60 * 1_000;
-
 /// The number of recent failed logins for a name. It is a lease whose handle contains the name.
 #[derive(Serialize, Deserialize)]
 struct Failures {
     count: u32,
+    /// The state time of the last failure. Earlier releases store none: their count applies until its lease expires.
+    #[serde(default)]
+    last_ms: Option<u64>,
 }
 
 impl LeaseContent for Failures {
@@ -43,8 +47,24 @@ impl LeaseContent for Failures {
 }
 
 impl Failures {
-    fn is_locked_out(&self) -> bool {
-        self.count >= FAILURES_MAX
+    fn is_locked_out(&self, settings: LockoutSettings, now_ms: u64) -> bool {
+        !settings.is_disabled
+            && self.count >= settings.threshold
+            && self.is_within(settings.duration_s, now_ms)
+    }
+
+    /// The count to which a failure is added.
+    fn current_count(&self, settings: LockoutSettings, now_ms: u64) -> u32 {
+        if self.is_within(settings.counter_reset_s, now_ms) {
+            self.count
+        } else {
+            0
+        }
+    }
+
+    fn is_within(&self, duration_s: u64, now_ms: u64) -> bool {
+        self.last_ms
+            .is_none_or(|last_ms| now_ms.saturating_sub(last_ms) / 1_000 < duration_s)
     }
 }
 
@@ -80,13 +100,36 @@ impl<'a> LoginName<'a> {
 
     /// Whether the name is locked. This is also a read barrier.
     pub async fn is_locked_out(&self, app: &AppState, deadline: Instant) -> Result<bool, OperationError> {
-        let selector = LeaseSelector::Handle(&self.handle);
-        let failures = app
+        Ok(self.failures_left(app, deadline).await? == 0)
+    }
+
+    /// The number of failures that would lock the name, after a read barrier. 0: it is locked.
+    async fn failures_left(&self, app: &AppState, deadline: Instant) -> Result<u32, OperationError> {
+        let (settings, now_ms) = self.settings(app).await?;
+        if settings.is_disabled {
+            return Ok(u32::MAX);
+        }
+        let (home, selector) = (self.address.namespace_path(), LeaseSelector::Handle(&self.handle));
+        let lease = app
             .leases
-            .find_now::<Failures>(self.address.namespace_path(), selector, deadline);
-        Ok(failures
-            .await?
-            .is_some_and(|failures| failures.content.is_locked_out()))
+            .find::<Failures>(home, selector, now_ms, deadline)
+            .await?;
+        Ok(match lease.as_ref().map(|lease| &lease.content) {
+            None => settings.threshold,
+            Some(failures) if failures.is_locked_out(settings, now_ms) => 0,
+            // If the count outlasts a lockout, one more failure starts the next.
+            Some(failures) => settings
+                .threshold
+                .saturating_sub(failures.current_count(settings, now_ms))
+                .max(1),
+        })
+    }
+
+    /// The mount's settings and the state time, after a read barrier.
+    async fn settings(&self, app: &AppState) -> Result<(LockoutSettings, u64), OperationError> {
+        let accessor = &self.address.mounted.mount.accessor;
+        let (located_mount, now_ms) = current_mount(app, &self.address.namespace, Some(accessor)).await?;
+        Ok((LockoutSettings::effective(&located_mount.mount), now_ms))
     }
 
     /// Counts a failure.
@@ -99,11 +142,7 @@ impl<'a> LoginName<'a> {
         if !self.is_valid {
             return Ok(Ok(()));
         }
-        let count = |count| LeaseUpdate::Says {
-            content: Failures { count },
-            lifetime_ms: LOCKOUT_MS,
-        };
-        self.update_failures(app, caller, count, deadline).await
+        self.update_failures(app, caller, false, deadline).await
     }
 
     /// Resets the count after a correct password.
@@ -113,40 +152,50 @@ impl<'a> LoginName<'a> {
         caller: &Caller,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
-        let forget = |count| {
-            if count == 1 {
-                LeaseUpdate::Stays
-            } else {
-                LeaseUpdate::Ends
-            }
-        };
-        self.update_failures(app, caller, forget, deadline).await
+        self.update_failures(app, caller, true, deadline).await
     }
 
-    /// Updates the count unless the name is locked. `next` is given the count including this attempt.
+    /// Updates the count unless the name is locked.
     async fn update_failures(
         &self,
         app: &AppState,
         caller: &Caller,
-        next: impl Fn(u32) -> LeaseUpdate<Failures> + Send + Sync,
+        is_success: bool,
         deadline: Instant,
     ) -> Result<Result<(), LockedOutError>, OperationError> {
-        let change = |existing_failures: Option<&Failures>| match existing_failures {
-            Some(failures) if failures.is_locked_out() => (LeaseUpdate::Stays, Err(LockedOutError)),
-            existing_failures => (
-                next(existing_failures.map_or(0, |failures| failures.count) + 1),
-                Ok(()),
-            ),
+        let (settings, now_ms) = self.settings(app).await?;
+        if settings.is_disabled {
+            return Ok(Ok(()));
+        }
+        let change = |failures: Option<&Failures>| match failures {
+            Some(failures) if failures.is_locked_out(settings, now_ms) => {
+                (LeaseUpdate::Stays, Err(LockedOutError))
+            }
+            _ if is_success => (LeaseUpdate::Ends, Ok(())),
+            failures => {
+                let count = failures.map_or(0, |failures| failures.current_count(settings, now_ms));
+                let content = Failures {
+                    count: count.saturating_add(1),
+                    last_ms: Some(now_ms),
+                };
+                // Anyone can store a count for any name, so only a lockout is retained for the longer time.
+                let lifetime_s = match content.count >= settings.threshold {
+                    true => settings.duration_s.max(settings.counter_reset_s),
+                    false => settings.counter_reset_s,
+                };
+                (
+                    LeaseUpdate::Says {
+                        content,
+                        lifetime_ms: lifetime_s.saturating_mul(1_000),
+                    },
+                    Ok(()),
+                )
+            }
         };
         let handle_and_parent = (&*self.handle, self.address.mounted.mount.anchor);
+        let home = self.address.namespace_path();
         app.leases
-            .amend(
-                caller,
-                self.address.namespace_path(),
-                handle_and_parent,
-                change,
-                deadline,
-            )
+            .amend(caller, home, handle_and_parent, change, deadline)
             .await
     }
 }

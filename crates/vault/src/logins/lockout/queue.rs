@@ -8,7 +8,7 @@ use std::{
         atomic::{AtomicBool, Ordering},
     },
 };
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::{OwnedMutexGuard, watch};
 
 /// The concurrent attempts for one name.
 #[derive(Clone)]
@@ -19,8 +19,19 @@ pub struct QueuePermit(
     #[expect(dead_code, reason = "the guard is only held until it is dropped")] OwnedMutexGuard<()>,
 );
 
+/// Counts among its queue's running attempts until it is dropped.
+pub(super) struct RunningAttempt(Queue);
+
+impl Drop for RunningAttempt {
+    fn drop(&mut self) {
+        self.0.0.running.send_modify(|running| *running -= 1);
+    }
+}
+
 #[derive(Default)]
 struct QueueState {
+    /// The number of attempts whose password a provider is checking.
+    running: watch::Sender<u32>,
     /// Tokio's mutex is fair: first come, first served.
     mutex: Arc<tokio::sync::Mutex<()>>,
     is_closed: AtomicBool,
@@ -53,6 +64,25 @@ impl Queue {
     /// Waits until all earlier attempts have finished.
     pub async fn acquire(&self) -> QueuePermit {
         QueuePermit(self.0.mutex.clone().lock_owned().await)
+    }
+
+    pub(super) fn running(&self) -> u32 {
+        *self.0.running.borrow()
+    }
+
+    pub(super) fn start_attempt(&self) -> RunningAttempt {
+        self.0.running.send_modify(|running| *running += 1);
+        RunningAttempt(self.clone())
+    }
+
+    pub(super) async fn wait_for_fewer_than(&self, limit: u32) {
+        // It fails only without a sender, which `self` has.
+        let _ = self
+            .0
+            .running
+            .subscribe()
+            .wait_for(|running| *running < limit)
+            .await;
     }
 
     /// Sets whether the name is locked, so that waiting attempts can skip the password check.

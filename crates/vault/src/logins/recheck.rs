@@ -1,0 +1,76 @@
+//! Renewals that ask the login's provider again, and refresh the user's external groups.
+
+use super::{TokenParameters, issue::without_preconditions, renewal_secret};
+use crate::{
+    call::Call,
+    errors::{VaultError, invalid},
+    identity,
+    tokens::current_mount,
+};
+use conclave_api::AppState;
+use conclave_service::{
+    leases::{IssuingRole, Lease, Token},
+    mounts::{LocatedMount, Namespace},
+    operations::Caller,
+};
+use futures::future::BoxFuture;
+use std::sync::Arc;
+
+/// A request to renew a token whose user an external service knows. This node's state is current.
+#[derive(Clone, Copy)]
+pub struct Recheck<'a> {
+    pub app: &'a AppState,
+    /// Who renews the token. It need not be the token's holder.
+    pub caller: &'a Caller,
+    /// The mount that issued the token.
+    pub mounted: &'a Arc<LocatedMount>,
+    pub token: &'a Token,
+    pub role: &'a IssuingRole,
+    /// What the login passed to [`issue_with_secret`](super::issue_with_secret). An imported token has none.
+    pub secret: Option<&'a str>,
+}
+
+/// What a login of the same user would give now.
+pub struct Rechecked {
+    pub parameters: TokenParameters,
+    /// The name of the entity alias.
+    pub alias: String,
+    /// The user's groups, by the auth method's names for them.
+    pub groups: Vec<String>,
+}
+
+/// An error fails the renewal, and leaves the token as it is.
+pub type RecheckFuture<'a> = BoxFuture<'a, Result<Rechecked, VaultError>>;
+
+/// Asks the provider, stores the user's groups, and returns the current token parameters.
+pub(crate) async fn run(
+    recheck: fn(Recheck<'_>) -> RecheckFuture<'_>,
+    call: &Call,
+    namespace: &Namespace,
+    (token, role): (&Lease<Token>, &IssuingRole),
+) -> Result<TokenParameters, VaultError> {
+    let (app, home) = (&*call.app, &namespace.home);
+    let (mounted, _) = current_mount(app, namespace, Some(&role.accessor)).await?;
+    let secret = renewal_secret::find(app, home, token).await?;
+    let rechecked = recheck(Recheck {
+        app,
+        caller: &call.caller,
+        mounted: &mounted,
+        token: &token.content,
+        role,
+        secret: secret.as_deref().map(String::as_str),
+    })
+    .await?;
+    if let Some(entity_id) = &token.content.entity {
+        let (caller, alias) = (
+            without_preconditions(&call.caller),
+            (&*role.accessor, &*rechecked.alias),
+        );
+        if !identity::refresh_groups(app, &caller, home, entity_id, alias, &rechecked.groups).await? {
+            return Err(invalid(
+                "the user is no longer an alias of the token's entity, not renewing; log in again",
+            ));
+        }
+    }
+    Ok(rechecked.parameters)
+}
