@@ -19,7 +19,11 @@ mod secret_ids;
 
 use conclave_api::{ApiResponse, AppState};
 use conclave_cluster::model::Action;
-use conclave_service::{leases::Lease, mounts::Engine, operations::{Caller, OperationError}};
+use conclave_service::{
+    leases::Lease,
+    mounts::Engine,
+    operations::{Caller, OperationError},
+};
 use conclave_types::credential;
 use conclave_vault::{
     address::MountAddress,
@@ -29,8 +33,10 @@ use conclave_vault::{
     envelope,
     errors::{VaultError, invalid},
     fields::Fields,
-    logins::{lockout::{LockoutSettings, LoginName},
-        AuthResult, issue, login_field,
+    logins::{
+        AuthResult, issue,
+        lockout::{LockoutSettings, LoginName},
+        login_field,
         login_preconditions::{self, PresentedLease},
         names, networks, reject_login,
     },
@@ -118,7 +124,9 @@ async fn login(call: PublicCall, body: Body) -> Result<ApiResponse, VaultError> 
             .presented::<SecretId>(&storage_path, bearer.as_bytes(), from, deadline);
         secret_id_lease = lookup.await?;
         if !count_attempt(&app, &caller, &address, &role_name, secret_id_lease.is_some()).await? {
-            return Err(reject_login(&app, &caller, &address, &role_name, OperationError::Denied.into()).await);
+            return Err(
+                reject_login(&app, &caller, &address, &role_name, OperationError::Denied.into()).await,
+            );
         }
         if secret_id_lease.is_none() {
             return Err(reject_login(&app, &caller, &address, &role_name, unknown()).await);
@@ -173,8 +181,18 @@ async fn count_attempt(
     }
     let login_name = LoginName::new(address, role_name);
     let result = match is_right {
-        true => login_name.record_success(app, caller, app.deadline()).boxed().await?,
-        false => login_name.record_failure(app, caller, app.deadline()).boxed().await?,
+        true => {
+            login_name
+                .record_success(app, caller, app.deadline())
+                .boxed()
+                .await?
+        }
+        false => {
+            login_name
+                .record_failure(app, caller, app.deadline())
+                .boxed()
+                .await?
+        }
     };
     Ok(result.is_ok())
 }
