@@ -82,15 +82,17 @@ export function CheckCard({ app, initial }: { app: App; initial?: AppCheck | nul
           <p class="muted">Checks that its login can read its directories. No value is read.</p>
         )}
         <TaskError error={run.error} isPlan />
-        <MoreOptions label="Check with the application's own credential" isOpen={false}>
-          <TextField
-            label={noun}
-            hint="The node logs in with it once, and does not store it."
-            value={credential}
-            onValue={setCredential}
-            isSecret
-          />
-        </MoreOptions>
+        {app.login.method !== "aws" && (
+          <MoreOptions label="Check with the application's own credential" isOpen={false}>
+            <TextField
+              label={noun}
+              hint="The node logs in with it once, and does not store it."
+              value={credential}
+              onValue={setCredential}
+              isSecret
+            />
+          </MoreOptions>
+        )}
       </Card>
     </Form>
   );

@@ -1,8 +1,8 @@
 // How an application logs in: the form's fields, the request and the command that they give, and their summary.
 
-import { Container, GitBranch, GitMerge, KeyRound } from "lucide";
+import { Cloud, Container, GitBranch, GitMerge, KeyRound } from "lucide";
 import { useId } from "preact/hooks";
-import { Checkbox, Field, Icon, type IconNode, type Property, SafeText, TextArea } from "../../components";
+import { Checkbox, Field, Icon, type IconNode, type Property, SafeText, Select, TextArea } from "../../components";
 import { type Argument, option } from "../../lib/shell";
 import { filledIn, TextField } from "../tasks/inputs";
 import { MoreOptions } from "../tasks/TaskFlow";
@@ -15,8 +15,15 @@ const METHODS: Record<Method, { icon: IconNode; hint: string; path: string }> = 
   kubernetes: { icon: Container, hint: "A pod's service account", path: "kubernetes" },
   github: { icon: GitBranch, hint: "A workflow's OIDC token", path: "github-actions" },
   gitlab: { icon: GitMerge, hint: "A job's ID token", path: "gitlab" },
+  aws: { icon: Cloud, hint: "An IAM role or user", path: "aws" },
   approle: { icon: KeyRound, hint: "A secret ID, for anywhere else", path: "approle" },
 };
+
+const AWS_BINDINGS = [
+  { value: "", label: "Its unique ID if the auth method can look it up, otherwise its name" },
+  { value: "false", label: "Its unique ID" },
+  { value: "true", label: "Its name" },
+];
 
 export const methodIcon = (method: string): IconNode => METHODS[method as Method]?.icon ?? KeyRound;
 
@@ -28,6 +35,7 @@ export function initialLogin(app: App | undefined) {
     login?.method === "kubernetes" ? login : undefined,
     login && "repository" in login ? login : undefined,
   ];
+  const iam = login?.method === "aws" ? login : undefined;
   return {
     method: login?.method ?? ("kubernetes" as Method),
     namespace: pod?.namespace ?? "",
@@ -39,10 +47,15 @@ export function initialLogin(app: App | undefined) {
     isAnyBranch: job?.any_branch ?? false,
     events: job?.events.join(" ") ?? "",
     audience: (pod ?? job)?.audience ?? "",
+    principalArn: iam?.principal_arn ?? "",
+    bindsName: String(iam?.by_name ?? ""),
     authPath: app?.auth_path ?? "",
     providerUrl: "",
     providerCa: "",
     reviewerToken: "",
+    serverId: "",
+    accessKey: "",
+    secretKey: "",
   };
 }
 
@@ -50,6 +63,10 @@ const orNull = (text: string) => text.trim() || null;
 
 function toLogin({ method, ...draft }: LoginDraft): AppLogin {
   if (method === "approle") return { method };
+  if (method === "aws") {
+    const by_name = draft.bindsName ? draft.bindsName === "true" : null;
+    return { method, principal_arn: draft.principalArn.trim(), by_name };
+  }
   const audience = orNull(draft.audience);
   if (method === "kubernetes")
     return { method, namespace: draft.namespace.trim(), service_account: draft.serviceAccount.trim(), audience };
@@ -73,12 +90,25 @@ export const loginRequest = (draft: LoginDraft) => ({
     url: orNull(draft.providerUrl),
     ca: orNull(draft.providerCa),
     reviewer_token: orNull(draft.reviewerToken),
+    // Older nodes reject these fields.
+    ...(draft.method === "aws" && {
+      server_id: orNull(draft.serverId),
+      access_key: orNull(draft.accessKey),
+      secret_key: orNull(draft.secretKey),
+    }),
   },
 });
 
 export function loginOptions({ login, auth_path, provider }: ReturnType<typeof loginRequest>): Argument {
   const path = auth_path !== METHODS[login.method].path && option("--auth-path", auth_path);
   if (login.method === "approle") return ["--approle", path];
+  if (login.method === "aws") {
+    return [
+      [option("--aws", login.principal_arn || "ARN"), !!login.by_name && "--by-name", path],
+      [option("--aws-server-id", provider.server_id), option("--aws-access-key", provider.access_key)],
+      [provider.secret_key && ["--aws-secret-key-file", "FILE"], option("--aws-endpoint", provider.url)],
+    ];
+  }
   if (login.method === "kubernetes") {
     return [
       option("--kubernetes", `${login.namespace || "NAMESPACE"}/${login.service_account || "ACCOUNT"}`),
@@ -137,6 +167,39 @@ export function LoginFields({ draft, change, hasAuthMethod }: FieldsProps) {
     return (
       <>
         <p class="muted">It logs in with a role ID and a secret ID. You get both in the last step.</p>
+        <MoreOptions isOpen={hasPath}>{pathField}</MoreOptions>
+      </>
+    );
+  }
+  if (method === "aws") {
+    return (
+      <>
+        <TextField
+          label="IAM role or user"
+          placeholder="arn:aws:iam::123456789012:role/checkout"
+          {...bind("principalArn")}
+          required
+        />
+        <Field
+          label="Recognize it by"
+          hint="With the name, a principal that is deleted and created again can log in too."
+        >
+          <Select {...bind("bindsName")} options={AWS_BINDINGS} />
+        </Field>
+        <MoreOptions key={isFirst} label="Access to AWS" isOpen={isFirst || !!draft.accessKey}>
+          <p class="muted small">
+            Used only for the first application. Looking up unique IDs needs a key that allows <code>iam:GetRole</code>{" "}
+            and <code>iam:GetUser</code>.
+          </p>
+          <div class="columns">
+            <TextField label="Access key ID" {...bind("accessKey")} />
+            <TextField label="Secret access key" {...bind("secretKey")} isSecret />
+          </div>
+          <div class="columns">
+            <TextField label="Server ID" placeholder="conclave: and the cluster's name" {...bind("serverId")} />
+            <TextField label="Endpoint of STS and IAM" placeholder="That of AWS" {...bind("providerUrl")} />
+          </div>
+        </MoreOptions>
         <MoreOptions isOpen={hasPath}>{pathField}</MoreOptions>
       </>
     );
@@ -213,6 +276,14 @@ export function loginProperties({ login, auth_path }: App): (Property | false)[]
   const item = (label: string, text: string | null): Property | false => !!text && [label, <Code text={text} />];
   const [first, last] = [["Method", methodName(login.method)] as const, item("Auth method", `auth/${auth_path}/`)];
   if (login.method === "approle") return [first, last];
+  if (login.method === "aws") {
+    return [
+      first,
+      item("Principal", login.principal_arn),
+      ["Recognized by", login.by_name ? "Name" : "Unique ID"],
+      last,
+    ];
+  }
   if (login.method === "kubernetes") {
     return [
       first,

@@ -20,7 +20,14 @@ export interface CiLogin {
   events: string[];
 }
 
-export type AppLogin = KubernetesLogin | CiLogin | { method: "approle" };
+export interface AwsLogin {
+  method: "aws";
+  principal_arn: string;
+  /** Whether it binds the principal's name instead of its unique ID. With `null`, the node chooses. */
+  by_name: boolean | null;
+}
+
+export type AppLogin = KubernetesLogin | CiLogin | AwsLogin | { method: "approle" };
 
 /** An application that the task connected. */
 export interface App extends SetupStatus {
@@ -60,6 +67,7 @@ const METHOD_NAMES = new Map([
   ["kubernetes", "Kubernetes"],
   ["github", "GitHub Actions"],
   ["gitlab", "GitLab CI"],
+  ["aws", "AWS"],
   ["approle", "AppRole"],
   ["jwt", "JWT"],
   ["oidc", "JWT"],

@@ -3,6 +3,7 @@
 import { describeAccountEntry } from "./accountSentence";
 import { describeAuthorityEvent, describeCertificateEntry } from "./certificateSentence";
 import { type AuditEntry, entryDetail, entryPath, isAboutCertificates, isAboutKeys } from "./entry";
+import { describeIdentityEntry } from "./identitySentence";
 import { describeKeyEntry } from "./keySentence";
 
 /** What a caller did or tried: `before`, then a name that users control, then `after`. */
@@ -43,13 +44,15 @@ export function describeEntry(entry: AuditEntry, isSecretKnown = false): Sentenc
   // The live tail does not name the default mount.
   const isAboutStore =
     entry.secret !== null || !!entry.store || !!entry.path || (entry.action === "list" && !entry.detail);
-  const [text, name, note] = isAboutKeys(entry)
-    ? describeKeyEntry(entry)
-    : isAboutCertificates(entry)
-      ? describeCertificateEntry(entry)
-      : isAboutStore
-        ? (describeAccountEntry(entry) ?? describeSecretEntry(entry, isSecretKnown))
-        : describeOtherEntry(entry);
+  const [text, name, note] =
+    describeIdentityEntry(entry, ...splitNamespace(entry)) ??
+    (isAboutKeys(entry)
+      ? describeKeyEntry(entry)
+      : isAboutCertificates(entry)
+        ? describeCertificateEntry(entry)
+        : isAboutStore
+          ? (describeAccountEntry(entry) ?? describeSecretEntry(entry, isSecretKnown))
+          : describeOtherEntry(entry));
   const conjugated =
     entry.outcome === "done"
       ? text.replace(/^[\w-]+/, (verb) => PAST[verb] ?? verb.replace(/e?$/, "ed"))
@@ -281,10 +284,13 @@ function applyRules(rules: Rule[], detail: string): Phrase | undefined {
   return pattern && text !== undefined ? [text, text.includes("#") ? pattern.exec(detail)?.[1] : undefined] : undefined;
 }
 
+function splitNamespace({ detail }: AuditEntry): [detail: string, namespace: string | undefined] {
+  return [(detail ?? "").replace(NAMESPACE_SUFFIX, ""), NAMESPACE_SUFFIX.exec(detail ?? "")?.[1]];
+}
+
 function describeOtherEntry(entry: AuditEntry): Phrase {
   const { action, asked } = entry;
-  const namespace = NAMESPACE_SUFFIX.exec(entry.detail ?? "")?.[1];
-  const detail = (entry.detail ?? "").replace(NAMESPACE_SUFFIX, "");
+  const [detail, namespace] = splitNamespace(entry);
   const requested = asked && [asked.namespace, asked.path].filter(Boolean).join("/");
   if (action === "prune") return ["prune old audit entries"];
   const event = applyRules(EVENTS, detail);

@@ -126,18 +126,19 @@ async function checkAccessSteps(methods: Mount[], namespace: string, signal: Abo
     return mounts.length > MOUNTS_MAX ? undefined : false;
   }
   async function allowsLogin(mount: Mount) {
-    const config = await read<{ oidc_client_id?: string }>(`${mount.path}config`);
+    const config = await read<{ oidc_client_id?: string; userdn?: string }>(`${mount.path}config`);
+    if (mount.kind === "ldap") return !!config?.userdn;
     return !!config?.oidc_client_id && hasAny(rolesPath(mount));
   }
   // Single sign-on creates groups for its administrators, and for the provider's groups.
-  const isTeam = (name: string) => name !== "sso-admin" && !name.startsWith("idp-");
+  const isTeam = (name: string) => !["sso-admin", "sso-ldap"].includes(name) && !name.startsWith("idp-");
   const hasTeam = read<{ keys: string[] }>("identity/group/name", "?list=true").then(
     (list) => !!list?.keys.some(isTeam),
   );
   const checks = [
-    some(["oidc"], allowsLogin),
+    some(["oidc", "ldap"], allowsLogin),
     hasTeam,
-    some(["approle", "kubernetes", "jwt", "cert"], (mount) => hasAny(rolesPath(mount))),
+    some(["approle", "kubernetes", "aws", "jwt", "cert"], (mount) => hasAny(rolesPath(mount))),
   ];
   const results = await Promise.all(checks.map((check) => check.catch(() => undefined)));
   return { hasSso: results[0], hasTeam: results[1], hasApplication: results[2] };

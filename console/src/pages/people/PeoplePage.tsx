@@ -12,7 +12,7 @@ import { methodName, type Person } from "./model";
 import { OffboardPage } from "./OffboardPage";
 import { PersonPage } from "./PersonPage";
 import { PeopleTabs, PersonName, PersonStatus } from "./parts";
-import { EditSsoPage, SsoPage } from "./SsoPage";
+import { EditDirectoryPage, EditSsoPage, SsoPage } from "./SsoPage";
 import { EditTeamPage, NewTeamPage } from "./TeamForm";
 import { TeamList, TeamPage } from "./Teams";
 import { AddUserDialog } from "./UserDialogs";
@@ -26,6 +26,7 @@ const PAGES = new Map<string, ComponentType>([
   ["teams/edit", EditTeamPage],
   ["sso", SsoPage],
   ["sso/edit", EditSsoPage],
+  ["sso/ldap/edit", EditDirectoryPage],
 ]);
 
 export function PeoplePage() {

@@ -155,17 +155,29 @@ export function SsoForm({ sso, onDone }: { sso?: Sso | undefined; onDone: () => 
         </div>
         <ProviderOptions {...draft} />
       </FormSection>
-      <FormSection title="Administrators" description="Everyone else can log in, but has access only through a team.">
-        <TextRows
-          legend="Groups of administrators"
-          noun="group"
-          hint="Their members can read every secret, and change all policies, roles and groups."
-          placeholder="platform"
-          rows={value.adminGroups}
-          onRows={(adminGroups) => change({ adminGroups })}
-        />
-      </FormSection>
+      <AdministratorsSection groups={value.adminGroups} onGroups={(adminGroups) => change({ adminGroups })} />
     </TaskFlow>
+  );
+}
+
+export function AdministratorsSection({
+  groups,
+  onGroups,
+}: {
+  groups: string[];
+  onGroups: (groups: string[]) => void;
+}) {
+  return (
+    <FormSection title="Administrators" description="Everyone else can log in, but has access only through a team.">
+      <TextRows
+        legend="Groups of administrators"
+        noun="group"
+        hint="Their members can read every secret, and change all policies, roles and groups."
+        placeholder="platform"
+        rows={groups}
+        onRows={onGroups}
+      />
+    </FormSection>
   );
 }
 

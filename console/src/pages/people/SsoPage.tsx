@@ -1,99 +1,50 @@
-// Single sign-on: its settings, and a test login that leaves the administrator's session as it is.
+// Single sign-on with OpenID Connect: its settings, and a test login that leaves the administrator's session as it is.
 
-import { LogIn, Pencil, Trash2 } from "lucide";
-import { useState } from "preact/hooks";
-import { vault } from "../../api/client";
-import { ignoreStatus } from "../../api/errors";
-import { task } from "../../api/tasks";
-import { Banner, Button, Card, Cli, ErrorBanner, Loading, Menu, Page, Properties, SafeText } from "../../components";
+import { LogIn } from "lucide";
+import { useRefreshedMounts } from "../../api/mounts";
+import { Banner, Button, Card, Cli, ErrorBanner, Loading, lazy, Page } from "../../components";
 import { useAction, useResource } from "../../lib/hooks";
-import { navigate } from "../../lib/router";
+import { navigate, useRoute } from "../../lib/router";
 import { startOidcLogin, takeTestLogin } from "../login/flows";
-import { PlanDialog } from "../tasks/PlanDialog";
-import { ObjectsCard, Pending, StateBanner, TaskError } from "../tasks/report";
+import { Pending, TaskError } from "../tasks/report";
 import { useTaskScope } from "../tasks/scope";
-import { Code, Notices } from "../tasks/text";
+import { Code } from "../tasks/text";
 import type { Sso } from "./model";
-import { breadcrumbsTo, PeopleTabs } from "./parts";
+import { breadcrumbsTo } from "./parts";
 import { SsoForm, SsoSummary } from "./SsoForm";
+import { SsoSetup, useSetup } from "./SsoSetup";
+import { describeTestLogin, TestOutcome, type TestResult } from "./testLogin";
 
-interface TestResult {
-  name: string;
-  subject: string | null;
-  entity_id: string;
-  /** `null` if the provider sent no groups claim. */
-  groups: string[] | null;
-  policies: string[];
-  teams: string[];
-  is_administrator: boolean;
-  warnings: string[];
-}
+const DirectoryPage = lazy(async () => (await import("./DirectoryPage")).DirectoryPage);
+export const EditDirectoryPage = lazy(async () => (await import("./DirectoryPage")).EditDirectoryPage);
 
-/** The setup, which is `null` if there is none. */
-function useSso() {
-  const { namespace } = useTaskScope();
-  return useResource(
-    async (signal) => (await task<Sso>("sso/show", namespace, {}, signal).catch(ignoreStatus(404))) ?? null,
-    [],
-  );
-}
-
+/** Unless the URL chooses, it shows LDAP only if that is the one setup. */
 export function SsoPage() {
-  const scope = useTaskScope();
-  const resource = useSso();
-  const [isRemoving, setRemoving] = useState(false);
-  const sso = resource.data;
-  const editHref = scope.href("/people/sso/edit");
-  const remove = () => setRemoving(true);
-  const actions = sso && (
-    <>
-      <Button icon={Pencil} href={editHref}>
-        Change
-      </Button>
-      <Menu
-        label="More actions"
-        class="button secondary square"
-        items={[{ label: "Remove single sign-on", icon: Trash2, isDangerous: true, onSelect: remove }]}
-      />
-    </>
-  );
+  const { namespace } = useTaskScope();
+  const kinds = useRefreshedMounts()
+    .filter((mount) => mount.namespace === namespace && mount.description.endsWith("(conclave sso)"))
+    .map(({ kind }) => kind);
+  const protocol = useRoute().query.get("protocol") ?? (kinds.includes("oidc") ? "oidc" : kinds[0]);
+  return protocol === "ldap" ? <DirectoryPage /> : <OidcPage />;
+}
+
+function OidcPage() {
+  const resource = useSetup<Sso>("oidc");
   return (
-    <PeopleTabs current="/sso" actions={actions}>
-      {sso === undefined ? (
-        <Pending resource={resource} />
-      ) : sso === null ? (
-        <SsoForm onDone={resource.reload} />
-      ) : (
+    <SsoSetup protocol="oidc" resource={resource} form={<SsoForm onDone={resource.reload} />}>
+      {(sso) => (
         <>
-          <StateBanner status={sso} editHref={editHref} onRemove={remove} />
           <TestCard sso={sso} />
           <SsoSummary sso={sso} />
-          <ObjectsCard status={sso} />
         </>
       )}
-      {isRemoving && (
-        <PlanDialog
-          title="Remove single sign-on?"
-          route="sso/remove"
-          request={{}}
-          confirmLabel="Remove"
-          typeToConfirm="remove"
-          cli={scope.command("sso remove")}
-          doneMessage="Removed single sign-on."
-          onDone={resource.reload}
-          onClose={() => setRemoving(false)}
-        >
-          Everyone who used it is logged out. After a new setup they are new people, who are neither disabled nor named
-          in a team.
-        </PlanDialog>
-      )}
-    </PeopleTabs>
+    </SsoSetup>
   );
 }
 
 export function EditSsoPage() {
   const scope = useTaskScope();
-  const resource = useSso();
+  const resource = useSetup<Sso>("oidc");
   return (
     <Page title="Change single sign-on" breadcrumbs={breadcrumbsTo(scope, "/sso")}>
       {resource.data === undefined ? (
@@ -108,16 +59,10 @@ export function EditSsoPage() {
   );
 }
 
-/** Finishes the test login from which the browser has just returned, if any. Its token never starts a session. */
+/** Finishes the test login from which the browser has just returned, if any. */
 async function finishTest(namespace: string): Promise<TestResult | null> {
   const token = await takeTestLogin();
-  if (!token) return null;
-  return task<TestResult>("sso/test", namespace, { token }).catch(async (error) => {
-    // The node revokes the token, unless the request failed before that.
-    const options = { method: "POST", headers: { "X-Vault-Token": token }, namespace, isAnonymous: true } as const;
-    await vault("auth/token/revoke-self", options).catch(() => undefined);
-    throw error;
-  });
+  return token ? describeTestLogin(namespace, token) : null;
 }
 
 function TestCard({ sso }: { sso: Sso }) {
@@ -160,34 +105,5 @@ function TestCard({ sso }: { sso: Sso }) {
       <TaskError error={test.error} isPlan />
       <ErrorBanner error={start.error} />
     </Card>
-  );
-}
-
-function TestOutcome({ name, subject, entity_id, groups, policies, teams, is_administrator, warnings }: TestResult) {
-  const scope = useTaskScope();
-  const list = (names: readonly string[]) =>
-    names.length > 0 ? <SafeText text={names.join(", ")} /> : <span class="muted">None</span>;
-  return (
-    <>
-      <Banner tone="success" title="The login works">
-        Its token has been revoked.
-      </Banner>
-      <Notices items={warnings} />
-      <Properties
-        items={[
-          [
-            "Name",
-            <a class="link" href={scope.href("/people/person", { id: entity_id })}>
-              <SafeText text={name} />
-            </a>,
-          ],
-          subject !== null && ["Subject", <Code text={subject} />],
-          ["Groups", groups ? list(groups) : <span class="muted">The provider sent no groups claim</span>],
-          ["Teams", list(teams)],
-          ["Administrator", is_administrator ? "Yes" : "No"],
-          ["Policies", list(policies)],
-        ]}
-      />
-    </>
   );
 }

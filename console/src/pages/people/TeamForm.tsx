@@ -51,7 +51,9 @@ function TeamForm({ team }: { team?: Team }) {
   const blankAccess = useBlankAccess("write");
   const people = useResource((signal) => task<ListPage<Person>>("people/list", scope.namespace, {}, signal), []);
   const hasSeveralProviders =
-    useRefreshedMounts().filter(({ kind, namespace }) => kind === "oidc" && namespace === scope.namespace).length > 1;
+    useRefreshedMounts().filter(
+      ({ kind, namespace }) => ["oidc", "ldap", "github"].includes(kind) && namespace === scope.namespace,
+    ).length > 1;
   const draft = useDraft(`team ${scope.namespace}/${team?.name ?? ""}`, {
     stored: team,
     name: team?.name ?? "",

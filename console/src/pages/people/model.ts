@@ -42,6 +42,20 @@ export interface Sso extends SetupStatus {
   redirect_uris: string[];
 }
 
+export interface Directory extends SetupStatus {
+  preset: "openldap" | "active-directory";
+  urls: string[];
+  ca: string | null;
+  bind_dn: string;
+  user_dn: string;
+  group_dn: string;
+  user_attribute: string;
+  user_filter: string;
+  group_filter: string;
+  admin_groups: string[];
+  path: string;
+}
+
 /** How a request names a member of a dry run. A password user who has no entity yet has a placeholder for an ID. */
 export const reviewedMember = ({ name, id }: Team["users"][number]): string => (id.startsWith("<") ? name : id);
 
@@ -55,6 +69,9 @@ export function requireDistinctClaims(claims: readonly [name: string, value: str
 const METHOD_NAMES = new Map([
   ["userpass", "Password"],
   ["oidc", "Single sign-on"],
+  ["ldap", "LDAP"],
+  ["github", "GitHub"],
+  ["aws", "AWS"],
   ["jwt", "JWT"],
   ["cert", "Certificate"],
   ["token", "Token"],

@@ -36,6 +36,10 @@ export function PeopleTabs({ current, actions, children }: PeopleTabsProps) {
   );
 }
 
+export type SsoProtocol = "oidc" | "ldap";
+
+export const ssoHref = (scope: TaskScope, protocol: SsoProtocol): string => scope.href("/people/sso", { protocol });
+
 /** The breadcrumbs of a page below one of the tabs. */
 export function breadcrumbsTo(scope: TaskScope, tab: PeopleTabsProps["current"]) {
   const above = TABS.filter(([, path]) => path === "" || path === tab);
