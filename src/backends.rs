@@ -7,6 +7,7 @@ use conclave_vault::backend::Backends;
 pub(crate) static BACKENDS: Backends = Backends(&[
     &conclave_vault_sys::BACKEND,
     &conclave_vault::identity::BACKEND,
+    &conclave_vault_identity_tokens::BACKEND,
     &conclave_vault::tokens::BACKEND,
     &conclave_vault_kv::V1,
     &conclave_vault_kv::V2,
