@@ -3,24 +3,8 @@
 import { generateKeyPairSync } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { Page } from "@playwright/test";
-import type { Cluster } from "../support/cluster";
-import { test as base, choose, confirmDialog, expect, expectAccessible, logIn, visit } from "../support/test";
-
-const test = base.extend<{ namespace: string }>({
-  namespace: async ({ cluster }, use) => {
-    const namespace = `forms-${crypto.randomUUID().slice(0, 8)}`;
-    await cluster.vault(`sys/namespaces/${namespace}`, {});
-    await use(namespace);
-    await cluster.vault(`sys/namespaces/${namespace}`, undefined, { method: "DELETE" });
-  },
-});
-
-const dialog = (page: Page) => page.getByRole("dialog").last();
-const control = (page: Page, label: string) => dialog(page).getByLabel(label, { exact: true });
-const click = (page: Page, name: string) => page.getByRole("link", { name, exact: true }).click();
-const submit = (page: Page, name: string) => dialog(page).getByRole("button", { name, exact: true }).click();
-const toast = (page: Page, text: string) => expect(page.locator(".toasts")).toContainText(text);
-const read = async (cluster: Cluster, path: string) => (await cluster.vault(path)).data;
+import { click, control, dialog, read, submit, test, toast } from "../support/forms";
+import { choose, confirmDialog, expect, expectAccessible, logIn, visit } from "../support/test";
 
 async function takeCredential(page: Page, noun: string): Promise<string> {
   await page.getByRole("button", { name: `Copy the ${noun}`, exact: true }).click();

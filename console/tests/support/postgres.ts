@@ -3,12 +3,12 @@
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { expect } from "@playwright/test";
 import { REPOSITORY } from "./cluster";
+import { freePort } from "./ports";
 
 /** Options of `setpriv`. PostgreSQL refuses to run as root, but must read its programs in root's cache. */
 const AS_NOBODY = [
@@ -57,12 +57,4 @@ export class Postgres {
     if (this.server.kill("SIGQUIT")) await once(this.server, "exit");
     rmSync(this.directory, { recursive: true, force: true });
   }
-}
-
-async function freePort(): Promise<number> {
-  const listener = createServer().listen(0, "127.0.0.1");
-  await once(listener, "listening");
-  const { port } = listener.address() as AddressInfo;
-  await once(listener.close(), "close");
-  return port;
 }
